@@ -50,8 +50,8 @@ async function startNode(members: readonly Node[]): Promise<Node> {
   const preload = repositoryPath("dist/bench/support/log-load.js");
   const env = { NODE_OPTIONS: `--import=${preload}`, LOG_LOAD_PORT: String(port), KRON_LOG_LEVEL: "warn" };
   const dataDir = join(scratchDirectory(), ".kron");
-  const endpoints = members.map((node) => node.server.place);
-  const server = new ServerProcess({ dataDir, env, place: await allocateEndpoints(), members: endpoints });
+  const endpoints = members.map((node) => node.server.endpoints);
+  const server = new ServerProcess({ dataDir, env, endpoints: await allocateEndpoints(), members: endpoints });
   await server.listening();
   return { server, port };
 }

@@ -31,11 +31,11 @@ const silentLogger = { debug: noop, info: noop, warn: noop, error: noop };
 
 /** Starts a server that joins `members`, or bootstraps a cluster if there are none. Nodes connect directly, without a test proxy. */
 async function startNode(members: readonly ServerProcess[]): Promise<ServerProcess> {
-  const endpoints = members.map(({ place }) => place);
+  const endpoints = members.map(({ endpoints }) => endpoints);
   const node = new ServerProcess({
     dataDir: directory(),
     env: {},
-    place: await allocateEndpoints(),
+    endpoints: await allocateEndpoints(),
     members: endpoints,
   });
   await node.listening();

@@ -25,11 +25,11 @@ const tickMs = 10;
 
 async function startNode(members: Nodes, profile: Profile): Promise<ServerProcess> {
   const dataDir = join(scratchDirectory(), ".kron");
-  const endpoints = members.map(({ place }) => place);
+  const endpoints = members.map(({ endpoints }) => endpoints);
   const node = new ServerProcess({
     dataDir,
     env: { KRON_PROFILE: profile },
-    place: await allocateEndpoints(),
+    endpoints: await allocateEndpoints(),
     members: endpoints,
   });
   await node.listening();

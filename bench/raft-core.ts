@@ -38,12 +38,12 @@ function settle(members: readonly Member[]): number {
     for (const { node, storage } of members) {
       while (node.hasReady()) {
         isBusy = true;
-        const { hardState, entries, messages, own } = flattenReady(node.ready());
+        const { hardState, entries, messages, selfMessages } = flattenReady(node.ready());
         if (hardState !== undefined) storage.setHardState(hardState);
         storage.append(entries);
         steps += messages.length;
         deliver(members, messages);
-        for (const message of own) node.step(message);
+        for (const message of selfMessages) node.step(message);
       }
     }
   }

@@ -43,7 +43,7 @@ const [status, lastOutcome] = [Status.COMPLETED, outcomeCode("SUCCEEDED")];
 const batch: NamedTombstone[] = [];
 // The engine evicts timers in batches of 1,000.
 printEach("add", (n) => {
-  batch.push({ id: idOf(n), lastRow: n, status, lastOutcome, rowCount: 1, taskCheck: 0 });
+  batch.push({ id: idOf(n), lastRow: n, status, lastOutcome, rowCount: 1, taskHash: 0 });
   if (n % 1_000 === 0 || n === count) ids.add(batch.splice(0), "secret");
 });
 console.log(`${"memory".padEnd(18)} ${(((await usedBytes()) - before) / 1e6).toFixed(1)} MB`);

@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import type { Kron, KronError } from "../src/index.ts";
-import { codeOf, freshDirectory, make, noop, removeDirectories } from "./support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
 const test = suite("Kron calling conventions");
@@ -11,7 +11,7 @@ test.after(removeDirectories);
 
 test("calls made during start() wait for it", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.schedule("a", { every: "1h", maxAttempts: 5, fn: noop });
   const started = kron.start();
   const results = await Promise.all([
@@ -22,7 +22,7 @@ test("calls made during start() wait for it", async () => {
   ]);
   assert.equal(results, [{ timerId: "b", action: "created" }, 5, "a", true]);
   await started;
-  const other = make({ dataDir });
+  const other = createKron({ dataDir });
   const rejected = codeOf(() => other.start());
   assert.equal([await codeOf(() => other.list()), await rejected], ["KRON_DIR_LOCKED", "KRON_DIR_LOCKED"]);
   await kron.shutdown();
@@ -33,12 +33,12 @@ test("calls made during start() wait for it", async () => {
 });
 
 test("validates the logger and clock options", async () => {
-  assert.is(await codeOf(async () => make({ logger: {} as never })), "KRON_OPTION_INVALID");
-  assert.is(await codeOf(async () => make({ clock: Date as never })), "KRON_OPTION_INVALID");
+  assert.is(await codeOf(async () => createKron({ logger: {} as never })), "KRON_OPTION_INVALID");
+  assert.is(await codeOf(async () => createKron({ clock: Date as never })), "KRON_OPTION_INVALID");
 });
 
 test("accepts a callback as either fn or the third argument, but not both", async () => {
-  const kron = make();
+  const kron = createKron();
   const both = { every: "1h", fn: noop };
   assert.is(await codeOf(() => kron.schedule("t", both, noop)), "KRON_OPTION_INVALID");
   assert.is(await codeOf(() => kron.schedule("t", { every: "1h", fn: "silent" } as never)), "KRON_OPTION_INVALID");
@@ -56,7 +56,7 @@ test("warns once about a cron timer with no time zone if the machine isn't on UT
       error: noop,
       warn: (_: object, line: string) => void lines.push(line),
     };
-    const kron = make({ logger, timezone });
+    const kron = createKron({ logger, timezone });
     process.env.TZ = machine;
     try {
       await kron.schedule("often", { cron: "*/5 * * * *" }, noop);
@@ -76,7 +76,7 @@ test("KRON_TZ sets the default time zone", async () => {
   const zoneWith = async (variable: string, timezone?: string): Promise<string | undefined> => {
     process.env.KRON_TZ = variable;
     try {
-      const kron = make({ timezone });
+      const kron = createKron({ timezone });
       await kron.schedule("a", { cron: "0 9 * * *" }, noop);
       await kron.start();
       const zone = (await kron.status("a"))?.options.timezone;
@@ -94,7 +94,7 @@ test("KRON_TZ sets the default time zone", async () => {
 });
 
 test("the timezone option applies to cron timers that don't set their own", async () => {
-  const kron = make({ timezone: "Asia/Kolkata" });
+  const kron = createKron({ timezone: "Asia/Kolkata" });
   await kron.schedule("own", { cron: "0 9 * * *" }, noop);
   await kron.schedule("other", { cron: "0 9 * * *", timezone: "UTC" }, noop);
   await kron.schedule("none", { every: "1h" }, noop);
@@ -103,12 +103,12 @@ test("the timezone option applies to cron timers that don't set their own", asyn
   const zones = (await kron.list()).map(({ options }) => options.timezone ?? false);
   assert.equal(zones, [false, "UTC", "Asia/Kolkata"]);
   await kron.shutdown();
-  assert.is(await codeOf(async () => make({ timezone: "Europe/Rom" })), "KRON_ZONE_INVALID");
+  assert.is(await codeOf(async () => createKron({ timezone: "Europe/Rom" })), "KRON_ZONE_INVALID");
 });
 
 test("options from list() round-trip through schedule(), unless they contain redacted secrets", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   await first.schedule("after", { after: "20m", payload: { to: "ada" } }, noop);
   await first.schedule("at", { at: Date.now() + 3_600_001, retry: false, misfire: { mode: "all", max: 5 } }, noop);
   await first.schedule("cron", { cron: "0 9 * * 1-5", timezone: "Europe/Berlin", jitter: "5m" }, noop);
@@ -117,7 +117,7 @@ test("options from list() round-trip through schedule(), unless they contain red
   await first.start();
   await first.shutdown();
 
-  const second = make({ dataDir });
+  const second = createKron({ dataDir });
   const timers = await second.list();
   await second.start();
   assert.equal(await second.list(), timers);

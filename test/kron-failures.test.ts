@@ -7,7 +7,7 @@ import type { KronError } from "../src/primitives/errors.ts";
 import { nextTurn } from "../src/system/system.ts";
 import { copyDirectory } from "./support/copy-directory.ts";
 import { quiet } from "./support/quiet.ts";
-import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
 const test = suite("Kron failure handling");
@@ -37,7 +37,7 @@ function faultyDisk() {
 
 test("a full disk rejects changes and holds run results until space is freed", async () => {
   const { faults, disk } = faultyDisk();
-  const kron = make({ disk });
+  const kron = createKron({ disk });
   await kron.start();
   let release = (): void => undefined;
   const call = () =>
@@ -61,7 +61,7 @@ test("a full disk rejects changes and holds run results until space is freed", a
 test("a failed shutdown releases the directory and rejects with a code and a hint", async () => {
   const { faults, disk } = faultyDisk();
   const dataDir = freshDirectory();
-  const kron = make({ dataDir, disk });
+  const kron = createKron({ dataDir, disk });
   await kron.start();
   await kron.schedule("t", { every: "1h" }, () => undefined);
   await kron.checkpoint();
@@ -71,7 +71,7 @@ test("a failed shutdown releases the directory and rejects with a code and a hin
     (reason: KronError) => reason,
   );
   assert.equal([error?.code, typeof error?.hint], ["KRON_DIR_UNUSABLE", "string"]);
-  const next = make({ dataDir });
+  const next = createKron({ dataDir });
   await next.start();
   await next.shutdown();
 });
@@ -79,7 +79,7 @@ test("a failed shutdown releases the directory and rejects with a code and a hin
 test("doesn't reuse entry indexes lost to everysec durability or removed by a repair", async () => {
   for (const durability of ["everysec", "always"] as const) {
     const [dataDir, after] = [freshDirectory(), freshDirectory()];
-    const kron = make({ dataDir, durability });
+    const kron = createKron({ dataDir, durability });
     await kron.schedule("pay", { every: "1h", overlap: "allow" }, noop);
     await kron.start();
     await kron.checkpoint();
@@ -89,7 +89,7 @@ test("doesn't reuse entry indexes lost to everysec durability or removed by a re
     const lost = [];
     for (let i = 0; i < 5; i++) lost.push((await kron.trigger("pay")).runId);
     await kron.shutdown();
-    const next = make({ dataDir: after, durability });
+    const next = createKron({ dataDir: after, durability });
     await next.schedule("pay", { every: "1h", overlap: "allow" }, noop);
     await next.start();
     const { runId } = await next.trigger("pay");
@@ -106,7 +106,7 @@ test("a failed sync fails the runtime and emits an error, and the next start rec
     const { faults, disk } = faultyDisk();
     const dataDir = freshDirectory();
     const logged: string[] = [];
-    const kron = make({ dataDir, disk, logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
+    const kron = createKron({ dataDir, disk, logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
     const told: string[] = [];
     if (hasListener) kron.on("error", ({ code }) => told.push(code));
     await kron.start();
@@ -117,17 +117,17 @@ test("a failed sync fails the runtime and emits an error, and the next start rec
     assert.is(await codeOf(() => kron.schedule("u", { every: "1h" }, noop)), "KRON_JOURNAL_FAILED");
     assert.equal([told.length, logged.length], hasListener ? [1, 0] : [0, 1]);
     await kron.shutdown();
-    const again = make({ dataDir });
-    await again.start();
-    assert.ok((await again.status("t")) !== undefined);
-    await again.shutdown();
+    const restarted = createKron({ dataDir });
+    await restarted.start();
+    assert.ok((await restarted.status("t")) !== undefined);
+    await restarted.shutdown();
   }
 });
 
 test("start() can be retried after failing on a full disk", async () => {
   const { faults, disk } = faultyDisk();
   const dataDir = freshDirectory();
-  const kron = make({ dataDir, disk });
+  const kron = createKron({ dataDir, disk });
   await kron.schedule("t", { every: "1h" }, noop);
   faults.isFull = true;
   assert.is(await codeOf(() => kron.start()), "KRON_DISK_FULL");
@@ -137,7 +137,7 @@ test("start() can be retried after failing on a full disk", async () => {
   assert.is((await kron.status("t"))?.state, "scheduled");
   faults.isFull = true;
   await kron.shutdown();
-  const full = make({ dataDir, disk });
+  const full = createKron({ dataDir, disk });
   await full.schedule("u", { every: "1h" }, noop);
   assert.is(await codeOf(() => full.start()), "KRON_DISK_FULL");
   faults.isFull = false;
@@ -147,7 +147,7 @@ test("start() can be retried after failing on a full disk", async () => {
 });
 
 test("cancel() during start() cancels a timer that was scheduled earlier", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.schedule("t", { every: "1h" }, noop);
   await kron.schedule("u", { every: "1h" }, noop);
   const started = kron.start();
@@ -167,7 +167,7 @@ test("logs failed attempts only if there's no run listener", async () => {
     logged.push({ fields: { ...fields }, message });
     told();
   };
-  const kron = make({ logger: { ...quiet, warn } });
+  const kron = createKron({ logger: { ...quiet, warn } });
   const fail = (): void => {
     throw new TypeError("no such card");
   };
@@ -191,7 +191,7 @@ test("a throwing logger doesn't prevent committed changes from taking effect", a
   const fault = (): never => {
     throw new Error("the destination is closed");
   };
-  const kron = make({ logger: { debug: fault, info: fault, warn: fault, error: fault } });
+  const kron = createKron({ logger: { debug: fault, info: fault, warn: fault, error: fault } });
   const ranTimerIds = new Set<string>();
   await kron.schedule("bad", { every: "1h", retry: false }, fault);
   await kron.schedule("good", { every: "1h" }, ({ timerId }) => void ranTimerIds.add(timerId));
@@ -205,7 +205,7 @@ test("a throwing logger doesn't prevent committed changes from taking effect", a
 
 test("changes requested before shutdown are applied, even if they're queued behind others", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
   const changes = [
     kron.schedule("t", { every: "1h" }, noop),
@@ -213,11 +213,11 @@ test("changes requested before shutdown are applied, even if they're queued behi
     kron.pause("t"),
   ];
   await Promise.all([...changes, kron.shutdown()]);
-  const again = make({ dataDir });
-  await again.start();
-  const timer = await again.status("t");
+  const restarted = createKron({ dataDir });
+  await restarted.start();
+  const timer = await restarted.status("t");
   assert.equal([timer?.state, timer?.options.every], ["paused", "2h"]);
-  await again.shutdown();
+  await restarted.shutdown();
 });
 
 test.run();

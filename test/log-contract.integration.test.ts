@@ -65,7 +65,7 @@ async function clusterLog(): Promise<OpenLog> {
         disk: nodeDisk,
         clock,
         random,
-        founder: { id: 1, incarnation },
+        bootstrapNode: { id: 1, incarnation },
         profile: "standard",
         report: () => undefined,
         onFailed: (error) => sink.failed(error),

@@ -57,7 +57,7 @@ const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   EventsFilter: (filter) => new Client(server).events(filter).next(),
   SearchQuery: (query) => parseSearchQuery(query),
   HistoryQuery: (query) => new Client(server).history("t", query),
-  "Client.schedule": (more) => new Client(server).schedule("t", { every: "1h", task: "t" }, more),
+  "Client.schedule": (extraOptions) => new Client(server).schedule("t", { every: "1h", task: "t" }, extraOptions),
   WorkerOptions: (options) => new Worker(server, options),
   VirtualClockOptions: (options) => new VirtualClock(0, options),
   "Worker.shutdown": (options) => new Worker(server).shutdown(options),
@@ -76,7 +76,7 @@ function allOptions(): { readonly kind: string; readonly name: string; readonly 
     [...members].flatMap(([member, type]) => {
       if (/(Options|Query|Filter|Config)$/.test(owner)) return [{ kind: owner, name: member, type }];
       const inline = kind === "class" ? [...type.matchAll(/readonly (\w+)\?: ([^;]+);/g)] : [];
-      return inline.map(([, name = "", own = ""]) => ({ kind: `${owner}.${member}`, name, type: own }));
+      return inline.map(([, name = "", fieldType = ""]) => ({ kind: `${owner}.${member}`, name, type: fieldType }));
     }),
   );
 }
@@ -123,10 +123,10 @@ test("no option or flag has a unit in its name or max as a suffix", () => {
 
 test("every duration and size option accepts strings and numbers, and uses the shared parser", async () => {
   const forms = [
-    { type: "DurationInput", text: "2m", number: 120_000, refusal: 'to be a duration such as "30s"' },
-    { type: "SizeInput", text: "32MB", number: 33_554_432, refusal: 'to be a size such as "512MB"' },
+    { type: "DurationInput", text: "2m", number: 120_000, expectedMessage: 'to be a duration such as "30s"' },
+    { type: "SizeInput", text: "32MB", number: 33_554_432, expectedMessage: 'to be a size such as "512MB"' },
   ];
-  for (const { type, text, number, refusal: expectedMessage } of forms) {
+  for (const { type, text, number, expectedMessage } of forms) {
     const found = options.filter((item) => item.type.includes(type));
     assert.ok(found.length > 5, type);
     for (const { kind, name } of found) {
@@ -253,10 +253,10 @@ test("suggests the correct name for common alternative spellings", async () => {
 
 test("numeric output fields use Ms or Bytes as their unit suffix", () => {
   const members = [...exportsOf("index"), ...exportsOf("client")].flatMap(({ members: all }) => [...all]);
-  const wrong = members.filter(
+  const violations = members.filter(
     ([name, type]) => /(Seconds|Minutes|[KMG]b)$/.test(name) || (/At$/.test(name) && type !== "Date"),
   );
-  assert.equal(wrong, []);
+  assert.equal(violations, []);
 });
 
 test("the HTTP API uses ID aliases and seconds only for Kron for Python compatibility", () => {

@@ -90,31 +90,31 @@ function parsePositiveInteger(option: string, text: string): number {
   return value;
 }
 
-function print({ file, report, troubles, output, seconds }: FileResult): void {
-  const verdict = troubles.length === 0 ? "ok  " : "FAIL";
+function print({ file, report, problems, output, seconds }: FileResult): void {
+  const verdict = problems.length === 0 ? "ok  " : "FAIL";
   const counts = report === undefined ? "no report" : `${report.passed} of ${report.registered} tests`;
   console.log(`${verdict} ${file.replace(/\.js$/, "")} (${counts}, ${seconds.toFixed(1)} s)`);
   if (report !== undefined && report.skipped > 0) console.log(output.match(/^skipped: .*$/gm)?.join("\n") ?? "");
-  if (troubles.length > 0) console.log(`${output.slice(-maxOutputTailChars)}\n  ${troubles.join("\n  ")}\n`);
+  if (problems.length > 0) console.log(`${output.slice(-maxOutputTailChars)}\n  ${problems.join("\n  ")}\n`);
 }
 
 function summarize(results: readonly FileResult[], unmatched: readonly string[], allowsSkips: boolean): number {
   let passed = 0;
   let failed = unmatched.length;
   let skipped = 0;
-  for (const { report, troubles } of results) {
+  for (const { report, problems } of results) {
     passed += report?.passed ?? 0;
     skipped += report?.skipped ?? 0;
-    if (troubles.length > 0) failed += Math.max(1, report?.failed ?? 0);
+    if (problems.length > 0) failed += Math.max(1, report?.failed ?? 0);
   }
   // Rerun with `--all`, because a sampled campaign may skip the failing case.
   const rerunCommand =
     process.env.KRON_BASE_SEED === undefined
       ? "npm test --"
       : `KRON_BASE_SEED=${process.env.KRON_BASE_SEED} npm test -- --all`;
-  for (const { file, troubles, output } of results) {
-    if (troubles.length === 0) continue;
-    console.log(`FAIL ${file}: ${firstLine(troubles)}\n     rerun: ${rerunCommand} ${file.replace(/\.js$/, "")}`);
+  for (const { file, problems, output } of results) {
+    if (problems.length === 0) continue;
+    console.log(`FAIL ${file}: ${firstLine(problems)}\n     rerun: ${rerunCommand} ${file.replace(/\.js$/, "")}`);
     // Repeated here because CI systems often keep only the end of a long log.
     console.log(/^ +FAIL .*(\n.*){0,8}/m.exec(output)?.[0].slice(0, 1_500) ?? output.slice(-500));
   }
@@ -125,6 +125,6 @@ function summarize(results: readonly FileResult[], unmatched: readonly string[],
   return failed === 0 && passed > 0 && !hasForbiddenSkips ? 0 : 1;
 }
 
-function firstLine(troubles: readonly string[]): string {
-  return troubles.map((trouble) => trouble.split("\n", 1)[0]).join("; ");
+function firstLine(problems: readonly string[]): string {
+  return problems.map((problem) => problem.split("\n", 1)[0]).join("; ");
 }

@@ -109,9 +109,9 @@ test("imports follow the layers in CONTRIBUTING.md, with no cycles", () => {
   const allowed = parseLayers(files.find(({ path }) => path === "CONTRIBUTING.md")?.text ?? "");
   const names = [...allowed.keys()];
   assert.equal(names.toSorted(), [...new Set(shipped.flatMap(({ path }) => layerOf(path) ?? []))].sort());
-  for (const [folder, others] of allowed) {
-    const above = others.filter((other) => names.indexOf(other) >= names.indexOf(folder));
-    assert.equal(above, [], `${folder} depends on directories that aren't above it in the table`);
+  for (const [directory, others] of allowed) {
+    const above = others.filter((other) => names.indexOf(other) >= names.indexOf(directory));
+    assert.equal(above, [], `${directory} depends on directories that aren't above it in the table`);
   }
   assert.equal(strayImports(shipped, allowed), []);
 });
@@ -282,20 +282,23 @@ function parseLayers(text: string): ReadonlyMap<string, readonly string[]> {
   const section = /^## Layers\n(?:(?!## ).*\n)*/m.exec(text)?.[0] ?? "";
   const rows = [...section.matchAll(/^\| `([a-z]+)` +\| (.*) \|$/gm)];
   return new Map(
-    rows.map(([, folder = "", others = ""]) => [folder, [...others.matchAll(/`([a-z]+)`/g)].map((m) => m[1] ?? "")]),
+    rows.map(([, directory = "", others = ""]) => [
+      directory,
+      [...others.matchAll(/`([a-z]+)`/g)].map((m) => m[1] ?? ""),
+    ]),
   );
 }
 
 /** Finds imports that the layers table doesn't allow. `src/ports.ts`, `primitives`, and `text` are always allowed. */
 function strayImports(sourceFiles: readonly SourceFile[], allowed: ReadonlyMap<string, readonly string[]>): string[] {
   return sourceFiles.flatMap(({ path, text }) => {
-    const folder = layerOf(path);
-    if (folder === undefined) return [];
+    const directory = layerOf(path);
+    if (directory === undefined) return [];
     return importedModules(text)
       .filter((name) => name.startsWith("."))
       .map((name) => posix.join(dirname(path), name))
-      .filter((target) => !/^src\/(ports\.ts|primitives\/|text\/)/.test(target) && layerOf(target) !== folder)
-      .filter((target) => !allowed.get(folder)?.includes(layerOf(target) ?? ""))
+      .filter((target) => !/^src\/(ports\.ts|primitives\/|text\/)/.test(target) && layerOf(target) !== directory)
+      .filter((target) => !allowed.get(directory)?.includes(layerOf(target) ?? ""))
       .map((target) => `${path}: ${target}`);
   });
 }
@@ -335,8 +338,8 @@ function withDotPrefix(path: string): string {
 }
 
 function existsInRepository(target: string): boolean {
-  const folder = target.endsWith("/") ? target : `${target}/`;
+  const directory = target.endsWith("/") ? target : `${target}/`;
   // `paths` only includes text files.
   if (target.endsWith(".png")) return existsSync(repositoryPath(target));
-  return paths.has(target) || [...paths].some((path) => path.startsWith(folder));
+  return paths.has(target) || [...paths].some((path) => path.startsWith(directory));
 }

@@ -158,9 +158,9 @@ async function startNode(
   const join = leader === undefined ? [] : [leader];
   const settings = { listen: address, address, http: "", join, key, tls: undefined, timing: timings.standard, logger };
   if (leader !== undefined) await prepareNode(directory, settings, { disk, clock, random });
-  const founder = leader === undefined ? { id: bootstrapNodeId, incarnation: random.bytes(16) } : undefined;
+  const bootstrapNode = leader === undefined ? { id: bootstrapNodeId, incarnation: random.bytes(16) } : undefined;
   const journal = await openReplica(
-    { directory, disk, clock, random, founder, profile: "standard", report: noop, onFailed: fail },
+    { directory, disk, clock, random, bootstrapNode, profile: "standard", report: noop, onFailed: fail },
     noop,
   );
   const log = await ClusterLog.open({

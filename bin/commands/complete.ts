@@ -187,7 +187,7 @@ async function readWithDeadline({ dataDir }: CommandContext) {
     if (clock.monotonicMs() > deadlineMs) throw new Error("Timed out reading the data directory");
   };
   const directory = await readDirectory(dataDir, nodeDisk, clock, { begin: () => checkDeadline });
-  await directory.snapshot.file?.store.close();
+  await directory.snapshot.file?.backend.close();
   return directory;
 }
 

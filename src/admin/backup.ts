@@ -20,7 +20,7 @@ import type { Clock, Disk, Progress, SnapshotBackend, SnapshotBatch } from "../p
 import { assert } from "../primitives/assert.ts";
 import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import {
-  type DirectoryReading,
+  type DirectoryReadResult,
   historyOfFiles,
   type ReadDirectoryOptions,
   readDirectory,
@@ -75,7 +75,7 @@ export function backUpLoaded(reading: LoadedData, path: string, progress: Progre
   return publish(path, progress, (tempPath) => write(reading, tempPath, progress));
 }
 
-type LoadedData = DirectoryReading & { readonly history: History };
+type LoadedData = DirectoryReadResult & { readonly history: History };
 
 async function publish(
   path: string,
@@ -136,7 +136,7 @@ async function writeOnce(
     const history = historyOfFiles(directory, nodeDisk, { state: reading.state, retention: unlimitedRetention, clock });
     return await write({ ...reading, history }, path, options.progress);
   } finally {
-    await reading.snapshot.file?.store.close();
+    await reading.snapshot.file?.backend.close();
   }
 }
 
@@ -158,7 +158,7 @@ function keptChangingError(directory: string, cause?: KronError): KronError {
   );
 }
 
-function requireIntact(directory: string, { reading, snapshot }: DirectoryReading): void {
+function requireIntact(directory: string, { reading, snapshot }: DirectoryReadResult): void {
   // A restored directory has a snapshot but no segments until it's first started.
   if (snapshot.file === undefined) checkHasJournal(directory, reading);
   const { verdict } = reading;
@@ -184,7 +184,7 @@ async function write(
   const addHistory = async (batch: SnapshotBatch): Promise<void> => {
     isHistoryDamaged = !(await putHistory(history, batch, progress));
   };
-  const store = createBackupBackend(path, { disk: nodeDisk, clock, source: file?.store, progress, addHistory });
+  const store = createBackupBackend(path, { disk: nodeDisk, clock, source: file?.backend, progress, addHistory });
   await writeCheckpoint(
     { state, store, clock, uuid, synced: () => Promise.resolve(), progress },
     file?.meta.serial ?? 0,

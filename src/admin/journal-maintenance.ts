@@ -215,7 +215,7 @@ async function repairHistory(
     { progress, withHistory: true },
     true,
   );
-  await replayed?.snapshot.file?.store.close();
+  await replayed?.snapshot.file?.backend.close();
   const recent =
     replayed !== undefined && replayed.state.historyCount >= count ? RecentBlocks.of(replayed.state) : undefined;
   if (recent !== undefined) {

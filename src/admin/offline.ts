@@ -8,7 +8,7 @@ import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { Progress } from "../ports.ts";
 import { isKronError } from "../primitives/errors.ts";
 import {
-  type DirectoryReading,
+  type DirectoryReadResult,
   historyOfFiles,
   type ReadDirectoryOptions,
   readDirectory,
@@ -27,7 +27,7 @@ export interface DirectoryOptions {
 }
 
 /** The contents of a data directory or PostgreSQL store, loaded without a running scheduler. */
-export interface Offline extends DirectoryReading {
+export interface Offline extends DirectoryReadResult {
   /** The full history, from both the journal and the history files. */
   readonly history: History;
   /** The data directory. For a store, a temporary directory that only has the downloaded snapshot. */
@@ -66,9 +66,9 @@ export async function replayDirectory(options: DirectoryOptions, watch: ReadDire
 }
 
 /** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
-function toOffline(options: DirectoryOptions, directory: DirectoryReading): Offline {
+function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): Offline {
   const { state, snapshot, reading } = directory;
-  const store = snapshot.file?.store;
+  const store = snapshot.file?.backend;
   // A restored directory has a snapshot but no segments until it's first started.
   if (store === undefined) checkHasJournal(options.dataDir, reading);
   return {

@@ -13,7 +13,7 @@ import type { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { IpcClient } from "../ipc/client.ts";
 import { PostgresLog } from "../postgres/postgres-log.ts";
-import { historyOfStore, readStoreState, type StoreReading, scanStoreLog } from "../postgres/read-store.ts";
+import { historyOfStore, readStoreState, type StoreReadResult, scanStoreLog } from "../postgres/read-store.ts";
 import { StoreNode } from "../postgres/store-node.ts";
 import { LeaderLease } from "../postgres/tables/leader-lease.ts";
 import { KronError } from "../primitives/errors.ts";
@@ -156,7 +156,7 @@ export class PostgresStorage implements Storage {
     return this.#node.close();
   }
 
-  #toOffline({ state, snapshot, snapshotDir, reading, hasLeader }: StoreReading): Offline {
+  #toOffline({ state, snapshot, snapshotDir, reading, hasLeader }: StoreReadResult): Offline {
     const clock = { nowMs: this.#options.nowMs };
     return {
       directory: snapshotDir,
@@ -166,7 +166,7 @@ export class PostgresStorage implements Storage {
       history: historyOfStore(this.#node.table, { state, retention: unlimitedRetention, clock }),
       recurrences: new Recurrences(systemZones()),
       runtime: presenceOf(state, hasLeader),
-      close: async () => snapshot.file?.store.close(),
+      close: async () => snapshot.file?.backend.close(),
     };
   }
 }

@@ -43,13 +43,13 @@ export class ClusteredJournal implements RuntimeJournal {
    * See `lockReplica` for errors.
    */
   static lock(settings: ClusterSettings, options: JournalOptions): LockedFiles<ClusteredJournal> {
-    const founder = { id: bootstrapNodeId, incarnation: options.random.bytes(incarnationBytes) };
+    const bootstrapNode = { id: bootstrapNodeId, incarnation: options.random.bytes(incarnationBytes) };
     let opened: ClusteredJournal | undefined;
     const onFailed = (error: KronError): void => {
       if (opened === undefined) throw error;
       opened.#fail(error);
     };
-    const locked = lockReplica({ ...options, founder, onFailed });
+    const locked = lockReplica({ ...options, bootstrapNode, onFailed });
     return {
       ...locked,
       recover: (base, replay) => {
@@ -97,7 +97,7 @@ export class ClusteredJournal implements RuntimeJournal {
   async begin({ engine, boot, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { clock, random, directory, disk } = this.#options;
     this.#fail = (error) => engine.logWriter.failed(error);
-    this.#offers = new SnapshotOffers({ directory, disk, clock, snapshots, store: snapshot.store });
+    this.#offers = new SnapshotOffers({ directory, disk, clock, snapshots, backend: snapshot.backend });
     const fetcher = new StateFetcher({
       directory,
       settings: this.#settings,
@@ -122,7 +122,7 @@ export class ClusteredJournal implements RuntimeJournal {
       logTimeMs: () => engine.data.atMs,
       roles: {
         leading: () => {
-          const fields = { ...this.logFields, term: engine.data.appliedTerm, interruptedRuns: engine.ownRunCount };
+          const fields = { ...this.logFields, term: engine.data.appliedTerm, interruptedRuns: engine.localRunCount };
           this.#settings.logger.info(fields, "This node is now the cluster leader and is running the timers");
           lead();
         },

@@ -240,7 +240,7 @@ interface SnapshotOffersContext {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
-  readonly store: SnapshotBackend;
+  readonly backend: SnapshotBackend;
   readonly snapshots: Pick<Checkpointer, "checkpoint" | "snapshotIndex">;
 }
 
@@ -295,12 +295,12 @@ export class SnapshotOffers implements SnapshotSource {
   }
 
   async #createOffer(): Promise<SnapshotOffer> {
-    const { directory, disk, store, snapshots } = this.#context;
+    const { directory, disk, backend, snapshots } = this.#context;
     await snapshots.checkpoint();
     // Retain the entries after this index from now on. The copy itself may turn out to be newer.
     this.#index = snapshots.snapshotIndex;
     const path = join(directory, offerName);
-    await store.copyTo(path);
+    await backend.copyTo(path);
     const file = disk.openRead(path);
     try {
       const bytes = disk.size(file);
@@ -308,7 +308,7 @@ export class SnapshotOffers implements SnapshotSource {
       if (hash === undefined) throw new KronError("KRON_SNAPSHOT_FAILED", "The snapshot copy is truncated");
       // Send the record of pruned history last, since more may be pruned during the transfer.
       const segments = listHistory(directory, disk).filter((name) => isHistoryName(name) && name !== droppedFileName);
-      return [offerName, bytes, hash, store.kind, [...segments, droppedFileName]];
+      return [offerName, bytes, hash, backend.kind, [...segments, droppedFileName]];
     } finally {
       disk.close(file);
     }

@@ -7,7 +7,7 @@ import type { LogLevel } from "../core/model/run-details.ts";
 import { type NotifyOptions, parseNotify } from "../core/options/notify-options.ts";
 import {
   bytesPerMiB,
-  codeName,
+  identityLabel,
   type NetworkAddress,
   optionError,
   parseAddress,
@@ -210,7 +210,7 @@ const minJournalBytes = 64 * 1024;
 const maxSegmentBytes = 1024 * bytesPerMiB;
 
 /** Validates the options and applies defaults. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`, naming the bad option. */
-export function parseKronOptions(options: KronOptions, labelFor = codeName): KronSettings {
+export function parseKronOptions(options: KronOptions, labelFor = identityLabel): KronSettings {
   const raw: RawOptions = validateOptions(options, "the Kron options", "", kronOptionNames);
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
   const store = "store" in raw ? parseExclusiveStore(raw) : undefined;

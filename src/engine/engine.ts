@@ -161,9 +161,9 @@ export class Engine implements LogWriterListener {
       logWriter: this.logWriter,
       results: this.results,
       clock: options.clock,
-      onCallbacks: (timerIndexes) => this.onRunnersChanged(timerIndexes),
-      onTasks: () => this.onTasksChanged(),
-      onCapacity: () => this.wakeSoon(),
+      onCallbacksChanged: (timerIndexes) => this.onRunnersChanged(timerIndexes),
+      onTasksChanged: () => this.onTasksChanged(),
+      onCapacityAvailable: () => this.wakeSoon(),
     });
     this.dispatcher = new Dispatcher({
       ...options,
@@ -231,7 +231,7 @@ export class Engine implements LogWriterListener {
   }
 
   /** The number of running runs that aren't leased to another process. A restart or failover would interrupt them. */
-  get ownRunCount(): number {
+  get localRunCount(): number {
     return this.data.runningCount - this.data.leasedCount;
   }
 
@@ -336,7 +336,7 @@ export class Engine implements LogWriterListener {
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
     const { data } = this;
     this.clockMonitor.begin(this.scheduler);
-    this.#stallWarnings.countFrom(this.clock.nowMs());
+    this.#stallWarnings.ignoreWaitsBefore(this.clock.nowMs());
     this.workerRegistry.start();
     this.apps.lead();
     for (const run of data.runs.values()) {
@@ -559,7 +559,7 @@ export class Engine implements LogWriterListener {
 
   /** Call when the runner gains or loses a task, or when its limits change. */
   onTasksChanged(): void {
-    this.scheduler.tasks.limits.changed();
+    this.scheduler.tasks.limits.invalidate();
     this.dispatcher.prefetch.releaseAll();
     this.wakeSoon();
   }
@@ -581,7 +581,7 @@ export class Engine implements LogWriterListener {
     )
       this.wakeSoon();
     if (this.data.format < maxFormat && this.isInService) this.#upgradeFormat(monotonicMs);
-    if (this.isInService) this.finishedTimers.followHistory();
+    if (this.isInService) this.finishedTimers.syncWithHistory();
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workerRegistry.expire(monotonicMs);
     this.#pump();
@@ -602,7 +602,7 @@ export class Engine implements LogWriterListener {
 
   #pump(): void {
     if (this.#state !== "following" && this.clockMonitor.check(this.scheduler))
-      this.#stallWarnings.countFrom(this.clock.nowMs());
+      this.#stallWarnings.ignoreWaitsBefore(this.clock.nowMs());
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     this.scheduler.pump(nowMs);

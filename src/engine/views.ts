@@ -82,7 +82,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
   const { name, tenant } = splitScopedId(data.timers.idOf(run.timerIndex) ?? "");
   const lease = workerRegistry.leases.get(run.id);
   const worker = lease === undefined ? undefined : data.workers.get(run.worker);
-  const notes = output.notesOf(run);
+  const notes = output.metadataOf(run);
   const remainingMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
   return {
     runId: formatRunId(run.id),

@@ -3,7 +3,7 @@
 import { assert } from "../primitives/assert.ts";
 import { codeOf, KronError } from "../primitives/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
-import { type ReportSnapshot, writeError } from "../snapshot/errors.ts";
+import { type ReportSnapshotNotice, writeError } from "../snapshot/errors.ts";
 import type { Archive } from "./archive.ts";
 import { type Block, deflateBlock } from "./block.ts";
 import type { History } from "./history.ts";
@@ -20,7 +20,7 @@ export class HistoryWriter implements CheckpointedHistory {
   onFull: () => void = () => undefined;
   readonly #history: History;
   readonly #archive: Archive;
-  readonly #report: ReportSnapshot;
+  readonly #report: ReportSnapshotNotice;
   /** The write in progress, if any. */
   #writing: Promise<void> | undefined;
   /** False while the archive's drop note is behind `History.note`. */
@@ -30,7 +30,7 @@ export class HistoryWriter implements CheckpointedHistory {
   #hasReportedDeadRuns = false;
   #isClosed = false;
 
-  constructor(history: History, report: ReportSnapshot) {
+  constructor(history: History, report: ReportSnapshotNotice) {
     this.#history = history;
     assert(history.archive !== undefined, "a history that is being written has an archive");
     this.#archive = history.archive;

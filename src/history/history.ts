@@ -15,7 +15,7 @@ import type {
 import { outcomeCode } from "../core/model/outcome.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
-import type { ReportSnapshot } from "../snapshot/errors.ts";
+import type { ReportSnapshotNotice } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive } from "./archive.ts";
@@ -41,7 +41,7 @@ export interface HistoryDeps {
   readonly retention: Retention;
   readonly clock: Pick<Clock, "nowMs">;
   /** Notified of missing rows, and of the first damaged block that a read skips. */
-  readonly report?: ReportSnapshot;
+  readonly report?: ReportSnapshotNotice;
 }
 
 /** One step of a scan through a series. */

@@ -54,11 +54,11 @@ export interface JournalOptions {
 export type Replay = (index: number, term: number, entry: Entry) => void;
 
 /**
- * A log that this process has locked but not yet read. The caller loads a snapshot that matches `found`, then calls `recover`. If either
+ * A log that this process has locked but not yet read. The caller loads a snapshot that matches `info`, then calls `recover`. If either
  * step fails, it must call `abandon`.
  */
 export interface LockedLog<Journal> {
-  readonly found: JournalInfo;
+  readonly info: JournalInfo;
   /** Passes every entry after `base` to `replay`, and returns the log, open for writing. */
   recover(base: Base | undefined, replay: Replay): Journal | Promise<Journal>;
   /** Releases the lock. May reject with the underlying reason that startup failed, if it discovers one. */
@@ -95,7 +95,7 @@ export function lockJournal(options: JournalOptions): LockedFiles<FileJournal> {
       throw error;
     }
   };
-  return { found: opening.found, recover, abandon: () => opening.abandon() };
+  return { info: opening.info, recover, abandon: () => opening.abandon() };
 }
 
 /**

@@ -29,7 +29,7 @@ interface OpeningContext extends RecoveryContext {
 /** A directory that has been locked but not yet recovered. */
 export class JournalOpening {
   readonly lock: DirectoryLock;
-  readonly found: JournalInfo;
+  readonly info: JournalInfo;
   readonly #context: OpeningContext;
 
   /** Locks and inspects the directory. On failure, releases the lock and throws the same errors as `lockJournal`. */
@@ -41,7 +41,7 @@ export class JournalOpening {
       prepareDirectory(directory, disk, context.report);
       lock = (context.acquireLock ?? acquireLock)(directory);
       if (context.isReplica !== true && disk.exists(join(directory, voteName))) throw clusteredError(directory);
-      this.found = readJournalInfo(directory, disk);
+      this.info = readJournalInfo(directory, disk);
       this.lock = lock;
     } catch (error) {
       lock?.release();
@@ -51,7 +51,7 @@ export class JournalOpening {
 
   /** Recovers the entries after `base`. The lock is still held afterward, even if this throws. */
   recover(base: Base | undefined, replay: OnSegmentEntry, index?: EntryIndex): RecoveredJournal {
-    const { firstIndex } = this.found;
+    const { firstIndex } = this.info;
     if (base === undefined && firstIndex > 1) throw missingSnapshotError(this.#context.directory, firstIndex);
     return recover(this.#context, base, replay, index);
   }

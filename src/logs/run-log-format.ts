@@ -15,24 +15,24 @@
 import { isNonNegativeInteger } from "../core/options/option-parser.ts";
 
 /** The byte that starts a marker line. */
-export const markByte = 0x1e;
+export const markerByte = 0x1e;
 
 /** A marker line. */
-export type RunLogMark =
+export type RunLogMarker =
   | { readonly kind: "attempt"; readonly attempt: number; readonly atMs: number }
   | { readonly kind: "truncated"; readonly maxBytes: number }
   | { readonly kind: "lost"; readonly bytes: number };
 
 /** The maximum length of a marker line. */
-export const maxMarkBytes = 128;
+export const maxMarkerBytes = 128;
 
 /** Encodes `mark` as a line. */
-export function encodeMark(mark: RunLogMark): Uint8Array {
+export function encodeMarker(mark: RunLogMarker): Uint8Array {
   return Buffer.from(`\u001e${JSON.stringify(fieldsOf(mark))}\n`, "latin1");
 }
 
 /** Decodes the text between 0x1E and the line feed. Returns undefined if it isn't a marker. */
-export function decodeMark(text: string): RunLogMark | undefined {
+export function decodeMarker(text: string): RunLogMarker | undefined {
   const fields = parseJsonObject(text);
   if (fields === undefined) return undefined;
   const { attempt, at, cut, lost } = fields;
@@ -41,7 +41,7 @@ export function decodeMark(text: string): RunLogMark | undefined {
   return isNonNegativeInteger(lost) ? { kind: "lost", bytes: lost } : undefined;
 }
 
-function fieldsOf(mark: RunLogMark): object {
+function fieldsOf(mark: RunLogMarker): object {
   if (mark.kind === "attempt") return { attempt: mark.attempt, at: mark.atMs };
   return mark.kind === "truncated" ? { cut: mark.maxBytes } : { lost: mark.bytes };
 }
@@ -59,7 +59,7 @@ function parseJsonObject(text: string): Readonly<Record<string, unknown>> | unde
 /** A chunk of output, or a marker. */
 export type RunLogPiece =
   | { readonly kind: "output"; readonly bytes: Uint8Array }
-  | { readonly kind: "mark"; readonly mark: RunLogMark };
+  | { readonly kind: "mark"; readonly mark: RunLogMarker };
 
 const lineFeed = 0x0a;
 
@@ -77,15 +77,17 @@ export class RunLogSplitter {
     let outputFrom = 0;
     let at = 0;
     while (at < bytes.length) {
-      const isMark = this.#isAtLineStart && bytes[at] === markByte;
+      const isMarker = this.#isAtLineStart && bytes[at] === markerByte;
       const end = bytes.indexOf(lineFeed, at);
-      if (isMark && end === -1 && bytes.length - at < maxMarkBytes) {
+      if (isMarker && end === -1 && bytes.length - at < maxMarkerBytes) {
         this.#pending = bytes.subarray(at);
         break;
       }
       const next = end === -1 ? bytes.length : end + 1;
       const mark =
-        isMark && end !== -1 && next - at <= maxMarkBytes ? decodeMark(bytes.toString("utf8", at + 1, end)) : undefined;
+        isMarker && end !== -1 && next - at <= maxMarkerBytes
+          ? decodeMarker(bytes.toString("utf8", at + 1, end))
+          : undefined;
       if (mark !== undefined) {
         if (at > outputFrom) pieces.push({ kind: "output", bytes: bytes.subarray(outputFrom, at) });
         pieces.push({ kind: "mark", mark });

@@ -66,7 +66,7 @@ export function* readRunLog(path: string): Generator<Uint8Array> {
 }
 
 /** Returns a run's last `lines` lines of output, from its final 64 KiB, with color codes stripped. Empty if there's no log. */
-export function lastLinesOf(path: string, lines: number): string[] {
+export function readLastLines(path: string, lines: number): string[] {
   const file = openLog(path);
   if (file === undefined) return [];
   try {

@@ -7,7 +7,7 @@ import { closeSync, constants, existsSync, fstatSync, mkdirSync, openSync, write
 import { basename, dirname } from "node:path";
 import type { OutputFile } from "../ports.ts";
 import { codeOf } from "../primitives/errors.ts";
-import { encodeMark, type RunLogMark } from "./run-log-format.ts";
+import { encodeMarker, type RunLogMarker } from "./run-log-format.ts";
 
 /** The file system calls that the writer makes. Tests replace them. */
 export interface AppendFiles {
@@ -91,14 +91,14 @@ export class RunLogWriter {
     try {
       const handle = this.#open();
       if (this.#isFull) return;
-      if (this.#lostBytes > 0) this.#writeMark(handle, { kind: "lost", bytes: this.#lostBytes });
+      if (this.#lostBytes > 0) this.#writeMarker(handle, { kind: "lost", bytes: this.#lostBytes });
       this.#lostBytes = 0;
       const remainingBytes = this.#file.maxBytes - this.#files.size(handle);
       const fitting = bytes.length <= remainingBytes ? bytes : bytes.subarray(0, Math.max(0, remainingBytes));
       while (written < fitting.length) written += this.#appendOutput(handle, fitting.subarray(written));
       if (fitting.length === bytes.length) return;
       this.#isFull = true;
-      this.#writeMark(handle, { kind: "truncated", maxBytes: this.#file.maxBytes });
+      this.#writeMarker(handle, { kind: "truncated", maxBytes: this.#file.maxBytes });
     } catch (error) {
       this.#lostBytes += bytes.length - written;
       this.#reportError(error);
@@ -128,13 +128,13 @@ export class RunLogWriter {
     // Earlier output may not end with a newline, so add one to be safe.
     this.#isAtLineStart = size === 0;
     const { attempt, startedAtMs } = this.#options;
-    this.#writeMark(handle, { kind: "attempt", attempt, atMs: startedAtMs });
+    this.#writeMarker(handle, { kind: "attempt", attempt, atMs: startedAtMs });
     this.#hasStarted = true;
     return handle;
   }
 
-  #writeMark(handle: number, mark: RunLogMark): void {
-    const line = encodeMark(mark);
+  #writeMarker(handle: number, mark: RunLogMarker): void {
+    const line = encodeMarker(mark);
     const bytes = this.#isAtLineStart ? line : Buffer.concat([Uint8Array.of(lineFeed), line]);
     for (let written = 0; written < bytes.length; ) written += this.#files.append(handle, bytes.subarray(written));
     this.#isAtLineStart = true;

@@ -126,7 +126,7 @@ export class PostgresJournal implements RuntimeJournal {
       }
       const { uuid, seq } = leaderTerm;
       return {
-        found: {
+        info: {
           uuid,
           firstIndex: (storedSnapshot?.seq ?? 0) + 1,
           durableIndex: seq,
@@ -201,7 +201,7 @@ export class PostgresJournal implements RuntimeJournal {
 
   async begin({ engine, boot, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { table, options, leaderTerm } = this.#opened;
-    this.#backend = snapshot.store;
+    this.#backend = snapshot.backend;
     this.#recheckSnapshot = () => snapshots.onApplied();
     this.lease.onLost(() => engine.step("yield"));
     const log = new PostgresLog({

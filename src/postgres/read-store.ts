@@ -21,7 +21,7 @@ import { type OnEntry, readLog } from "./tables/read-log.ts";
 import { downloadSnapshot, findSnapshot } from "./tables/snapshots.ts";
 
 /** The store as of its last entry. */
-export interface StoreReading {
+export interface StoreReadResult {
   readonly state: State;
   /** The snapshot that the replay started from. The caller closes its file. */
   readonly snapshot: LoadedSnapshot;
@@ -36,7 +36,7 @@ export interface StoreReading {
  * Loads the latest snapshot, and passes each later entry to the function that `createReplay` returns. Rejects with `KRON_STORE_FAILED`,
  * `KRON_SNAPSHOT_CORRUPT` and `KRON_JOURNAL_CORRUPT`.
  */
-export async function readStoreState(node: StoreNode, createReplay = replayWithHistory): Promise<StoreReading> {
+export async function readStoreState(node: StoreNode, createReplay = replayWithHistory): Promise<StoreReadResult> {
   const { table } = node;
   const { uuid, hasLeader } = await table.head();
   return inReadTransaction(table, async (query) => {
@@ -57,7 +57,7 @@ export async function readStoreState(node: StoreNode, createReplay = replayWithH
       const reading = { verdict: { kind: "clean" }, skipped: undefined, uuid, ...range, ...size } as const;
       return { state, snapshot, snapshotDir, reading, hasLeader };
     } catch (error) {
-      await snapshot.file?.store.close();
+      await snapshot.file?.backend.close();
       throw error;
     }
   });

@@ -17,7 +17,7 @@ import type { Clock, Logger } from "../ports.ts";
 import { openBackend } from "../snapshot/backends/open-backend.ts";
 import { loadState } from "../snapshot/choose-snapshot.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
-import { storedCounts } from "./tables/history-table.ts";
+import { readLastSeqs } from "./tables/history-table.ts";
 import type { LogTable } from "./tables/log-table.ts";
 import { type LogCursor, type OnEntry, readLog } from "./tables/read-log.ts";
 import { downloadSnapshot, findSnapshot, type StoredSnapshot } from "./tables/snapshots.ts";
@@ -86,7 +86,7 @@ export class Standby {
   }
 
   /** How long to hold back so that the standby can become leader first. Applies only once, because the standby may have exited. */
-  waitMs(): number {
+  takeHeadStartMs(): number {
     const hasOtherStandby = this.#hasOtherStandby;
     this.#hasOtherStandby = false;
     return hasOtherStandby ? headStartMs : 0;
@@ -146,7 +146,7 @@ export class Standby {
       if (!(await this.#isStandby())) return undefined;
       if (recent.waiting.length === 0) continue;
       // If this process becomes the leader, it should only write history that the current leader hasn't.
-      const lastSeqs = await storedCounts(table);
+      const lastSeqs = await readLastSeqs(table);
       recent.remove(({ header }) => header.lastN <= (lastSeqs.get(header.series) ?? 0));
     }
   }

@@ -53,7 +53,7 @@ export interface StoreNodeDeps {
 
 /** How another thread can reach the leader. Plain data, so it can be cloned. */
 export interface LeaderRoute {
-  readonly owner: NetworkAddress;
+  readonly leaderAddress: NetworkAddress;
   readonly secret: Uint8Array;
   /** How to look up a later leader's address. Undefined if only this thread can connect to the database. */
   readonly lookup: (ThreadConnection & { readonly text: string }) | undefined;
@@ -283,7 +283,7 @@ export class StoreNode {
     const { database, schema } = this.table;
     const connection = database.forThread();
     const lookup = connection && { ...connection, text: `select address from "${schema}".head` };
-    return { socket, owner: { host, port }, secret: this.#secret, lookup };
+    return { socket, leaderAddress: { host, port }, secret: this.#secret, lookup };
   }
 
   /** Polls the database while `socket` is open, and destroys it once the leader of `epoch` has lost its lease or been replaced. */

@@ -94,14 +94,14 @@ async function connect(route: Route): Promise<IpcClient> {
 }
 
 /** The leader may have changed while the main thread was blocked. Falls back to the last known one if the database is unreachable. */
-async function findLeader({ owner, lookup }: LeaderRoute): Promise<NetworkAddress> {
-  if (lookup === undefined) return owner;
+async function findLeader({ leaderAddress, lookup }: LeaderRoute): Promise<NetworkAddress> {
+  if (lookup === undefined) return leaderAddress;
   const pool = openPool(lookup, lookupTimeouts);
   try {
     const { host, port } = JSON.parse(String((await pool.query(lookup.text)).rows[0]?.address));
     return { host, port };
   } catch {
-    return owner;
+    return leaderAddress;
   } finally {
     pool.end().catch(ignore);
   }

@@ -291,7 +291,7 @@ export class Lifecycle {
           if (isKronError(error, "KRON_DIR_LOCKED")) this.#canLead = true;
           if (attachModule === undefined || !(shouldResend || attachModule.isLeaderGone(error))) throw error;
           // The other process has exited, as happens during a deployment. Join its successor, or become the leader.
-          await attachModule.pauseBeforeAttaching(this.#startAbort.signal);
+          await attachModule.backOffBeforeAttaching(this.#startAbort.signal);
         }
       }
     } catch (error) {

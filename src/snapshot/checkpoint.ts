@@ -71,11 +71,11 @@ interface FrozenState {
  * the journal, or the history, in which case the changes stay dirty for the next attempt.
  */
 export async function writeCheckpoint(context: CheckpointContext, serial: number): Promise<SnapshotMeta> {
-  const { state, store, clock } = context;
+  const { state, store: backend, clock } = context;
   const slice = new TimeSlice(clock);
   let frozen: FrozenState | undefined;
   try {
-    await store.write(async (batch) => {
+    await backend.write(async (batch) => {
       const pages = new PageWriter(state, batch, new RunBacklogs(context.maxInlineRuns));
       frozen = freeze(context, serial, pages);
       writeWork(batch, frozen.work);

@@ -17,7 +17,7 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { lazily } from "../system/process/package-files.ts";
 import { maxWaitMs } from "../system/system.ts";
 import type { CheckpointedHistory } from "./checkpoint.ts";
-import type { ReportSnapshot } from "./errors.ts";
+import type { ReportSnapshotNotice } from "./errors.ts";
 
 const loadCheckpointWriter = lazily(() => import("./checkpoint.ts"));
 
@@ -38,14 +38,14 @@ export interface CheckpointedJournal {
 /** Dependencies of `Checkpointer`. */
 export interface CheckpointerContext {
   readonly state: State;
-  readonly store: SnapshotBackend;
+  readonly backend: SnapshotBackend;
   readonly journal: CheckpointedJournal;
   readonly clock: Clock;
   readonly history?: CheckpointedHistory | undefined;
   readonly triggers: CheckpointTriggers;
   /** Returns the older generation's path for a backend kind. */
   olderPath(kind: SnapshotBackend["kind"]): string;
-  readonly report: ReportSnapshot;
+  readonly report: ReportSnapshotNotice;
   /** See `CheckpointContext`. */
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
@@ -255,12 +255,12 @@ export class Checkpointer {
   async #write(isCompacting: boolean): Promise<void> {
     this.#cancelWake?.();
     this.#cancelWake = undefined;
-    const { state, store, journal, clock, history, triggers, progress, logger } = this.#context;
+    const { state, backend, journal, clock, history, triggers, progress, logger } = this.#context;
     const startedAtMs = clock.monotonicMs();
     const bytes = journal.writtenBytes;
     const context = {
       state,
-      store,
+      store: backend,
       clock,
       history,
       uuid: journal.uuid,
@@ -274,7 +274,7 @@ export class Checkpointer {
     const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#pruneHistory());
     const tookMs = Math.round(clock.monotonicMs() - startedAtMs);
     const entries = meta.appliedIndex - this.#lastIndex;
-    logger?.debug({ snapshotIndex: meta.appliedIndex, entries, bytes: store.bytes, tookMs }, "Wrote a checkpoint");
+    logger?.debug({ snapshotIndex: meta.appliedIndex, entries, bytes: backend.bytes, tookMs }, "Wrote a checkpoint");
     this.#serial = meta.serial;
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
@@ -286,9 +286,9 @@ export class Checkpointer {
     this.#needsNewCopy = false;
     const isCopyRequired = isCompacting || needsNewCopy || journal.isCopyDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.
-    if (!isCopyRequired && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
+    if (!isCopyRequired && journal.sealedBytes < Math.max(triggers.bytes, backend.bytes)) return;
     progress?.begin("copying the snapshot", "bytes");
-    await store.copyTo(this.#context.olderPath(store.kind));
+    await backend.copyTo(this.#context.olderPath(backend.kind));
     logger?.debug(
       { snapshotIndex: meta.appliedIndex },
       "Copied the snapshot so that older journal entries can be dropped",

@@ -37,7 +37,7 @@ export type SnapshotNotice =
   | { readonly kind: "checkpoint-failed"; readonly cause: unknown };
 
 /** Receives notices. Must not throw. */
-export type ReportSnapshot = (notice: SnapshotNotice) => void;
+export type ReportSnapshotNotice = (notice: SnapshotNotice) => void;
 
 const corruptHint = "Run `kron doctor`. The older snapshot or a backup may still have this data";
 

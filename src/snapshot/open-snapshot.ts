@@ -10,7 +10,7 @@ import { lazily } from "../system/process/package-files.ts";
 import { type BackendPreference, openBackend, openSnapshotBackend } from "./backends/open-backend.ts";
 import { backendKinds, olderSnapshotPath, quarantine, snapshotPath } from "./backends/snapshot-files.ts";
 import { chooseGeneration, type JournalSummary, type LoadedState, loadState } from "./choose-snapshot.ts";
-import type { ReportSnapshot } from "./errors.ts";
+import type { ReportSnapshotNotice } from "./errors.ts";
 import { readMeta } from "./load.ts";
 
 /** Only needed when the newest snapshot is unusable. */
@@ -24,12 +24,12 @@ export interface SnapshotContext {
   readonly preference: BackendPreference;
   /** Defaults to `State`'s own limits. */
   readonly limits?: StateLimits | undefined;
-  readonly report: ReportSnapshot;
+  readonly report: ReportSnapshotNotice;
 }
 
 /** A loaded snapshot, open for further checkpoints. */
 export interface OpenedSnapshot {
-  readonly store: SnapshotBackend;
+  readonly backend: SnapshotBackend;
   readonly state: State;
   /** The position that the journal must continue from. Undefined if there's no snapshot yet. */
   readonly base: { readonly index: number; readonly term: number; readonly uuid: Uint8Array } | undefined;
@@ -52,12 +52,12 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalSum
     disk,
     newest: async () => {
       const opened = await open(context, journal);
-      return { opened, base: opened.base, close: () => opened.store.close() };
+      return { opened, base: opened.base, close: () => opened.backend.close() };
     },
     older: async (kind: SnapshotBackend["kind"]) => {
       const { baseOf, readOlder } = await loadSnapshotReader();
       const older = await readOlder({ directory, disk, clock, limits }, kind, journal);
-      await older?.file?.store.close();
+      await older?.file?.backend.close();
       return older && { opened: kind, base: baseOf(older), close: () => undefined };
     },
   };
@@ -84,7 +84,7 @@ async function restoreOlder(context: SnapshotContext, kind: SnapshotBackend["kin
 
 async function open(context: SnapshotContext, journal: JournalSummary): Promise<OpenedSnapshot> {
   const { directory, disk, clock, preference, limits, report } = context;
-  const store = await openSnapshotBackend(directory, {
+  const backend = await openSnapshotBackend(directory, {
     disk,
     clock,
     preference,
@@ -92,18 +92,18 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });
   try {
-    return toOpenedSnapshot(store, loadState(store, limits, journal));
+    return toOpenedSnapshot(backend, loadState(backend, limits, journal));
   } catch (error) {
-    await store.close();
+    await backend.close();
     throw error;
   }
 }
 
-function toOpenedSnapshot(store: SnapshotBackend, { state, meta }: LoadedState): OpenedSnapshot {
+function toOpenedSnapshot(backend: SnapshotBackend, { state, meta }: LoadedState): OpenedSnapshot {
   if (meta === undefined)
-    return { store, state, base: undefined, serial: 0, members: undefined, index: 0, recordCount: 0 };
+    return { backend, state, base: undefined, serial: 0, members: undefined, index: 0, recordCount: 0 };
   const { appliedIndex: index, appliedTerm: term, uuid, serial, recordCount, members } = meta;
-  return { store, state, base: { index, term, uuid }, serial, members, index, recordCount };
+  return { backend, state, base: { index, term, uuid }, serial, members, index, recordCount };
 }
 
 function quarantineNewest(context: SnapshotContext, cause: unknown, rebuiltFrom: "older-snapshot" | "journal"): void {

@@ -23,7 +23,7 @@ export interface ReadSnapshotOptions {
 
 /** An open snapshot file and its metadata. */
 export interface SnapshotFile {
-  readonly store: SnapshotBackend;
+  readonly backend: SnapshotBackend;
   readonly generation: "newest" | "older";
   readonly meta: SnapshotMeta;
 }
@@ -32,7 +32,7 @@ export interface SnapshotFile {
 export interface LoadedSnapshot {
   /** Empty if there's no usable snapshot. */
   readonly state: State;
-  /** The file that the state came from. The caller must close its `store`. */
+  /** The file that the state came from. The caller must close its `backend`. */
   readonly file: SnapshotFile | undefined;
   /** Why the newest snapshot wasn't used. Undefined if it was, or if there's no snapshot at all. */
   readonly cause: unknown;
@@ -44,12 +44,12 @@ export interface LoadedSnapshot {
  */
 export async function readSnapshot(context: ReadSnapshotOptions, journal: JournalSummary): Promise<LoadedSnapshot> {
   const readNewest = async (): Promise<LoadedSnapshot> => {
-    const store = await openNewest(context.directory, {
+    const backend = await openNewest(context.directory, {
       disk: context.disk,
       recency: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
       open: (path, kind) => openForReading(path, kind, context),
     });
-    return await load(store, "newest", context, journal);
+    return await load(backend, "newest", context, journal);
   };
   const choice = await chooseGeneration(
     {
@@ -68,7 +68,7 @@ export async function readSnapshot(context: ReadSnapshotOptions, journal: Journa
 }
 
 function generationOf(opened: LoadedSnapshot): Generation<LoadedSnapshot> {
-  return { opened, base: baseOf(opened), close: () => opened.file?.store.close() };
+  return { opened, base: baseOf(opened), close: () => opened.file?.backend.close() };
 }
 
 /** Returns the position that the journal continues from, or undefined if there's no snapshot. */
@@ -96,26 +96,26 @@ export async function readOlder(
   if (!context.disk.exists(path)) return undefined;
   const older = await load(await openForReading(path, kind, context), "older", context, journal);
   if (isContinuedBy(older.file?.meta, journal)) return older;
-  await older.file?.store.close();
+  await older.file?.backend.close();
   return undefined;
 }
 
-/** Loads the state from `store`. Closes it if it's empty or loading fails. */
+/** Loads the state from `backend`. Closes it if it's empty or loading fails. */
 async function load(
-  store: SnapshotBackend | undefined,
+  backend: SnapshotBackend | undefined,
   generation: SnapshotFile["generation"],
   { limits }: ReadSnapshotOptions,
   journal: JournalSummary,
 ): Promise<LoadedSnapshot> {
   try {
-    const { state, meta } = loadState(store, limits, journal);
-    if (store !== undefined && meta !== undefined) {
-      return { state, file: { store, generation, meta }, cause: undefined };
+    const { state, meta } = loadState(backend, limits, journal);
+    if (backend !== undefined && meta !== undefined) {
+      return { state, file: { backend, generation, meta }, cause: undefined };
     }
-    await store?.close();
+    await backend?.close();
     return { state, file: undefined, cause: undefined };
   } catch (error) {
-    await store?.close();
+    await backend?.close();
     throw error;
   }
 }

@@ -83,7 +83,7 @@ export class Tui {
     this.#model = model;
     for (const effect of effects) this.#runEffect(effect);
     if (!isChanged || this.#isStopped) return;
-    this.#poller.want(subscriptionsFor(model));
+    this.#poller.subscribe(subscriptionsFor(model));
     this.#scheduleRender(isFirst ? 0 : delayMs);
   }
 

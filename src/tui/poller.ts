@@ -58,10 +58,10 @@ export class Poller {
   }
 
   /** Sets the queries to poll. */
-  want(subscriptions: Subscriptions): void {
+  subscribe(subscriptions: Subscriptions): void {
     this.#subscriptions = subscriptions;
     if (this.#source === undefined) return;
-    for (const [name, poll] of this.#polls) poll.want(subscriptions[name]);
+    for (const [name, poll] of this.#polls) poll.subscribe(subscriptions[name]);
     this.#subscribeToEvents(subscriptions.events);
   }
 
@@ -100,7 +100,7 @@ export class Poller {
     void this.#readStats(source, this.#streams.signal);
     if (isLive) dispatch({ kind: "connected" });
     else this.#reportOffline();
-    this.want(this.#subscriptions);
+    this.subscribe(this.#subscriptions);
   }
 
   #reportOffline(): void {
@@ -113,7 +113,7 @@ export class Poller {
     this.#source = undefined;
     this.#stopStreams();
     if (this.#isStopped) return;
-    this.#options.dispatch({ kind: "lost", why: reason });
+    this.#options.dispatch({ kind: "lost", reason });
     this.#retryLater();
   }
 
@@ -135,7 +135,7 @@ export class Poller {
       else this.#onConnected(source);
     } catch (error) {
       if (this.#isStopped) return;
-      if (this.#source === undefined) this.#options.dispatch({ kind: "lost", why: messageOf(error) });
+      if (this.#source === undefined) this.#options.dispatch({ kind: "lost", reason: messageOf(error) });
       else this.#reportOffline();
       this.#retryLater();
     }
@@ -161,13 +161,13 @@ export class Poller {
     if (source === undefined) return 0;
     try {
       const response = await source.query(name, query as never, signal);
-      dispatch({ kind: name, query, answer: response } as ResponseEvent);
+      dispatch({ kind: name, query, response } as ResponseEvent);
       return "scanMs" in response ? response.scanMs : 0;
     } catch (error) {
       if (this.#source === source && codeOf(error) !== "KRON_CANCELLED") {
         const reason = messageOf(error);
         dispatch(
-          name === "detail" ? { kind: "noDetail", id: query as string, why: reason } : { kind: "failed", text: reason },
+          name === "detail" ? { kind: "noDetail", id: query as string, reason } : { kind: "failed", text: reason },
         );
       }
       return 0;
@@ -279,7 +279,7 @@ class Poll {
   }
 
   /** Sets the query, or stops polling if it's undefined. */
-  want(query: unknown): void {
+  subscribe(query: unknown): void {
     const key = query === undefined ? "" : JSON.stringify(query);
     this.#query = query;
     if (key === this.#key) return;

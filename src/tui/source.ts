@@ -163,7 +163,7 @@ export interface SearchResults {
   /** Why finished runs may be missing from the results. */
   readonly gap?: "damaged" | "pruned";
   /** The error message if the search query is invalid. */
-  readonly trouble?: string;
+  readonly error?: string;
 }
 
 /** A run or job that matched a search. */

@@ -9,7 +9,7 @@ import { kronAsync } from "../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import type { Kron, TenantTimers } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
@@ -25,7 +25,7 @@ type Transport = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "ru
 
 test.before(async () => {
   await rig.start();
-  attached = make({ dataDir });
+  attached = createKron({ dataDir });
   await attached.start({ attach: true });
 });
 test.after(async () => {
@@ -98,7 +98,7 @@ test("every transport returns the same timers, runs and history", async () => {
   using root = new Client(rig.address, { token: adminToken });
   using acme = new Client(rig.address, { token: adminToken, tenant: "acme" });
   const expected = [await queryAll(attached), await queryAll(attached.tenant("acme"))] as const;
-  const [own, { timers, runs, each }] = expected;
+  const [defaultTenant, { timers, runs, each }] = expected;
   equal(
     timers.map(({ id, tenant, state, payload }) => [id, tenant, state, payload]),
     [
@@ -108,21 +108,21 @@ test("every transport returns the same timers, runs and history", async () => {
     ],
   );
   equal(
-    own.found.map((items) => items.map(({ timerId }) => timerId).join()),
+    defaultTenant.found.map((items) => items.map(({ timerId }) => timerId).join()),
     ["later,fails", "fails", "null"],
   );
-  equal(own.tagged, [2, 1]);
+  equal(defaultTenant.tagged, [2, 1]);
   equal([runs[0]?.failures[0]?.workerId, (timers[0]?.options.retry || undefined)?.base], ["w", "1h 30m"]);
   is(JSON.stringify(each).includes('"result":null,"workerId":"w"'), true);
   equal([await queryAll(root), await queryAll(acme)], expected, "over HTTP");
-  const all = [...timers, ...own.timers];
+  const all = [...timers, ...defaultTenant.timers];
   equal(await root.list({ allTenants: true }), all, "across all tenants");
   equal(listed, JSON.parse(JSON.stringify(all, (_, value) => value ?? null)), "through the CLI");
 
   const copy = freshDirectory();
   await attached.checkpoint();
   cpSync(dataDir, copy, { recursive: true, filter: (path) => !/\.(sock|lock|service)$/.test(path) });
-  const kron = make({ dataDir: copy });
+  const kron = createKron({ dataDir: copy });
   equal([await queryAll(kron), await queryAll(kron.tenant("acme"))], expected, "offline");
   await kron.start();
   equal([await queryAll(kron), await queryAll(kron.tenant("acme"))], expected, "in-process");
@@ -134,7 +134,7 @@ test("records a run's process, log lines, progress and initiator wherever it exe
     log.info("skipped line 17", { token: "hidden", at: new Date(0) });
     progress(1, "all");
   };
-  const embedded = make();
+  const embedded = createKron();
   await embedded.start();
   const worker = new Worker(rig.address, { token: adminToken, logger: quiet }).task("remote", handler);
   const working = worker.run();
@@ -162,7 +162,7 @@ test("records a run's process, log lines, progress and initiator wherever it exe
 });
 
 test("update() changes only the given options on every transport", async () => {
-  const embedded = make();
+  const embedded = createKron();
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "client" });
   const transports = [embedded, embedded.tenant("own"), attached.tenant("socket"), client];
@@ -197,7 +197,7 @@ test("update() changes only the given options on every transport", async () => {
 });
 
 test("changeSelection() affects only the caller's tenant on every transport", async () => {
-  const embedded = make();
+  const embedded = createKron();
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "many" });
   using root = new Client(rig.address, { token: adminToken });
@@ -234,7 +234,7 @@ test("changeSelection() affects only the caller's tenant on every transport", as
 });
 
 test("update() preserves a timer's callback and secrets", async () => {
-  const embedded = make({ timezone: "Europe/Rome" });
+  const embedded = createKron({ timezone: "Europe/Rome" });
   await embedded.start();
   for (const kron of [embedded, attached]) {
     await kron.schedule("own", { every: "1h" }, ({ payload }) => payload);
@@ -250,7 +250,7 @@ test("update() preserves a timer's callback and secrets", async () => {
 });
 
 test("the kron: ID prefix is reserved on every transport", async () => {
-  const embedded = make();
+  const embedded = createKron();
   const id = "kron:dead:run_0000000100";
   is(await codeOf(() => embedded.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
   await embedded.start();

@@ -17,19 +17,19 @@ export function allCommands(program: KronCommand = createProgram()): Map<string,
 /** Returns the path of the command that `words` resolves to. Throws the same usage errors as the CLI. */
 export function resolveCommand(words: readonly string[]): string {
   const program = createProgram();
-  let reached: KronCommand | undefined;
+  let resolved: KronCommand | undefined;
   for (const command of allCommands(program).values()) {
     command.configureOutput({ writeErr: () => undefined, outputError: () => undefined });
     // Command groups get no action, so they still require a subcommand.
     const isGroup = command.commands.length > 0 && command.registeredArguments.length === 0;
     if (isGroup) continue;
     command.action((...args: unknown[]) => {
-      reached = args.at(-1) as KronCommand;
+      resolved = args.at(-1) as KronCommand;
     });
   }
   program.parse(words, { from: "user" });
-  if (reached === undefined) throw new Error(`"${words.join(" ")}" didn't resolve to a command`);
-  return reached.path;
+  if (resolved === undefined) throw new Error(`"${words.join(" ")}" didn't resolve to a command`);
+  return resolved.path;
 }
 
 /** Splits a shell line into commands and their words. Splits on pipes, drops redirections, and removes quotes. */

@@ -17,8 +17,17 @@ const test = suite("shell completion");
 const home = scratchDirectory();
 const dataDir = join(home, "a data dir");
 const tools = join(home, "bin");
-const oddIds = ['it\'s $HOME "x" `y`', "a b", "back\\slash", "star*?", "semi;colon&more", "(paren)", "ünï✓", "-dash"];
-const ids = ["nightly", "nightly-report", "reports:daily", "reports:weekly", ...oddIds];
+const specialIds = [
+  'it\'s $HOME "x" `y`',
+  "a b",
+  "back\\slash",
+  "star*?",
+  "semi;colon&more",
+  "(paren)",
+  "ünï✓",
+  "-dash",
+];
+const ids = ["nightly", "nightly-report", "reports:daily", "reports:weekly", ...specialIds];
 const env: Record<string, string> = {
   HOME: home,
   KRON_HOME: dataDir,
@@ -38,10 +47,10 @@ test.before(async () => {
     assert.equal([exitCode, stderr], [0, ""]);
     writeFileSync(join(home, `kron.${shell}`), stdout);
   }
-  const kronOfIds = new Kron({ dataDir, logger: quiet });
-  for (const id of ids) await kronOfIds.schedule(id, { every: "1h" }, () => undefined);
-  await kronOfIds.start();
-  await kronOfIds.shutdown();
+  const seeder = new Kron({ dataDir, logger: quiet });
+  for (const id of ids) await seeder.schedule(id, { every: "1h" }, () => undefined);
+  await seeder.start();
+  await seeder.shutdown();
 });
 
 test.after(async () => await runtime?.kill());
@@ -50,7 +59,7 @@ function hasShell(name: string): boolean {
   return spawnSync(name, ["-c", "exit 0"], { stdio: "ignore" }).status === 0;
 }
 
-function inShell(name: string, title: string, body: () => void | Promise<void>, needs = true): void {
+function shellTest(name: string, title: string, body: () => void | Promise<void>, needs = true): void {
   if (hasShell(name) && needs) test(`${name} ${title}`, body);
   else test.skip(`${name} ${title}`, `${needs ? name : "tmux"} is not installed`);
 }
@@ -113,7 +122,7 @@ const cases: readonly Case[] = [
   ["kron job frobnicate ", []],
 ];
 
-inShell("bash", "completes commands, options, option values, and IDs", () =>
+shellTest("bash", "completes commands, options, option values, and IDs", () =>
   expectCompletions(bashCompletions, [
     ...cases,
     // bash starts a new word after the equals sign.
@@ -122,7 +131,7 @@ inShell("bash", "completes commands, options, option values, and IDs", () =>
   ]),
 );
 
-inShell("bash", "matches quoted IDs and keeps the word's quoting style", () =>
+shellTest("bash", "matches quoted IDs and keeps the word's quoting style", () =>
   expectCompletions(bashCompletions, [
     ["kron timer status it", ['it\\\'s\\ \\$HOME\\ \\"x\\"\\ \\`y\\`']],
     ["kron timer status 'it", ["it'\\''s $HOME \"x\" `y`"]],
@@ -157,7 +166,7 @@ function fishCompletions(lines: readonly string[]): string[][] {
   );
 }
 
-inShell("fish", "completes commands, options, option values, and IDs", () =>
+shellTest("fish", "completes commands, options, option values, and IDs", () =>
   expectCompletions(fishCompletions, [
     ...cases,
     ["kron timer list --state=dea", ["--state=dead"]],
@@ -219,7 +228,7 @@ async function typeInto(shell: string, args: readonly string[], setup: string): 
   }
 }
 
-inShell(
+shellTest(
   "bash",
   "completes in a terminal",
   () =>
@@ -231,7 +240,7 @@ inShell(
   hasTmux(),
 );
 
-inShell(
+shellTest(
   "zsh",
   "completes in a terminal",
   () =>
@@ -243,7 +252,7 @@ inShell(
   hasTmux(),
 );
 
-inShell(
+shellTest(
   "fish",
   "completes in a terminal",
   () =>
@@ -268,12 +277,12 @@ test("never prints errors or modifies the data directory, even for invalid input
     assert.equal([exitCode, stderr], [0, ""], args.join(" "));
     return stdout.split("\n").filter((line) => line !== "");
   };
-  const at = ["--data-dir", dataDir];
-  assert.equal(completions("timer", "status", ...at, "nightly-"), ["timers", "nightly-report\tscheduled"]);
-  assert.equal(completions("run", "list", ...at, "--timer", "-"), ["timers", "-dash\tscheduled"]);
-  assert.equal(completions("run", "cancel", ...at, ""), ["runs"]);
-  assert.equal(completions("run", "logs", "nightly", ...at, "--run", ""), ["logs"]);
-  assert.equal(completions("timer", "frobnicate", ...at, ""), ["anything"]);
+  const dataDirArgs = ["--data-dir", dataDir];
+  assert.equal(completions("timer", "status", ...dataDirArgs, "nightly-"), ["timers", "nightly-report\tscheduled"]);
+  assert.equal(completions("run", "list", ...dataDirArgs, "--timer", "-"), ["timers", "-dash\tscheduled"]);
+  assert.equal(completions("run", "cancel", ...dataDirArgs, ""), ["runs"]);
+  assert.equal(completions("run", "logs", "nightly", ...dataDirArgs, "--run", ""), ["logs"]);
+  assert.equal(completions("timer", "frobnicate", ...dataDirArgs, ""), ["anything"]);
   assert.equal(completions("timer", "status", "--data-dir", join(home, "nowhere"), ""), ["timers"]);
   assert.equal(completions("timer", "status", `--data-dir=${programPath}`, ""), ["timers"]);
   assert.equal(completions("timer", "add", "x", "--every", "1h", "--", "ba"), ["files"]);

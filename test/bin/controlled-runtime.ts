@@ -25,10 +25,10 @@ runtime.task("fail", () => {
   throw new NonRetriableError("boom");
 });
 await runtime.start();
-const more = Array.from({ length: Number(count) }, (_, i) => {
+const extraTimers = Array.from({ length: Number(count) }, (_, i) => {
   return runtime.schedule(`t-${String(i).padStart(6, "0")}`, { every: "5h", payload: { i } }, () => undefined);
 });
-await Promise.all(more);
+await Promise.all(extraTimers);
 runtime.on("shutdown", ({ drainMs }) => {
   process.stdout.write(`shutdown ${drainMs}\n`);
   // With stdin closed, only the runtime keeps the process alive.

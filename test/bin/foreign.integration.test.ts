@@ -15,15 +15,15 @@ const rejectionCodes = ["KRON_SNAPSHOT_FOREIGN", "KRON_JOURNAL_CORRUPT"];
 const names = { lmdb: "kron.snapshot", file: "kron.snapshot.pages" } as const;
 const directories = new Map<string, string>();
 
-function runtime(dataDir: string, options: KronOptions = {}): Kron {
+function createKron(dataDir: string, options: KronOptions = {}): Kron {
   return new Kron({ dataDir, logger: quiet, segmentSize: 65_536, checkpoint: { size: 65_536 }, ...options });
 }
 
-async function addTimers(kron_: Kron, prefix: string, count: number, mark = ""): Promise<void> {
+async function addTimers(instance: Kron, prefix: string, count: number, mark = ""): Promise<void> {
   for (let from = 0; from < count; from += 100) {
     const ids = Array.from({ length: 100 }, (_, n) => `${prefix}-${from + n}`);
     await Promise.all(
-      ids.map((id) => kron_.schedule(id, { every: "1h", payload: `${mark} ${"x".repeat(200)}` }, () => undefined)),
+      ids.map((id) => instance.schedule(id, { every: "1h", payload: `${mark} ${"x".repeat(200)}` }, () => undefined)),
     );
   }
 }
@@ -32,7 +32,7 @@ async function addTimers(kron_: Kron, prefix: string, count: number, mark = ""):
 async function fullDirectory(kind: SnapshotKind, name: string): Promise<string> {
   const written = join(scratchDirectory(), "data");
   const dataDir = join(scratchDirectory(), "data");
-  const first = runtime(written, { snapshot: kind });
+  const first = createKron(written, { snapshot: kind });
   await first.start();
   // Overwrite the same timers, growing the journal but not the snapshot, until Kron writes the older generation.
   for (let round = 0; round < 10 && !existsSync(join(written, `${names[kind]}.1`)); round++) {
@@ -41,18 +41,18 @@ async function fullDirectory(kind: SnapshotKind, name: string): Promise<string> 
   }
   await first.shutdown();
   // Disable automatic checkpoints, so the segments after the last one are retained.
-  const second = runtime(written, { snapshot: kind, checkpoint: { size: 2 ** 30 } });
+  const second = createKron(written, { snapshot: kind, checkpoint: { size: 2 ** 30 } });
   await second.start();
   await addTimers(second, `${name}-two`, 200);
   await second.checkpoint();
   await addTimers(second, `${name}-three`, 300);
   copyDirectory(written, dataDir);
   await second.shutdown();
-  const found = readdirSync(dataDir);
-  for (const wanted of [names[kind], `${names[kind]}.1`, "kron.aof", "kron.sync"]) {
-    assert.ok(found.includes(wanted), `${wanted} in ${found.join(" ")}`);
+  const fileNames = readdirSync(dataDir);
+  for (const requiredName of [names[kind], `${names[kind]}.1`, "kron.aof", "kron.sync"]) {
+    assert.ok(fileNames.includes(requiredName), `${requiredName} in ${fileNames.join(" ")}`);
   }
-  assert.ok(sealedOf(dataDir).length >= 2, found.join(" "));
+  assert.ok(sealedOf(dataDir).length >= 2, fileNames.join(" "));
   return dataDir;
 }
 
@@ -71,7 +71,7 @@ function copyOf(kind: SnapshotKind, which: "ours" | "theirs"): string {
 
 /** Returns the error code that `start()` rejects with. If it succeeds, shuts down again and returns "none". */
 async function startCode(dataDir: string): Promise<string> {
-  const started = runtime(dataDir);
+  const started = createKron(dataDir);
   try {
     await started.start();
   } catch (error) {
@@ -124,9 +124,9 @@ for (const kind of ["lmdb", "file"] as const) {
   });
 
   test(`rejects or ignores a foreign snapshot from the other backend next to our ${kind} snapshot`, async () => {
-    const other = kind === "lmdb" ? "file" : "lmdb";
+    const otherKind = kind === "lmdb" ? "file" : "lmdb";
     const dataDir = copyOf(kind, "ours");
-    copyFileSync(join(copyOf(other, "theirs"), names[other]), join(dataDir, names[other]));
+    copyFileSync(join(copyOf(otherKind, "theirs"), names[otherKind]), join(dataDir, names[otherKind]));
     const code = await startCode(dataDir);
     // If it isn't newer than ours, it's ignored and then replaced at the next checkpoint.
     assert.ok([...rejectionCodes, "none"].includes(code), code);
@@ -149,7 +149,7 @@ for (const kind of ["lmdb", "file"] as const) {
 }
 
 async function countTimers(dataDir: string): Promise<number> {
-  const started = runtime(dataDir);
+  const started = createKron(dataDir);
   await started.start();
   const count = (await started.list()).length;
   await started.shutdown();

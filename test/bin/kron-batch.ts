@@ -112,9 +112,9 @@ export class KronBatch {
   /** Opens both ends of a named pipe. Opening either alone would block, so hold a read-write descriptor meanwhile. */
   #open(name: string): { readonly reader: number; readonly writer: number } {
     const both = openSync(this.#path(name), "r+");
-    const ends = { reader: openSync(this.#path(name), "r"), writer: openSync(this.#path(name), "w") };
+    const descriptors = { reader: openSync(this.#path(name), "r"), writer: openSync(this.#path(name), "w") };
     closeSync(both);
-    return ends;
+    return descriptors;
   }
 
   #path(name: string): string {

@@ -14,7 +14,7 @@ import { LiveProcess, spawnKron, spawnKronAndWait, startRuntime } from "./live-p
 
 const test = suite("runtime commands");
 const dataDir = join(scratchDirectory(), "data");
-const at = ["--data-dir", dataDir];
+const dataDirArgs = ["--data-dir", dataDir];
 let runtime: LiveProcess;
 
 test.before(async () => {
@@ -26,7 +26,7 @@ test.after(async () => {
 });
 
 function json(...args: readonly string[]): Record<string, unknown> {
-  return kronJson([...args, ...at]);
+  return kronJson([...args, ...dataDirArgs]);
 }
 
 function timer(id: string): Record<string, unknown> {
@@ -40,18 +40,18 @@ test("runtime status and doctor show the runtime's stats", () => {
     ["running", runtime.child.pid, "embedded", true],
   );
   assert.ok(Number(status.timers) >= 4 && Number(status.rssBytes) > 0);
-  assert.match(kron(["runtime", "status", ...at]).stdout, /^state: +running\nprocess: +\d+, embedded, Kron /);
+  assert.match(kron(["runtime", "status", ...dataDirArgs]).stdout, /^state: +running\nprocess: +\d+, embedded, Kron /);
   const report = json("doctor");
   const { live } = report.runtime as { live: Record<string, unknown> };
   assert.equal([report.verdict, live.reachable, live.state], ["ok", true, "running"]);
   assert.ok(Number(live.responseTimeMs) > 0);
-  assert.match(kron(["doctor", ...at]).stdout, /\nstatus +running \(responded in .*\): /);
+  assert.match(kron(["doctor", ...dataDirArgs]).stdout, /\nstatus +running \(responded in .*\): /);
   assert.is((json("doctor", "--offline").runtime as { live: unknown }).live, null);
 });
 
 test("doctor names a task that no process handles", () => {
   json("timer", "add", "waits", "--after", "0s", "--task", "remind");
-  assert.match(kron(["doctor", ...at]).stdout, /\n {2}waits .*no process handles task "remind"\n/);
+  assert.match(kron(["doctor", ...dataDirArgs]).stdout, /\n {2}waits .*no process handles task "remind"\n/);
   json("timer", "cancel", "waits");
 });
 
@@ -91,25 +91,34 @@ test("journal compact goes through the runtime", () => {
   assert.is(via as unknown, "socket");
   assert.ok(Number(asOfEntry) > 0);
   assert.ok((after?.snapshotBytes ?? 0) > (before?.snapshotBytes ?? 0));
-  const locked = kron(["journal", "compact", "--offline", ...at]);
+  const locked = kron(["journal", "compact", "--offline", ...dataDirArgs]);
   assert.equal([locked.exitCode, locked.stdout], [5, ""]);
 });
 
 test("events -f streams new events until interrupted", async () => {
-  const feed = spawnKron(["events", "-f", "--jsonl", "--timer", "quick", "--type", "RUN_SUCCEEDED,RUN_DUE", ...at]);
+  const feed = spawnKron([
+    "events",
+    "-f",
+    "--jsonl",
+    "--timer",
+    "quick",
+    "--type",
+    "RUN_SUCCEEDED,RUN_DUE",
+    ...dataDirArgs,
+  ]);
   // We can't tell when the feed has subscribed, so keep triggering runs until an event arrives.
   let hasEvent = false;
   const firstEvent = feed.line(/RUN_SUCCEEDED/).finally(() => {
     hasEvent = true;
   });
-  while (!hasEvent) await spawnKronAndWait(["timer", "trigger", "quick", ...at]);
+  while (!hasEvent) await spawnKronAndWait(["timer", "trigger", "quick", ...dataDirArgs]);
   const event = JSON.parse(await firstEvent) as Record<string, unknown>;
   assert.equal([event.version, event.type, event.timerId], [1, "RUN_SUCCEEDED", "quick"]);
   await feed.kill();
-  const last = kron(["events", "-n", "2", "--timer", "quick", ...at]).stdout.split("\n");
+  const last = kron(["events", "-n", "2", "--timer", "quick", ...dataDirArgs]).stdout.split("\n");
   assert.match(last[1] ?? "", /RUN_SUCCEEDED +quick +run_\w+ attempt 1 in /);
-  assert.match(kron(["events", "--type", "RUN_FALED", ...at]).stderr, /Did you mean RUN_FAILED\?/);
-  const unknown = kron(["events", "--timer", "quikc", ...at]);
+  assert.match(kron(["events", "--type", "RUN_FALED", ...dataDirArgs]).stderr, /Did you mean RUN_FAILED\?/);
+  const unknown = kron(["events", "--timer", "quikc", ...dataDirArgs]);
   assert.equal([unknown.exitCode, unknown.stdout], [3, ""]);
   assert.match(unknown.stderr, /Did you mean "quick"\?/);
 });
@@ -121,7 +130,9 @@ test("handles concurrent commands", async () => {
     ["runtime", "status"],
     ["run", "list"],
   ];
-  const results = await Promise.all([...commands, ...commands].map((args) => spawnKronAndWait([...args, ...at])));
+  const results = await Promise.all(
+    [...commands, ...commands].map((args) => spawnKronAndWait([...args, ...dataDirArgs])),
+  );
   assert.equal(
     results.map(({ exitCode }) => exitCode),
     results.map(() => 0),
@@ -130,7 +141,13 @@ test("handles concurrent commands", async () => {
 
 test("shutdown lists the interrupted runs, and the process exits cleanly", async () => {
   json("timer", "trigger", "endless");
-  const { exitCode, stdout, stderr } = await spawnKronAndWait(["runtime", "shutdown", "--drain", "100ms", ...at]);
+  const { exitCode, stdout, stderr } = await spawnKronAndWait([
+    "runtime",
+    "shutdown",
+    "--drain",
+    "100ms",
+    ...dataDirArgs,
+  ]);
   assert.is(exitCode, 7, stderr);
   assert.match(stdout, new RegExp(`^Kron \\(process ${runtime.child.pid}\\) has stopped, interrupting \\d+ runs?:`));
   assert.match(stdout, /^ {2}run_\w+ \(endless\)$/m);
@@ -168,11 +185,11 @@ test("commands that need a runtime exit with 4 when Kron is stopped", () => {
       ["runtime", "shutdown"],
     ],
   ]) {
-    const { exitCode, stdout, stderr } = kron([...args, ...at]);
+    const { exitCode, stdout, stderr } = kron([...args, ...dataDirArgs]);
     assert.equal([exitCode, stdout], [4, ""], args.join(" "));
     assert.match(stderr, /^kron: Kron isn't running in .*\nhint: Start your app/);
   }
-  assert.is(kron(["timer", "trigger", "quick", "--offline", ...at]).exitCode, 2);
+  assert.is(kron(["timer", "trigger", "quick", "--offline", ...dataDirArgs]).exitCode, 2);
 });
 
 test("timers can be paused, resumed, and cancelled while Kron is stopped", () => {
@@ -181,11 +198,11 @@ test("timers can be paused, resumed, and cancelled while Kron is stopped", () =>
   assert.equal([changed, runtime.state, runtime.pid, runtime.via], [true, "stopped", null, "files"]);
   assert.is(timer("bad").state, "paused");
   assert.is(json("timer", "pause", "bad").changed, false);
-  assert.is(kron(["timer", "resume", "bad", ...at]).stdout, "bad: resumed\n");
+  assert.is(kron(["timer", "resume", "bad", ...dataDirArgs]).stdout, "bad: resumed\n");
   assert.is(timer("bad").state, "scheduled");
-  assert.is(kron(["timer", "cancel", "bad", ...at]).stdout, "bad: cancelled\n");
+  assert.is(kron(["timer", "cancel", "bad", ...dataDirArgs]).stdout, "bad: cancelled\n");
   assert.is(timer("bad").state, "cancelled");
-  assert.is(kron(["timer", "pause", "none", ...at]).exitCode, 3);
+  assert.is(kron(["timer", "pause", "none", ...dataDirArgs]).exitCode, 3);
   assert.equal(json("doctor").problems, []);
 });
 
@@ -195,9 +212,9 @@ test("timer add writes directly to the directory while Kron is stopped", () => {
   assert.is(json("timer", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(json("timer", "add", "later", "--after", "9m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(timer("later").state, "scheduled");
-  const result = kron(["timer", "add", "other", "--every", "1h", ...at, "--", "true"]);
+  const result = kron(["timer", "add", "other", "--every", "1h", ...dataDirArgs, "--", "true"]);
   assert.match(result.stderr, /^note: Kron isn't running in /);
-  const missing = kron(["timer", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...at]);
+  const missing = kron(["timer", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...dataDirArgs]);
   assert.match(missing.stderr, /\nnote: module \/srv\/none.js not found; the timer will fail until that's fixed\n$/);
   assert.equal(json("doctor").problems, []);
 });

@@ -16,9 +16,9 @@ import { type LiveProcess, spawnKron, spawnKronAndWait, startRuntime } from "./l
 
 const test = suite("CLI at scale");
 const count = 30_000;
-const others = ["endless", "flaky", "quick", "ticker"];
+const builtInIds = ["endless", "flaky", "quick", "ticker"];
 const dataDir = join(scratchDirectory(), "data");
-const at = ["--data-dir", dataDir];
+const dataDirArgs = ["--data-dir", dataDir];
 let runtime: LiveProcess;
 
 test.before(async () => {
@@ -57,18 +57,21 @@ test("streams 30,000 timers in pages while jobs keep running", async () => {
     for (const { id } of timers) ids.add(id);
     if (pages % 15 === 0) during.push(await ticks(watcher));
   }
-  assert.is(ids.size, count + others.length);
-  assert.ok(pages >= (count + others.length) / 500, `${pages} pages`);
+  assert.is(ids.size, count + builtInIds.length);
+  assert.ok(pages >= (count + builtInIds.length) / 500, `${pages} pages`);
   assert.ok((during.at(-1) ?? 0) > before, `ticker had run ${before} times, then ${during.join(", ")}`);
   await Promise.all([lister.close(), watcher.close()]);
 });
 
 test("timer list prints every timer once, in order", async () => {
-  const { exitCode, stdout, stderr } = await spawnKronAndWait(["timer", "list", "--json", ...at]);
+  const { exitCode, stdout, stderr } = await spawnKronAndWait(["timer", "list", "--json", ...dataDirArgs]);
   assert.equal([exitCode, stderr], [0, ""]);
-  const { timers, runtime: seen } = JSON.parse(stdout) as { timers: { id: string }[]; runtime: { via: string } };
-  assert.is(seen.via, "socket");
-  const expected = [...others, ...Array.from({ length: count }, (_, i) => `t-${String(i).padStart(6, "0")}`)].sort();
+  const { timers, runtime: runtimeInfo } = JSON.parse(stdout) as { timers: { id: string }[]; runtime: { via: string } };
+  assert.is(runtimeInfo.via, "socket");
+  const expected = [
+    ...builtInIds,
+    ...Array.from({ length: count }, (_, i) => `t-${String(i).padStart(6, "0")}`),
+  ].sort();
   assert.ok(timers.length === expected.length && timers.every(({ id }, i) => id === expected[i]), `${timers.length}`);
 });
 
@@ -83,17 +86,17 @@ test("a stalled client doesn't delay other clients", async () => {
   assert.is(((await busy.call("runtime.status")) as { state: string }).state, "running");
   let rest = firstPage.items.length;
   for await (const page of stream) rest += (page as { items: readonly TimerRow[] }).items.length;
-  assert.is(rest, count + others.length, "the stalled client gets the rest when it resumes");
+  assert.is(rest, count + builtInIds.length, "the stalled client gets the rest when it resumes");
   await Promise.all([stalled.close(), busy.close()]);
 });
 
 test("keeps running timers after clients disconnect mid-stream", async () => {
   const busy = await connect();
   for (let i = 0; i < 5; i++) {
-    const gone = await connect();
-    const stream = gone.stream("timer.list", null, { window: 1 });
+    const disconnecting = await connect();
+    const stream = disconnecting.stream("timer.list", null, { window: 1 });
     await stream.next();
-    await gone.close();
+    await disconnecting.close();
   }
   await waitForTicks(busy);
   await busy.close();
@@ -106,19 +109,19 @@ test("doesn't query a runtime that belongs to another directory", () => {
   symlinkSync(join(dataDir, "kron.sock"), join(copy, "kron.sock"));
   const status = kron(["runtime", "status", "--data-dir", copy]);
   assert.equal([status.exitCode === 0, status.stdout], [false, ""], status.stderr);
-  const { runtime: seen } = kronJson(["timer", "status", "quick", "--offline", "--data-dir", copy]);
-  assert.is((seen as { via: string }).via, "files");
+  const { runtime: runtimeInfo } = kronJson(["timer", "status", "quick", "--offline", "--data-dir", copy]);
+  assert.is((runtimeInfo as { via: string }).via, "files");
 });
 
 test("tells an unresponsive runtime from a stopped one and falls back to the files", () => {
   runtime.child.kill("SIGSTOP");
   try {
-    const status = kron(["runtime", "status", ...at]);
+    const status = kron(["runtime", "status", ...dataDirArgs]);
     assert.is(status.exitCode, 4);
     assert.match(status.stderr, new RegExp(`Process ${runtime.child.pid} is using .* but isn't responding`));
-    const { runtime: seen } = kronJson(["timer", "status", "quick", ...at]);
-    assert.equal(seen, { ...(seen as object), state: "running", pid: runtime.child.pid, via: "files" });
-    const report = kronJson(["doctor", ...at]) as { runtime: { live: object }; notes: { code: string }[] };
+    const { runtime: runtimeInfo } = kronJson(["timer", "status", "quick", ...dataDirArgs]);
+    assert.equal(runtimeInfo, { ...(runtimeInfo as object), state: "running", pid: runtime.child.pid, via: "files" });
+    const report = kronJson(["doctor", ...dataDirArgs]) as { runtime: { live: object }; notes: { code: string }[] };
     assert.is((report.runtime.live as { reachable: boolean }).reachable, false);
     assert.ok(report.notes.some(({ code }) => code === "runtime-unresponsive"));
   } finally {
@@ -130,7 +133,7 @@ test("a stream fails with KRON_DISCONNECTED if the runtime is killed mid-respons
   const client = await connect();
   const stream = client.stream("timer.list", null, { window: 1 });
   await stream.next();
-  const feed = spawnKron(["events", "-f", "--jsonl", ...at]);
+  const feed = spawnKron(["events", "-f", "--jsonl", ...dataDirArgs]);
   await feed.line(/RUN_SUCCEEDED/);
   await runtime.kill();
   const error: unknown = await (async () => {
@@ -139,8 +142,8 @@ test("a stream fails with KRON_DISCONNECTED if the runtime is killed mid-respons
   assert.ok(isKronError(error, "KRON_DISCONNECTED"), String(error));
   await feed.kill();
   await client.close();
-  const { runtime: seen } = kronJson(["timer", "status", "quick", ...at]);
-  assert.equal([(seen as { state: string }).state, (seen as { via: string }).via], ["crashed", "files"]);
+  const { runtime: runtimeInfo } = kronJson(["timer", "status", "quick", ...dataDirArgs]);
+  assert.equal([(runtimeInfo as { state: string }).state, (runtimeInfo as { via: string }).via], ["crashed", "files"]);
 });
 
 test.run();

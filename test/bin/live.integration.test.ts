@@ -46,8 +46,8 @@ test("offline commands work while a runtime is writing", () => {
 });
 
 test("doctor and timer status report the live runtime's state", () => {
-  const { runtime: seen, pending } = kronJson(["doctor", "--data-dir", dataDir]);
-  const { state, pid } = seen as { state: string; pid: number };
+  const { runtime: runtimeInfo, pending } = kronJson(["doctor", "--data-dir", dataDir]);
+  const { state, pid } = runtimeInfo as { state: string; pid: number };
   assert.equal([state, pid], ["running", runtime?.pid]);
   const endless = (pending as { runs: { timerId: string; why: string }[] }).runs.find(
     ({ timerId }) => timerId === "endless",

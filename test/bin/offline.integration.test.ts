@@ -59,7 +59,7 @@ test("rebuilds the same state from the older snapshot if the latest is damaged",
     const rebuilt = await readDirectory(copy, nodeDisk, systemClock());
     assert.equal([intact.snapshot.file?.generation, rebuilt.snapshot.file?.generation], ["newest", "older"]);
     assert.is(digest(rebuilt.state), digest(intact.state));
-    for (const { snapshot } of [intact, rebuilt]) await snapshot.file?.store.close();
+    for (const { snapshot } of [intact, rebuilt]) await snapshot.file?.backend.close();
     const before = fingerprint(copy);
     const { exitCode, stdout, stderr } = kron(argsFor(copy, "timer", "history", "busy", "--limit", "2000"));
     assert.is(exitCode, 0);
@@ -95,7 +95,7 @@ test("reads a snapshot with an empty journal", async () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     const { snapshot, reading } = await readDirectory(copy, nodeDisk, systemClock());
-    await snapshot.file?.store.close();
+    await snapshot.file?.backend.close();
     const { uuid, lastIndex } = reading;
     for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
     createJournal(copy, nodeDisk, { uuid: uuid ?? new Uint8Array(16), firstIndex: lastIndex + 1 });
@@ -107,7 +107,7 @@ test("shows the snapshot's state and exits with 6 if there's a gap before the jo
   for (const directory of directories) {
     const copy = copyOf(directory);
     const { snapshot, reading } = await readDirectory(copy, nodeDisk, systemClock());
-    await snapshot.file?.store.close();
+    await snapshot.file?.backend.close();
     const { uuid, lastIndex } = reading;
     for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
     createJournal(copy, nodeDisk, { uuid: uuid ?? new Uint8Array(16), firstIndex: lastIndex + 5 });

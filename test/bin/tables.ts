@@ -30,7 +30,7 @@ function definitionOf(options: ScheduleOptions) {
   return parseRegistration("any", options, recurrences, nowMs).definition;
 }
 
-function timer(id: string, options: ScheduleOptions, more: Partial<TimerView>): TimerRow {
+function timer(id: string, options: ScheduleOptions, overrides: Partial<TimerView>): TimerRow {
   const none = { lastScheduledAtMs: undefined, lastFinishedAtMs: undefined, lastDurationMs: undefined };
   const view: TimerView = {
     id,
@@ -53,7 +53,7 @@ function timer(id: string, options: ScheduleOptions, more: Partial<TimerView>): 
     skippedCount: 0,
     retriesIn7Days: 0,
     tags: [],
-    ...more,
+    ...overrides,
   };
   return { id, definition: definitionOf(options), anchorMs: nowMs, timer: view };
 }
@@ -78,7 +78,7 @@ const timers: readonly TimerRow[] = [
   ),
 ];
 
-function entry(outcome: HistoryEntry["outcome"], agoMs: number, more: Partial<HistoryEntry> = {}): HistoryEntry {
+function entry(outcome: HistoryEntry["outcome"], agoMs: number, overrides: Partial<HistoryEntry> = {}): HistoryEntry {
   const atMs = nowMs - agoMs;
   return {
     timerId: "backup",
@@ -95,7 +95,7 @@ function entry(outcome: HistoryEntry["outcome"], agoMs: number, more: Partial<Hi
     attempts: 1,
     missedCount: 0,
     failures: [],
-    ...more,
+    ...overrides,
   };
 }
 
@@ -113,7 +113,7 @@ const history: readonly HistoryEntry[] = [
   entry("MISSED", 49 * hour, { runId: undefined, durationMs: undefined, attempts: 0, count: 12, reason: "down" }),
 ];
 
-function run(state: RunView["state"], timerId: string, more: Partial<RunView> = {}): RunView {
+function run(state: RunView["state"], timerId: string, overrides: Partial<RunView> = {}): RunView {
   return {
     runId: "run_00000000a1",
     timerId,
@@ -134,7 +134,7 @@ function run(state: RunView["state"], timerId: string, more: Partial<RunView> = 
     leaseEndsAtMs: undefined,
     progress: undefined,
     failures: [],
-    ...more,
+    ...overrides,
   };
 }
 
@@ -164,7 +164,7 @@ const steps: readonly SyncStep[] = [
   { kind: "reject", id: "app", why: "callback", source: "" },
 ];
 
-const shown: Readonly<Record<string, ResolvedOption>> = {
+const resolvedOptions: Readonly<Record<string, ResolvedOption>> = {
   concurrency: { value: 64, origin: "default", place: "" },
   dataDir: { value: "/var/lib/kron/a-directory-with-a-rather-long-name", origin: "flag", place: "--data-dir" },
   timezone: { value: "Europe/Berlin", origin: "environment", place: "KRON_TZ" },
@@ -190,7 +190,7 @@ export const tables: Readonly<Record<string, Table>> = {
   "job-history": historyTable(history, zone, nowMs),
   "run-list": runsTable(runs, zone, nowMs),
   sync: stepsTable({ steps, isDone: true }, zone),
-  "config-print": optionsTable(shown),
+  "config-print": optionsTable(resolvedOptions),
   "doctor-pending": pendingTable(pending, { state: lab.state, zone, runtime }, nowMs).table,
 };
 

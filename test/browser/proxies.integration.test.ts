@@ -9,25 +9,25 @@ import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
-import { make, noop } from "../support/runtimes.ts";
+import { createKron, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { portOf } from "../ui/browser-rig.ts";
 import { chromiumPath, startChromium } from "./chromium.ts";
 
-const all = suite("dashboard behind proxies", 240_000);
+const browserSuite = suite("dashboard behind proxies", 240_000);
 const test = (name: string, body: () => Promise<void>): void =>
-  chromiumPath === undefined ? all.skip(name, "Chromium is not installed") : all(name, body);
+  chromiumPath === undefined ? browserSuite.skip(name, "Chromium is not installed") : browserSuite(name, body);
 
-const kron = make();
+const kron = createKron();
 const app = createServer(dashboard(kron, { authorize: () => true }));
 let appPort: number;
 let browser: Browser;
 
 if (chromiumPath !== undefined) {
-  all.before(async () => {
+  browserSuite.before(async () => {
     [browser, appPort] = await Promise.all([startChromium(), portOf(app), kron.start()]);
   });
-  all.after(async () => {
+  browserSuite.after(async () => {
     await browser.close();
     app.close().closeAllConnections();
     await kron.shutdown();
@@ -35,7 +35,7 @@ if (chromiumPath !== undefined) {
 }
 
 test("polls for updates behind a proxy that buffers responses", async () => {
-  await behind(proxyTo(appPort, { isBuffering: true }), async (page, host) => {
+  await withProxy(proxyTo(appPort, { isBuffering: true }), async (page, host) => {
     await page.goto(`http://${host}/#/timers`);
     await page.getByText("Live", { exact: true }).waitFor();
     await kron.schedule("added-later", { every: "1h" }, noop);
@@ -47,7 +47,7 @@ for (const status of [403, 419]) {
   test(`names the status when CSRF middleware responds with ${status}`, async () => {
     const csrf: RequestListener = (request, response) =>
       request.method === "POST" ? response.writeHead(status).end("Invalid token") : proxyTo(appPort)(request, response);
-    await behind(csrf, async (page, host) => {
+    await withProxy(csrf, async (page, host) => {
       await page.goto(`http://${host}/`);
       await page.getByText(`HTTP ${status}`).waitFor();
     });
@@ -55,7 +55,7 @@ for (const status of [403, 419]) {
 }
 
 test("opens from a link that contains a user name and password", async () => {
-  await behind(basicAuth(proxyTo(appPort)), async (page, host) => {
+  await withProxy(basicAuth(proxyTo(appPort)), async (page, host) => {
     await page.goto(`http://ada:secret@${host}/#/cron`);
     await page.getByText("Live", { exact: true }).waitFor();
     // Typing here rewrites the URL, which browsers restrict when it has credentials.
@@ -73,7 +73,7 @@ test("accepts a server token behind basic authentication", async () => {
     const { token } = JSON.parse(created.stdout);
     const port = Number(rig.address.split(":")[1]);
     await until(async () => (await send(port, "GET", "/v1/timers", { token })).status === 200, "the token is loaded");
-    await behind(basicAuth(proxyTo(port)), async (page, host) => {
+    await withProxy(basicAuth(proxyTo(port)), async (page, host) => {
       await page.goto(`http://${host}/ui`);
       await page.getByLabel("Token").fill(token);
       await page.getByRole("button", { name: "Log in" }).click();
@@ -84,10 +84,10 @@ test("accepts a server token behind basic authentication", async () => {
   }
 });
 
-all.run();
+browserSuite.run();
 
 /** Calls `visit` with a new page and the address of a server that runs `listener`. Fails if the page throws. */
-async function behind(listener: RequestListener, visit: (page: Page, host: string) => Promise<void>): Promise<void> {
+async function withProxy(listener: RequestListener, visit: (page: Page, host: string) => Promise<void>): Promise<void> {
   const server = createServer(listener);
   const page = await browser.newPage({ httpCredentials: { username: "ada", password: "secret" } });
   const errors: Error[] = [];
@@ -111,7 +111,9 @@ function proxyTo(port: number, { isBuffering = false } = {}): RequestListener {
       response.end();
     };
     const fail = (): void => void response.destroy();
-    const outgoing = forward({ host: "127.0.0.1", port, path, method, headers }, (one) => relay(one).catch(fail));
+    const outgoing = forward({ host: "127.0.0.1", port, path, method, headers }, (upstream) =>
+      relay(upstream).catch(fail),
+    );
     request.pipe(outgoing.on("error", fail));
     response.on("close", () => outgoing.destroy());
   };

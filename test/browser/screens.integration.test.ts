@@ -13,16 +13,16 @@ import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
-import { freshDirectory, make, noop, removeDirectories } from "../support/runtimes.ts";
+import { createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
 import { Shop } from "./shop.ts";
 
-const all = suite("dashboard in a browser", 240_000);
+const browserSuite = suite("dashboard in a browser", 240_000);
 const test = (name: string, body: () => Promise<void>): void =>
   chromiumPath === undefined
-    ? all.skip(name, "Chromium is not installed")
-    : all(name, async () => {
+    ? browserSuite.skip(name, "Chromium is not installed")
+    : browserSuite(name, async () => {
         await body();
         assert.equal(pageErrors.splice(0), []);
       });
@@ -34,7 +34,7 @@ let browser: Browser;
 let page: Page;
 
 if (chromiumPath !== undefined) {
-  all.before(async () => {
+  browserSuite.before(async () => {
     [browser] = await Promise.all([startChromium(), shop.open().then(() => shop.grow(1_000))]);
     page = await browser.newPage({ ...inBerlin, viewport: { width: 1_280, height: 720 } });
     page.setDefaultTimeout(90_000);
@@ -43,7 +43,7 @@ if (chromiumPath !== undefined) {
     page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && pageErrors.push(line.text()));
     await page.addInitScript(axeSource);
   });
-  all.after(async () => {
+  browserSuite.after(async () => {
     await browser.close();
     await shop.close();
     removeDirectories();
@@ -98,7 +98,7 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
 for (const [route, ...texts] of screens) {
   test(`#/${route} shows the expected content, fits 360 pixels, and passes axe-core in both themes`, async () => {
     await open(route);
-    for (const text of texts) await sees(text);
+    for (const text of texts) await waitForText(text);
     await assertAccessible();
     await page.emulateMedia({ colorScheme: "dark" });
     await page.setViewportSize({ width: 360, height: 720 });
@@ -146,7 +146,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
     "40 ms behind",
     "1,000,000",
   ])
-    await sees(text);
+    await waitForText(text);
   await assertAccessible();
   await page.unrouteAll();
 });
@@ -158,39 +158,39 @@ test("shows a job-only tenant's job count, and elides the middle of a long ID", 
   assert.is(await page.getByText("1 job is unfinished.").textContent(), "1 job is unfinished.");
   await shop.kron.tenant("jobs").trigger(id);
   await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
-  await heading("order/01234567890123456789012345…90123456789/last");
+  await waitForHeading("order/01234567890123456789012345…90123456789/last");
   await shop.kron.tenant("jobs").cancel(id);
 });
 
 test("views, rows, search and timeline marks are all keyboard accessible", async () => {
   await open("now");
   await page.keyboard.press("3");
-  await sees("1,000 timers");
+  await waitForText("1,000 timers");
   for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);
-  await heading("stock-import");
+  await waitForHeading("stock-import");
   await page.keyboard.press("2");
   await link("price-sync").focus();
   await page.keyboard.press("Shift+ArrowLeft");
-  await sees("2 runs missed");
+  await waitForText("2 runs missed");
   await page.keyboard.press("Shift+ArrowLeft");
   await page
     .getByRole("status")
     .getByText(/6 runs failed, 01:45 to 03:0\d\. connect ETIMEDOUT/)
     .waitFor({ state: "attached" });
   await page.keyboard.press("Enter");
-  await heading("6 runs match");
+  await waitForHeading("6 runs match");
   await page.keyboard.press("/");
   await page.keyboard.type("is:missed feed\n");
-  await heading("1 run matches");
+  await waitForHeading("1 run matches");
   await link("marketplace-feed").waitFor();
 });
 
 test("the URL stores the time zone and filters, and Back restores the scroll position and focus", async () => {
   await open("timers");
   await page.getByLabel("Time zone").selectOption("UTC");
-  await sees("Every day at 02:00, Berlin time");
+  await waitForText("Every day at 02:00, Berlin time");
   await page.getByLabel("Filter by ID").fill("renew:");
-  await sees("987 match the filter");
+  await waitForText("987 match the filter");
   await link("Next 100 of 987").click();
   await link("First page").waitFor();
   const row = page.locator("tbody a").nth(80);
@@ -199,10 +199,10 @@ test("the URL stores the time zone and filters, and Back restores the scroll pos
   const [address, top] = [page.url(), await page.evaluate("scrollY")];
   assert.match(address, /#\/timers\?zone=UTC&q=renew:&after=/);
   await row.click();
-  await heading(id);
-  await sees("22:00");
+  await waitForHeading(id);
+  await waitForText("22:00");
   await page.goBack();
-  await heading("Timers");
+  await waitForHeading("Timers");
   assert.equal(
     [page.url(), await page.evaluate("scrollY"), await page.locator(":focus").textContent()],
     [address, top, id],
@@ -213,7 +213,7 @@ test("the chosen theme survives a reload", async () => {
   const background = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
   await button("Toggle theme").click();
   await page.reload();
-  await heading("Timers");
+  await waitForHeading("Timers");
   assert.is(await background(), "rgb(17, 19, 20)");
   await button("Toggle theme").click();
   assert.is(await background(), "rgb(251, 251, 250)");
@@ -224,8 +224,8 @@ test("the cron editor highlights the invalid part of an expression", async () =>
   await page.getByLabel("Cron expression").fill("0 25 * * *");
   assert.is(await page.locator("mark").textContent(), "25");
   await page.getByLabel("Cron expression").fill("0 9 * * MON-FRI");
-  await heading("Monday to Friday at 09:00, New York time");
-  await sees("Mon, Oct 26");
+  await waitForHeading("Monday to Friday at 09:00, New York time");
+  await waitForText("Mon, Oct 26");
   await page.waitForURL(/cron=0%209/);
 });
 
@@ -240,7 +240,7 @@ test("renders IDs, payloads, errors and log lines as text, never as HTML", async
   await shop.clock.advance("1s");
   for (const route of ["now", "failures", "search?q=onerror", `run/${encodeURIComponent(id)}`]) {
     await open(route);
-    await sees(markup);
+    await waitForText(markup);
     assert.is(await page.locator("main img, main h1 b").count(), 0);
   }
   await page.getByRole("navigation", { name: "Breadcrumb" }).getByRole("link", { name: "מחר" }).click();
@@ -268,26 +268,28 @@ test("pauses, resumes and triggers a timer, then cancels its run", async () => {
   await confirm("Resume…", "Resume");
   await button("Run now").click();
   await page.getByRole("status").getByRole("link", { name: "View run" }).click();
-  await heading("vacuum is running");
-  await sees("manual, by ada");
+  await waitForHeading("vacuum is running");
+  await waitForText("manual, by ada");
   await confirm("Cancel…", "Cancel run");
   await shop.clock.advance("6s");
-  await heading("vacuum was cancelled");
+  await waitForHeading("vacuum was cancelled");
 });
 
 test("previews the effect of pausing and resuming everything", async () => {
   await open("now");
   await button("Pause all…").click();
   const { dueCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
-  await sees(`${dueCount} runs will come due before 10:41. ${runCount} will run afterward, and 4 will be missed.`);
+  await waitForText(
+    `${dueCount} runs will come due before 10:41. ${runCount} will run afterward, and 4 will be missed.`,
+  );
   await assertAccessible();
   await page.getByLabel("Reason").fill("Warehouse moves");
   await button("Pause all").click();
-  await heading("Paused until 10:41.");
-  await sees("Warehouse moves.");
+  await waitForHeading("Paused until 10:41.");
+  await waitForText("Warehouse moves.");
   await shop.clock.advance("5m");
   await button("Resume…").click();
-  await sees(`${dueCount - 5} runs have come due since 09:41.`);
+  await waitForText(`${dueCount - 5} runs have come due since 09:41.`);
   await button("Resume").click();
   await button("Pause all…").waitFor();
   assert.equal(await shop.kron.pauses(), []);
@@ -297,11 +299,11 @@ test("mutes and retries a failure group", async () => {
   await open("failures");
   const group = page.getByRole("listitem").filter({ hasText: "vatId" });
   await group.getByRole("button", { name: "Mute" }).click();
-  await sees("1 needs attention");
+  await waitForText("1 needs attention");
   await group.getByRole("button", { name: "Unmute" }).click();
   shop.isFixed = true;
   await confirm("Retry 4 runs…", "Retry 4 runs");
-  await sees("You retried 4 runs");
+  await waitForText("You retried 4 runs");
   await shop.clock.advance("5s");
   await group.getByText("Nothing left to retry.").waitFor();
 });
@@ -315,12 +317,12 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
   await page.getByRole("alert").getByText("JSON").waitFor();
   await page.getByLabel("Payload (JSON)").fill('{ "to": "ada@mail.example" }');
   await button("Run").click();
-  await sees("Triggered by you");
+  await waitForText("Triggered by you");
   await shop.clock.advance("1s");
-  await sees("Succeeded at");
+  await waitForText("Succeeded at");
   await page.getByRole("status").getByRole("link", { name: "View run" }).click();
   await confirm("Run again…", "Run again");
-  await sees("Triggered by you");
+  await waitForText("Triggered by you");
   assert.is((await shop.kron.search("ada@mail.example succeeded")).items.length, 1);
   await button("Copy").click();
   await button("Copied").waitFor();
@@ -330,18 +332,18 @@ test("an action's result stays visible on a URL without a run ID, and a rerun jo
   await shop.clock.advance("1s");
   await open(/#\/([^?]*)/.exec(page.url())?.[1] ?? "");
   await confirm("Run again…", "Run again");
-  await sees("Triggered by you");
+  await waitForText("Triggered by you");
   await shop.clock.advance("1s");
   await page.getByRole("status").getByText("Succeeded at").waitFor();
   await open("search?q=ada@mail.example");
-  await heading("3 runs mention");
+  await waitForHeading("3 runs mention");
 });
 
 test("keeps its data and disables actions while disconnected", async () => {
   await open("timer/vacuum");
   await shop.unplug();
-  await sees("Offline since 09:4");
-  await heading("vacuum");
+  await waitForText("Offline since 09:4");
+  await waitForHeading("vacuum");
   assert.ok(await button("Run now").isDisabled());
   await assertAccessible();
   await shop.listen();
@@ -367,11 +369,11 @@ test("a reader gets no action buttons, and an anonymous visitor sees only the lo
   }
   shop.access = false;
   await page.reload();
-  await heading("Log in to Kron");
+  await waitForHeading("Log in to Kron");
   await assertAccessible();
   shop.access = { role: "operator", name: "ada" };
   await button("Reload").click();
-  await heading("stock-import failed");
+  await waitForHeading("stock-import failed");
 });
 
 test("shows the login after a logout, even if the stream is open and the app responds with a redirect", async () => {
@@ -382,13 +384,13 @@ test("shows the login after a logout, even if the stream is open and the app res
   );
   try {
     await page.goto(`${shop.url}#/timers`);
-    await heading("Log in to Kron");
+    await waitForHeading("Log in to Kron");
     // Stay logged out until the click navigates. Otherwise a background call could succeed and remove the button.
     page.once("framenavigated", () => {
       isLoggedOut = false;
     });
     await button("Reload").click();
-    await heading("Timers");
+    await waitForHeading("Timers");
   } finally {
     await page.unroute(isCall);
   }
@@ -402,22 +404,22 @@ test("the same flow works a night later with 100,000 timers", async () => {
   await shop.failAgain();
   await shop.grow(100_000);
   await open("timers");
-  await sees(" timers. 1 failed");
+  await waitForText(" timers. 1 failed");
   await tour();
 });
 
 test("kron ui requires its login link, and shows data from disk while Kron isn't running", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.schedule("report", { cron: "0 3 1 1 *" }, noop);
   await kron.start();
   await kron.shutdown();
   const ui = new KronProcess(["ui", "--data-dir", dataDir, "--allow-changes"]);
   const url = new URL((await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "");
   await page.goto(url.origin);
-  await sees("Each link works only once.");
+  await waitForText("Each link works only once.");
   await page.goto(url.href);
-  await heading("Kron isn't running.");
+  await waitForHeading("Kron isn't running.");
   assert.is(page.url(), `${url.origin}/#/now`);
   assert.ok(await button("Pause all…").isDisabled());
   await page.reload();
@@ -447,20 +449,20 @@ test("a server prompts for a token, then opens the shared view", async () => {
     await page.goto(`http://127.0.0.1:${port}/ui#/processes`);
     await page.getByLabel("Token").fill("wrong");
     await button("Log in").click();
-    await sees("Invalid token.");
+    await waitForText("Invalid token.");
     await assertAccessible();
     await page.getByLabel("Token").fill(token);
     await button("Log in").click();
-    await heading("Processes");
+    await waitForHeading("Processes");
     await button("Log out").click();
-    await heading("Log in to Kron");
+    await waitForHeading("Log in to Kron");
     assert.is(await page.evaluate("localStorage.length"), 0);
   } finally {
     await rig.dispose();
   }
 });
 
-all.run();
+browserSuite.run();
 
 async function tour(): Promise<void> {
   const importCount = shop.imported.length;
@@ -473,9 +475,9 @@ async function tour(): Promise<void> {
   await link("Now").click();
   const item = page.getByRole("listitem").filter({ hasText: "stock-import failed last night" });
   await item.getByRole("link", { name: "View error" }).click();
-  await heading("stock-import failed last night");
+  await waitForHeading("stock-import failed last night");
   for (const text of ["connect ETIMEDOUT 10.20.0.14:22", "price-sync recovered at 03:15", "connecting to the supplier"])
-    await sees(text);
+    await waitForText(text);
   await page.goBack();
   await item.getByRole("button", { name: "Retry" }).click();
   await item.getByText(/Triggered by you at .*\. Usually takes 1\d min\./).waitFor();
@@ -497,11 +499,11 @@ async function open(route: string): Promise<void> {
   await page.locator("main:not([aria-busy=true]) h1").waitFor();
 }
 
-function sees(text: string): Promise<void> {
+function waitForText(text: string): Promise<void> {
   return page.getByText(text).filter({ visible: true }).first().waitFor();
 }
 
-function heading(name: string): Promise<void> {
+function waitForHeading(name: string): Promise<void> {
   return page.getByRole("heading", { name }).first().waitFor();
 }
 
@@ -521,7 +523,10 @@ async function confirm(opener: string, confirmLabel: string): Promise<void> {
 }
 
 async function assertAccessible(): Promise<void> {
-  const found =
+  const formatViolations =
     "({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.slice(0, 3).map(({ html }) => html)].join(' '))";
-  assert.equal(await page.evaluate(`axe.run({ resultTypes: ["violations"], preload: false }).then(${found})`), []);
+  assert.equal(
+    await page.evaluate(`axe.run({ resultTypes: ["violations"], preload: false }).then(${formatViolations})`),
+    [],
+  );
 }

@@ -22,7 +22,7 @@ function at(day: number, hour: number, minute = 0): number {
   return Date.UTC(2026, 9, day, hour - 2, minute);
 }
 
-type Row = readonly [id: string, tag: string, cron: string, minutes: number, more?: Partial<ScheduleOptions>];
+type Row = readonly [id: string, tag: string, cron: string, minutes: number, overrides?: Partial<ScheduleOptions>];
 
 const nightly: readonly Row[] = [
   [
@@ -188,10 +188,10 @@ export class Shop {
   }
 
   async #declare(rows: readonly Row[]): Promise<void> {
-    for (const [id, tag, cron, minutes, more] of rows) {
+    for (const [id, tag, cron, minutes, overrides] of rows) {
       await this.kron.schedule(
         id,
-        { cron, tags: [tag], ...more } as ScheduleOptions,
+        { cron, tags: [tag], ...overrides } as ScheduleOptions,
         async ({ payload, log, signal }) => {
           if (id === "stock-import") log.info("connecting to the supplier");
           if (tag === "stock" && this.#isSupplierDown()) {

@@ -17,7 +17,7 @@ import { suite } from "../support/suite.ts";
 import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
 
 const test = suite("dashboard on PostgreSQL", 240_000);
-const missing = postgresMissing ?? (chromiumPath === undefined ? "Chromium is not installed" : undefined);
+const skipReason = postgresMissing ?? (chromiumPath === undefined ? "Chromium is not installed" : undefined);
 const stores = new Stores(test);
 
 const screens = [
@@ -35,7 +35,7 @@ async function shows(page: Page, route: string, text: string): Promise<void> {
   await page.getByText(text).filter({ visible: true }).first().waitFor();
 }
 
-test.skipRest(missing);
+test.skipRest(skipReason);
 
 test("every screen works for existing and new tenants, and survives a failover", async () => {
   const store = `${stores.url}?schema=shown`;

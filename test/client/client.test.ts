@@ -41,7 +41,7 @@ const run = {
 async function capture(json: unknown, call: () => Promise<unknown>) {
   replies.push({ json });
   const result = await call();
-  const request = server.asked.at(-1);
+  const request = server.received.at(-1);
   return { result, line: `${request?.method} ${request?.path}`, body: request?.body };
 }
 
@@ -98,7 +98,7 @@ test("trigger() reuses its request ID when it retries", async () => {
   const response = { timer_id: "a", run_id: "run_1", state: "waiting" };
   const { result } = await capture(response, () => client.trigger("a", { payload: 5 }));
   assert.equal(result, { timerId: "a", runId: "run_1", state: "waiting" });
-  const [first, second] = server.asked.slice(-2).map(({ body }) => body as { request_id: string; payload: number });
+  const [first, second] = server.received.slice(-2).map(({ body }) => body as { request_id: string; payload: number });
   assert.is(first?.payload, 5);
   assert.is(first?.request_id, second?.request_id);
 });
@@ -108,7 +108,7 @@ test("enqueue() generates the job ID up front and reuses it when it retries", as
   const response = [{ timer_id: "mail:1", action: "created" }];
   const job = await capture(response, () => client.enqueue("mail", { createdAt: 1 }, { maxAttempts: 2 }));
   assert.equal([job.result, job.line], [{ timerId: "mail:1", action: "created" }, "POST /v1/jobs"]);
-  const [first, second] = server.asked.slice(-2).map(({ body }) => (body as { jobs: { id: string }[] }).jobs[0]);
+  const [first, second] = server.received.slice(-2).map(({ body }) => (body as { jobs: { id: string }[] }).jobs[0]);
   assert.match(first?.id ?? "", /^mail:[\w-]{12}$/);
   assert.equal(first, { id: second?.id, task: "mail", payload: { createdAt: 1 }, max_attempts: 2 });
   const several = await capture(response, () => client.enqueue([{ task: "mail", id: "mail:1" }]));
@@ -121,7 +121,7 @@ test("list() follows pagination links to the end", async () => {
   replies.push({ json: [timer], headers: { link } }, { json: [timer, timer] });
   const timers = await client.list({ state: "waiting", prefix: "d" });
   assert.is(timers.length, 3);
-  const paths = server.asked.slice(-2).map(({ path }) => path);
+  const paths = server.received.slice(-2).map(({ path }) => path);
   assert.equal(paths, [
     "/v1/timers?limit=1000&prefix=d&state=waiting&all_tenants=false&payloads=true",
     "/v1/timers?limit=1000&cursor=a%2Bb&prefix=d&state=waiting&all_tenants=false&payloads=true",
@@ -161,7 +161,7 @@ test("a tenant client sends its tenant ID with each request", async () => {
 test("trims a token's trailing newline and rejects empty or malformed tokens", async () => {
   using other = new Client(server.address, { token: "from-a-file\n" });
   await capture(null, () => other.status("digest"));
-  assert.is(server.asked.at(-1)?.token, "Bearer from-a-file");
+  assert.is(server.received.at(-1)?.token, "Bearer from-a-file");
   assert.throws(() => new Client(server.address, { token: "" }), /^Expected a token, got an empty string$/);
   assert.throws(
     () => new Client(server.address, { token: "a b" }),
@@ -182,13 +182,13 @@ test("rejects invalid arguments without sending a request", async () => {
     ["KRON_OPTION_INVALID", () => client.status("")],
     ["KRON_ID_INVALID", () => client.status("\ud800")],
   ];
-  const before = server.asked.length;
+  const before = server.received.length;
   for (const [code, call] of invalidCalls) {
     const error: unknown = await call().catch((thrown: unknown) => thrown);
     assert.ok(isKronError(error), code);
     assert.is((error as KronError).code, code);
   }
-  assert.is(server.asked.length, before);
+  assert.is(server.received.length, before);
 });
 
 test.run();

@@ -26,18 +26,18 @@ export type Reply =
 
 /** An HTTP server on a free local port. */
 export class HttpDouble {
-  readonly asked: ReceivedRequest[] = [];
+  readonly received: ReceivedRequest[] = [];
   /** `127.0.0.1:port`. */
   address = "";
   readonly #server: Server;
-  readonly #respond: (asked: ReceivedRequest) => Reply | Promise<Reply>;
+  readonly #respond: (received: ReceivedRequest) => Reply | Promise<Reply>;
 
-  private constructor(respond: (asked: ReceivedRequest) => Reply | Promise<Reply>) {
+  private constructor(respond: (received: ReceivedRequest) => Reply | Promise<Reply>) {
     this.#respond = respond;
     this.#server = createServer((request, response) => void this.#handle(request, response));
   }
 
-  static async listen(respond: (asked: ReceivedRequest) => Reply | Promise<Reply>): Promise<HttpDouble> {
+  static async listen(respond: (received: ReceivedRequest) => Reply | Promise<Reply>): Promise<HttpDouble> {
     const double = new HttpDouble(respond);
     double.#server.listen(0, "127.0.0.1");
     await once(double.#server, "listening");
@@ -56,15 +56,15 @@ export class HttpDouble {
     const chunks: Buffer[] = [];
     for await (const chunk of request) chunks.push(chunk as Buffer);
     const text = Buffer.concat(chunks).toString();
-    const asked: ReceivedRequest = {
+    const received: ReceivedRequest = {
       method: request.method ?? "",
       path: request.url ?? "",
       token: request.headers.authorization,
       body: text === "" ? undefined : JSON.parse(text),
       socketPort: request.socket.remotePort ?? 0,
     };
-    this.asked.push(asked);
-    const reply = await this.#respond(asked);
+    this.received.push(received);
+    const reply = await this.#respond(received);
     if (reply === "hangUp") request.socket.destroy();
     else if (reply !== undefined) {
       response.writeHead(reply.status ?? 200, { "content-type": "application/json", ...reply.headers });

@@ -30,13 +30,13 @@ async function serve(respond: Parameters<typeof HttpDouble.listen>[0]): Promise<
 
 /** Timeouts this long expire only when a test says so, so that they can't race the network. Shorter waits take real time. */
 const deadlineMs = 86_400_000;
-const answerMs = 3_600_000;
+const responseTimeoutMs = 3_600_000;
 const timeouts = new Set<{ readonly ms: number; readonly wake: () => void }>();
 const realClock = systemClock();
 const clock: Clock = {
   ...realClock,
   wakeAfter(ms, wake) {
-    if (ms < answerMs) return realClock.wakeAfter(ms, wake);
+    if (ms < responseTimeoutMs) return realClock.wakeAfter(ms, wake);
     const timeout = { ms, wake };
     timeouts.add(timeout);
     return () => void timeouts.delete(timeout);
@@ -86,7 +86,7 @@ test("sends the token and a JSON body, and reuses the connection", async () => {
   const link = linkTo(`${server.address}/kron`);
   assert.equal(await link.request(get), { fine: true });
   assert.equal(await link.request(post), { fine: true });
-  const [first, second] = server.asked;
+  const [first, second] = server.received;
   assert.equal([first?.method, first?.path, first?.token], ["GET", "/kron/v1/timers/a%2Fb", "Bearer secret"]);
   assert.equal(second?.body, { a: 1 });
   assert.is(first?.socketPort, second?.socketPort);
@@ -99,7 +99,7 @@ test("follows a follower's redirect and caches the leader's address", async () =
   const link = linkTo(follower.address);
   assert.is(await link.request(post), "done");
   assert.is(await link.request(post), "done");
-  assert.equal([follower.asked.length, leader.asked.length], [1, 2]);
+  assert.equal([follower.received.length, leader.received.length], [1, 2]);
 });
 
 test("keeps retrying through an election in which nodes redirect to each other", async () => {
@@ -117,14 +117,14 @@ test("keeps retrying through an election in which nodes redirect to each other",
 });
 
 test("falls back to the configured addresses when the leader goes away", async () => {
-  const gone = await HttpDouble.listen(() => ({ json: "old" }));
-  let leader = gone.address;
+  const oldLeader = await HttpDouble.listen(() => ({ json: "old" }));
+  let leader = oldLeader.address;
   const node = await serve(() =>
     leader === "" ? { json: "new" } : { status: 409, json: { error: "not_leader", leader_http: leader } },
   );
   const link = linkTo(node.address);
   assert.is(await link.request(get), "old");
-  await gone.close();
+  await oldLeader.close();
   leader = "";
   assert.is(await link.request(get), "new");
 });
@@ -202,15 +202,15 @@ test("fails over from an unresponsive server", async () => {
   const hung = await serve(() => undefined);
   const server = await serve(() => ({ json: "here" }));
   const link = linkTo(hung.address, server.address);
-  const failure = failureOf(link.request({ ...post, responseTimeoutMs: answerMs }));
-  await expire(answerMs, () => hung.asked.length === 1);
+  const failure = failureOf(link.request({ ...post, responseTimeoutMs: responseTimeoutMs }));
+  await expire(responseTimeoutMs, () => hung.received.length === 1);
   await expire(deadlineMs, () => true);
   assert.is((await failure).code, "KRON_OUTCOME_UNKNOWN");
-  assert.is(server.asked.length, 0, "a request that can't be repeated isn't sent twice");
+  assert.is(server.received.length, 0, "a request that can't be repeated isn't sent twice");
   assert.is(await link.request(post), "here");
 
-  const response = linkTo(hung.address, server.address).request({ ...get, responseTimeoutMs: answerMs });
-  await expire(answerMs, () => hung.asked.length === 2);
+  const response = linkTo(hung.address, server.address).request({ ...get, responseTimeoutMs: responseTimeoutMs });
+  await expire(responseTimeoutMs, () => hung.received.length === 2);
   assert.is(await response, "here", "a repeatable request fails over transparently");
 });
 
@@ -220,16 +220,16 @@ test("forwards through a follower when the leader is unreachable, and keeps doin
   const follower = await serve(({ path }) => (path.endsWith("?forward=true") ? { json: "done" } : redirect));
   for (const addresses of [[follower.address], [leader.address, follower.address]]) {
     const link = linkTo(...addresses);
-    const before = leader.asked.length;
-    const response = link.request({ ...post, isRepeatable: true, responseTimeoutMs: answerMs });
-    await expire(answerMs, () => leader.asked.length > before);
+    const before = leader.received.length;
+    const response = link.request({ ...post, isRepeatable: true, responseTimeoutMs: responseTimeoutMs });
+    await expire(responseTimeoutMs, () => leader.received.length > before);
     assert.is(await response, "done");
     assert.is(
-      await link.request({ ...post, responseTimeoutMs: answerMs }),
+      await link.request({ ...post, responseTimeoutMs: responseTimeoutMs }),
       "done",
       "a redirected request is safe to resend",
     );
-    assert.is(leader.asked.length, before + 1);
+    assert.is(leader.received.length, before + 1);
   }
 });
 
@@ -245,8 +245,8 @@ test("a non-repeatable request fails over if it never connected", async () => {
   open.push(unresponsive);
   const server = await serve(() => ({ json: "here" }));
   const unreachable = `https://127.0.0.1:${(unresponsive.address() as AddressInfo).port}`;
-  const response = linkTo(unreachable, server.address).request({ ...post, responseTimeoutMs: answerMs });
-  await expire(answerMs, () => isAccepted);
+  const response = linkTo(unreachable, server.address).request({ ...post, responseTimeoutMs: responseTimeoutMs });
+  await expire(responseTimeoutMs, () => isAccepted);
   assert.is(await response, "here");
 });
 
@@ -278,7 +278,7 @@ test("a request that queued for a connection counts as sent if its response is l
   const others = Array.from({ length: 64 }, () => link.request(post));
   assert.is((await failureOf(link.request({ ...post, path: "/v1/last" }))).code, "KRON_OUTCOME_UNKNOWN");
   await Promise.all(others);
-  assert.is(server.asked.length, 65);
+  assert.is(server.received.length, 65);
 });
 
 test("treats a KRON_OUTCOME_UNKNOWN response like a lost response", async () => {
@@ -286,7 +286,7 @@ test("treats a KRON_OUTCOME_UNKNOWN response like a lost response", async () => 
   const other = await serve(() => ({ json: "done" }));
   assert.is(await linkTo(lost.address, other.address).request({ ...post, isRepeatable: true }), "done");
   const failure = await failureOf(linkTo(lost.address, other.address).request(post));
-  assert.equal([failure.code, lost.asked.length, other.asked.length], ["KRON_OUTCOME_UNKNOWN", 2, 1]);
+  assert.equal([failure.code, lost.received.length, other.received.length], ["KRON_OUTCOME_UNKNOWN", 2, 1]);
 });
 
 test("retries even a non-repeatable request when the node is catching up", async () => {
@@ -320,7 +320,7 @@ test("a request fails at its deadline or when its signal aborts", async () => {
   const server = await serve(() => undefined);
   const link = linkTo(server.address);
   const failure = failureOf(link.request(get));
-  await expire(deadlineMs, () => server.asked.length === 1);
+  await expire(deadlineMs, () => server.received.length === 1);
   assert.is((await failure).code, "KRON_DEADLINE");
   const controller = new AbortController();
   const pending = failureOf(link.request({ ...get, signal: controller.signal }));

@@ -194,9 +194,9 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   worker.task("other", () => "done");
   void worker.run();
   const jobs = await client.enqueue(["x", 1, 2, 3, 4, 5].map((size) => ({ task: "resize", payload: { size } })));
-  const ends = await Promise.all(jobs.slice(0, 4).map((job) => job.finished()));
+  const results = await Promise.all(jobs.slice(0, 4).map((job) => job.finished()));
   assert.equal(
-    ends.map(({ outcome, result, error }) => [outcome, result ?? error?.code]),
+    results.map(({ outcome, result, error }) => [outcome, result ?? error?.code]),
     [
       ["DEAD", "KRON_PAYLOAD_INVALID"],
       ["SUCCEEDED", 2],
@@ -282,10 +282,10 @@ test("finished() waits for a job or run, even across a server restart", async ()
   assert.is((await client.finished(job.timerId, { runId })).result, "Hello eve");
   assert.is(await codeOf(() => client.finished("nothing")), "KRON_TIMER_NOT_FOUND");
   assert.is(await codeOf(() => client.finished("run_00000000zz")), "KRON_RUN_NOT_FOUND");
-  const other = new Client(rig.address, { token: adminToken, tenant: "acme" });
-  assert.is(await codeOf(() => other.finished(runId)), "KRON_RUN_NOT_FOUND");
-  assert.is(await codeOf(() => other.finished(job.timerId)), "KRON_TIMER_NOT_FOUND");
-  other.close();
+  const tenantClient = new Client(rig.address, { token: adminToken, tenant: "acme" });
+  assert.is(await codeOf(() => tenantClient.finished(runId)), "KRON_RUN_NOT_FOUND");
+  assert.is(await codeOf(() => tenantClient.finished(job.timerId)), "KRON_TIMER_NOT_FOUND");
+  tenantClient.close();
 });
 
 test("events() streams live and resumes after a server restart", async () => {
@@ -316,10 +316,10 @@ test("events() streams live and resumes after a server restart", async () => {
 
 test("a worker suspended past its lease is fenced after another worker completes its run", async () => {
   const [module, go] = [join(rig.directory, "tasks.mjs"), join(rig.directory, "go")];
-  const waits = `while (!existsSync(${JSON.stringify(go)})) await new Promise((resolve) => setTimeout(resolve, 10));`;
+  const waitLoop = `while (!existsSync(${JSON.stringify(go)})) await new Promise((resolve) => setTimeout(resolve, 10));`;
   writeFileSync(
     module,
-    `import { existsSync } from "node:fs";\nexport async function slow() { ${waits} return "late"; }\n`,
+    `import { existsSync } from "node:fs";\nexport async function slow() { ${waitLoop} return "late"; }\n`,
   );
   const env = { KRON_TOKEN: adminToken };
   const suspended = new KronProcess(["worker", "start", module, "--server", rig.address, "--lease", "1s"], { env });

@@ -42,9 +42,9 @@ async function serve(runs: unknown[], override: (request: ReceivedRequest) => Re
       return next === undefined ? undefined : { json: { runs: [next] } };
     }
     if (request.path !== "/v1/runs/complete") return { json: { ok: true } };
-    const { runs: ended } = request.body as { readonly runs: readonly unknown[] };
-    reported.push(...ended);
-    return { json: { runs: ended.map(() => ({ ok: true })) } };
+    const { runs: finished } = request.body as { readonly runs: readonly unknown[] };
+    reported.push(...finished);
+    return { json: { runs: finished.map(() => ({ ok: true })) } };
   });
   open.push(() => double.close());
   return { double, reported };
@@ -76,18 +76,23 @@ test("passes the standard run context to a handler and reports its result", asyn
   assert.equal(reported, [
     { run_id: "run_0000000007", fencing_token: 41, outcome: "succeeded", result: { sent: "ada" } },
   ]);
-  assert.equal(double.asked[0]?.body, { worker_id: "w1", tasks: ["mail"], lease_ms: 30_000, process: processName() });
-  assert.is(double.asked[0]?.token, "Bearer secret");
+  assert.equal(double.received[0]?.body, {
+    worker_id: "w1",
+    tasks: ["mail"],
+    lease_ms: 30_000,
+    process: processName(),
+  });
+  assert.is(double.received[0]?.token, "Bearer secret");
 });
 
 test("run() processes jobs until shutdown() cancels the pending poll", async () => {
   const { double, reported } = await serve([run, { ...run, fencing_token: 42 }]);
   const worker = createWorker(double);
-  let ended = 0;
+  let finished = 0;
   const both = new Promise<void>((resolve) => {
     worker.task("mail", async () => {
-      ended += 1;
-      if (ended === 2) resolve();
+      finished += 1;
+      if (finished === 2) resolve();
       throw new Error("No such box");
     });
   });
@@ -110,7 +115,7 @@ test("run() rejects if registration fails permanently", async () => {
 
 test("runOnce() returns false if no run arrives in time or the worker shuts down", async () => {
   const { double } = await serve([], ({ path }) =>
-    path === "/v1/workers/poll" && double.asked.length === 2 ? { json: { runs: [] } } : undefined,
+    path === "/v1/workers/poll" && double.received.length === 2 ? { json: { runs: [] } } : undefined,
   );
   const worker = createWorker(double).task("mail", () => undefined);
   assert.is(await worker.runOnce({ wait: "1s" }), false);
@@ -132,7 +137,7 @@ test("heartbeats carry progress updates and cancellations", async () => {
     });
   });
   await worker.runOnce();
-  const heartbeat = double.asked.find(({ path }) => path === "/v1/workers/heartbeat")?.body;
+  const heartbeat = double.received.find(({ path }) => path === "/v1/workers/heartbeat")?.body;
   assert.equal(heartbeat, {
     worker_id: "w1",
     holds: [run.run_id],

@@ -26,7 +26,7 @@ const { values } = parseArgs({
   },
 });
 const [rounds, seed, count] = [Number(values.rounds), Number(values.seed), Number(values.faults)];
-if (![rounds, count].every((one) => Number.isSafeInteger(one) && one > 0) || !Number.isSafeInteger(seed)) {
+if (![rounds, count].every((value) => Number.isSafeInteger(value) && value > 0) || !Number.isSafeInteger(seed)) {
   throw new Error("--rounds and --faults must be positive integers, and --seed must be an integer");
 }
 
@@ -39,41 +39,41 @@ if (values.machines) {
 console.log(`seed ${seed}, ${rounds} rounds of ${count} faults`);
 const totals = new Map<string, number>();
 for (let round = 0; round < rounds; round += 1) {
-  for (const [what, number] of await runRound(seed + round)) totals.set(what, (totals.get(what) ?? 0) + number);
+  for (const [label, number] of await runRound(seed + round)) totals.set(label, (totals.get(label) ?? 0) + number);
 }
-const missing = [...totals].filter(([, number]) => number === 0).map(([what]) => `no ${what}`);
+const missing = [...totals].filter(([, number]) => number === 0).map(([label]) => `no ${label}`);
 console.log(missing.length === 0 ? "no problems found" : `FAILED: the workload was too light: ${missing.join(", ")}`);
 if (missing.length > 0) process.exitCode = 1;
 
 /** Runs one round on a new cluster, and returns its workload counts by name. */
-async function runRound(roundSeed: number): Promise<[what: string, number: number][]> {
+async function runRound(roundSeed: number): Promise<[label: string, number: number][]> {
   const startedMs = performance.now();
   const random = new Seeded(roundSeed);
   const nodes = random.pick([3, 3, 5]);
   const injected: string[] = [];
   const syncMs = random.pick([0, 0, 20]);
   const machineNetwork = values.machines ? new MachineNetwork() : undefined;
-  const { slowLink, ...others } = faults;
-  const possible = Object.entries({
-    ...others,
+  const { slowLink, ...commonFaults } = faults;
+  const availableFaults = Object.entries({
+    ...commonFaults,
     ...(machineNetwork === undefined ? { slowLink } : machineFaults(machineNetwork)),
   });
   const lab = await ClusterLab.start(nodes, random, syncMs, machineNetwork ?? new ProxyNetwork());
   try {
-    const done = await lab.withLogsOnFailure(async () => {
+    const workload = await lab.withLogsOnFailure(async () => {
       while (injected.length < count) {
-        const [name, inject] = random.pick(possible);
+        const [name, inject] = random.pick(availableFaults);
         injected.push(name);
         await inject(lab);
       }
       return lab.stopAndVerify();
     });
-    const tally = Object.entries(done);
+    const counts = Object.entries(workload);
     const seconds = Math.round((performance.now() - startedMs) / 1_000);
     console.log(
-      `seed ${roundSeed}: ${nodes} nodes${syncMs > 0 ? " on slow disks" : ""}, ${tally.map(([what, number]) => `${number} ${what}`).join(", ")}, in ${seconds} s`,
+      `seed ${roundSeed}: ${nodes} nodes${syncMs > 0 ? " on slow disks" : ""}, ${counts.map(([label, number]) => `${number} ${label}`).join(", ")}, in ${seconds} s`,
     );
-    return tally;
+    return counts;
   } catch (error) {
     console.log(
       `FAILED: npm run cluster -- --rounds 1 --seed ${roundSeed} --faults ${count}${values.machines ? " --machines" : ""}\n${injected.join("\n")}`,

@@ -12,23 +12,23 @@ import { token } from "./server-cluster.ts";
 const test = suite("cluster node certificates");
 const pem = (name: string): string => repositoryPath(`test/data/node-tls/${name}.pem`);
 
-interface Started {
+interface StartedNode {
   readonly run: KronProcess;
   readonly raft: string;
   readonly dataDir: string;
 }
 
-async function start(certificate: string | undefined, join?: string): Promise<Started> {
+async function start(certificate: string | undefined, join?: string): Promise<StartedNode> {
   const [http, raft] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
   const dataDir = scratchDirectory();
-  const files =
+  const tlsArgs =
     certificate === undefined
       ? []
       : ["--raft-cert", pem(certificate), "--raft-key", pem(`${certificate}.key`), "--raft-ca", pem("ca")];
   const run = new KronProcess([
     ...["server", "start", "--data-dir", dataDir, "--cluster-token", token, "--http", http, "--raft", raft],
     ...(join === undefined ? [] : ["--join", join]),
-    ...files,
+    ...tlsArgs,
   ]);
   return { run, raft, dataDir };
 }
@@ -53,12 +53,12 @@ test("nodes with the same CA form a cluster, and other nodes are rejected with a
   await first.run.waitForStderr(/isn't valid for the cluster's CA.*Rejected a connection/);
   match(await stderrOfFailedJoin(undefined, first.raft), /certificates from the same CA or none at all/);
 
-  const open = await start(undefined);
-  await open.run.waitForStdout(/listening on (.+)\n/);
-  match(await stderrOfFailedJoin("any", open.raft), /TLS handshake with \S+ failed/);
-  await open.run.waitForStderr(/Rejected a connection/);
+  const plaintext = await start(undefined);
+  await plaintext.run.waitForStdout(/listening on (.+)\n/);
+  match(await stderrOfFailedJoin("any", plaintext.raft), /TLS handshake with \S+ failed/);
+  await plaintext.run.waitForStderr(/Rejected a connection/);
 
-  for (const { run } of [second, first, open]) {
+  for (const { run } of [second, first, plaintext]) {
     run.child.kill("SIGTERM");
     is((await run.exited()).exitCode, 0, run.stderr);
   }

@@ -53,7 +53,9 @@ export class ClaimLoad {
 
   constructor(urls: readonly string[], token: string, task: string, random: Seeded) {
     this.#random = random;
-    this.#workers = urls.map((_, at) => this.#work(`claimant-${at}`, [...urls.slice(at), ...urls], token, task));
+    this.#workers = urls.map((_, index) =>
+      this.#work(`claimant-${index}`, [...urls.slice(index), ...urls], token, task),
+    );
     // `end` rethrows any error.
     Promise.all(this.#workers).catch(() => undefined);
   }
@@ -71,37 +73,37 @@ export class ClaimLoad {
   }
 
   async #work(id: string, urls: readonly string[], token: string, task: string): Promise<void> {
-    const wire = new HttpWorkerTransport(new ServerCalls(parseConnectionOptions(urls, { token }), systemClock()));
-    const register = (): Promise<true> => wire.register({ id, tasks: [task], leaseMs }).then(() => true);
+    const transport = new HttpWorkerTransport(new ServerCalls(parseConnectionOptions(urls, { token }), systemClock()));
+    const register = (): Promise<true> => transport.register({ id, tasks: [task], leaseMs }).then(() => true);
     // Registering sets the lease duration, which would otherwise default to 30 seconds.
     while (!this.#isStopped && (await tryRequest(register)) === undefined);
     while (!this.#isStopped) {
       const request = { workerId: id, tasks: [task], max: 1, waitMs: waitForWorkMs, requestId: randomUUID() };
       const call = this.#recorder.begin(id);
-      const [claim] = (await tryRequest(() => wire.claim(request, new AbortController().signal))) ?? [];
+      const [claim] = (await tryRequest(() => transport.claim(request, new AbortController().signal))) ?? [];
       if (claim === undefined) continue;
       call.end({ kind: "claim", runId: claim.runId, token: claim.fencingToken }, "ok");
-      await this.#execute(id, wire, claim);
+      await this.#execute(id, transport, claim);
     }
-    await wire.close();
+    await transport.close();
   }
 
-  async #execute(id: string, wire: HttpWorkerTransport, { runId, fencingToken }: Claim): Promise<void> {
+  async #execute(id: string, transport: HttpWorkerTransport, { runId, fencingToken }: Claim): Promise<void> {
     const input = { kind: "report", runId, token: fencingToken } as const;
     // Outlast the lease, so the run goes to another worker.
     if (this.#random.chance(0.2)) await waitMs(leaseMs * 1.5);
     const call = this.#recorder.begin(id);
     const report = { outcome: "succeeded", runId, fencingToken } as const;
-    const [result] = (await tryRequest(() => wire.report(id, [report], randomUUID()))) ?? [];
+    const [result] = (await tryRequest(() => transport.report(id, [report], randomUUID()))) ?? [];
     if (result === undefined) call.lose(input);
     else call.end(input, result.ok ? "ok" : "refused");
   }
 }
 
-/** Returns the result of `act`. On a `KronError`, pauses briefly and returns undefined. */
-async function tryRequest<Result>(act: () => Promise<Result>): Promise<Result | undefined> {
+/** Returns the result of `action`. On a `KronError`, pauses briefly and returns undefined. */
+async function tryRequest<Result>(action: () => Promise<Result>): Promise<Result | undefined> {
   try {
-    return await act();
+    return await action();
   } catch (error) {
     if (!isKronError(error)) throw error;
     await waitMs(pauseMs);

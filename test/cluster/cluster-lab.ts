@@ -18,7 +18,7 @@ import { findRegisterViolation, RegisterLoad } from "./timer-register.ts";
 
 const everyMs = 250;
 const recurringIds = ["grid-1", "grid-2", "grid-3"];
-const claimed = "claimed";
+const claimedTimerId = "claimed";
 const workerCount = 3;
 /** If a leader dies before responding to a claim, the run is retried when its lease expires. Allow that any number of times. */
 const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
@@ -52,9 +52,9 @@ export class ClusterLab {
   nodes: readonly ServerProcess[];
   readonly #executions = new Executions();
   readonly #workers: readonly Worker[];
-  readonly #working: Promise<unknown>;
+  readonly #workersDone: Promise<unknown>;
   readonly #acknowledged: string[] = [];
-  readonly #changes: Promise<void>;
+  readonly #timerCreation: Promise<void>;
   readonly #registers: RegisterLoad;
   readonly #claims: ClaimLoad;
   #isStopping = false;
@@ -65,16 +65,16 @@ export class ClusterLab {
     this.client = client;
     this.random = random;
     const urls = nodes.map(({ url }) => url);
-    this.#workers = urls.slice(0, workerCount).map((_, at) => {
-      const addresses = [...urls.slice(at), ...urls.slice(0, at)];
+    this.#workers = urls.slice(0, workerCount).map((_, index) => {
+      const addresses = [...urls.slice(index), ...urls.slice(0, index)];
       return new Worker(addresses, { token, lease: "5s", logger: silent }).task("note", this.#executions.handler);
     });
-    this.#working = Promise.all(this.#workers.map((worker) => worker.run()));
-    this.#changes = this.#createTimers();
+    this.#workersDone = Promise.all(this.#workers.map((worker) => worker.run()));
+    this.#timerCreation = this.#createTimers();
     this.#registers = new RegisterLoad(urls, token, random);
     this.#claims = new ClaimLoad(urls, token, "claim", random);
     // `stopAndVerify` rethrows any error.
-    Promise.all([this.#changes, this.#working]).catch(noop);
+    Promise.all([this.#timerCreation, this.#workersDone]).catch(noop);
   }
 
   /** Starts `count` nodes and the workload. On every node but the first, each sync takes an extra `syncMs`. */
@@ -93,7 +93,7 @@ export class ClusterLab {
     const urls = nodes.map(({ url }) => url);
     const client = new Client(urls, { token, deadline: "60s" });
     for (const id of recurringIds) await client.schedule(id, { ...recurringOptions, task: "note" });
-    await client.schedule(claimed, { ...recurringOptions, task: "claim" });
+    await client.schedule(claimedTimerId, { ...recurringOptions, task: "claim" });
     return new ClusterLab(network, nodes, client, random);
   }
 
@@ -127,8 +127,8 @@ export class ClusterLab {
   async stopAndVerify(): Promise<WorkloadCounts> {
     const { client, nodes } = this;
     this.#isStopping = true;
-    await this.#changes;
-    for (const id of [...recurringIds, claimed]) await client.pause(id);
+    await this.#timerCreation;
+    for (const id of [...recurringIds, claimedTimerId]) await client.pause(id);
     await until(async () => ((await client.runs()).length === 0 ? true : undefined), "all runs have finished");
     const registers = await this.#registers.end();
     for (const calls of registers) throwIfViolated(findRegisterViolation(calls), calls);
@@ -136,15 +136,15 @@ export class ClusterLab {
     for (const calls of claims) throwIfViolated(findDoubleHold(calls), calls);
     await this.#stopWorkers();
 
-    let occurrences = (await checkOccurrences(client, claimed, everyMs)).length;
+    let occurrences = (await checkOccurrences(client, claimedTimerId, everyMs)).length;
     for (const id of recurringIds)
       occurrences += (await checkRecurringTimer(client, id, everyMs, this.#executions)).length;
     ok(occurrences > recurringIds.length);
     await Promise.all(this.#acknowledged.map((id) => checkJob(client, id, this.#executions)));
 
     const digests = await until(async () => {
-      const found = await Promise.all(nodes.map(digestOf));
-      return new Set(found.map(({ appliedIndex }) => appliedIndex)).size === 1 ? found : undefined;
+      const nodeDigests = await Promise.all(nodes.map(digestOf));
+      return new Set(nodeDigests.map(({ appliedIndex }) => appliedIndex)).size === 1 ? nodeDigests : undefined;
     }, "all nodes have applied the same index");
     equal(new Set(digests.map(({ digest }) => digest)).size, 1, "all nodes have the same state");
     for (const { process } of nodes) process.child.kill("SIGTERM");
@@ -152,10 +152,10 @@ export class ClusterLab {
     return { timers: this.#acknowledged.length, occurrences, claims: claims.length, calls: registers.flat().length };
   }
 
-  /** Runs `act`. If it throws, prints the tail of each node's log, leaving out event lines. */
-  async withLogsOnFailure<Result>(act: () => Promise<Result>): Promise<Result> {
+  /** Runs `action`. If it throws, prints the tail of each node's log, leaving out event lines. */
+  async withLogsOnFailure<Result>(action: () => Promise<Result>): Promise<Result> {
     try {
-      return await act();
+      return await action();
     } catch (error) {
       for (const { url, process } of this.nodes) {
         const lines = process.stderr.split("\n").filter((line) => !/"msg":"[A-Z]+_/.test(line));
@@ -169,14 +169,14 @@ export class ClusterLab {
   async close(): Promise<void> {
     this.#isStopping = true;
     this.network.heal();
-    await Promise.allSettled([this.#stopWorkers(), this.#changes, this.#registers.end(), this.#claims.end()]);
+    await Promise.allSettled([this.#stopWorkers(), this.#timerCreation, this.#registers.end(), this.#claims.end()]);
     for (const { client } of [this, ...this.nodes]) client.close();
     await Promise.all(this.nodes.map((node) => node.kill()));
   }
 
   async #stopWorkers(): Promise<void> {
     await Promise.all(this.#workers.map((worker) => worker.shutdown()));
-    await this.#working;
+    await this.#workersDone;
   }
 
   /** Keeps scheduling jobs that are due immediately. */
@@ -195,7 +195,7 @@ function throwIfViolated(
   calls: readonly Call<unknown, unknown>[],
 ): void {
   if (violation === undefined) return;
-  const trace = calls.toSorted((one, other) => one.beganAt - other.beganAt).map((call) => JSON.stringify(call));
+  const trace = calls.toSorted((a, b) => a.beganAt - b.beganAt).map((call) => JSON.stringify(call));
   throw new Error(`Not linearizable at ${JSON.stringify(violation)}:\n${trace.join("\n")}`);
 }
 

@@ -14,7 +14,7 @@ import { TcpNode } from "./tcp-rig.ts";
 const test = suite("cluster over TCP");
 
 const addressOf = (node: TcpNode): string => node.log.address;
-const entries = Array.from({ length: 500 }, (_, at) => entryOf(at + 1, 50));
+const entries = Array.from({ length: 500 }, (_, index) => entryOf(index + 1, 50));
 
 async function startThreeNodes(): Promise<TcpNode[]> {
   const first = await TcpNode.start();
@@ -50,8 +50,8 @@ test("followers connect to each other while the leader is still up", async () =>
   for (const { log, journal } of nodes)
     log.handleRequests("cluster.missing", async (params) => [params, journal.identity.id]);
   const responses = await until(async () => {
-    const found = await nodes[1]?.log.broadcast("cluster.missing", "here");
-    return found?.size === 3 ? found : undefined;
+    const collected = await nodes[1]?.log.broadcast("cluster.missing", "here");
+    return collected?.size === 3 ? collected : undefined;
   }, "all nodes respond");
   for (const id of [1, 2, 3]) equal(responses.get(id), ["here", id]);
   for (const node of nodes) await node.remove();
@@ -118,7 +118,7 @@ test("with TLS, a node can only connect under an ID that its certificate allows"
   await until(() => first.log.membership.members.confState.voters.length === 2, "node 2 is a voter");
   // This node joins as node 3, which its certificate doesn't allow, so it can't send or receive messages.
   let certificate = tlsOf("other");
-  const wrong = await TcpNode.start({ join: [addressOf(first)], tls: () => certificate() });
+  const unauthorized = await TcpNode.start({ join: [addressOf(first)], tls: () => certificate() });
   await until(() => first.log.membership.members.nodes.size === 3, "node 3 is a member");
   const isReplicated = (): boolean => {
     // On a busy machine, a leader change may drop the proposal, so keep proposing.
@@ -126,11 +126,11 @@ test("with TLS, a node can only connect under an ID that its certificate allows"
     return joined.lastEntry?.[1]?.[1] === 1;
   };
   await until(isReplicated, "node 2 has the entry");
-  is(wrong.committedCount, 0);
+  is(unauthorized.committedCount, 0);
   certificate = tlsOf("any");
-  await until(() => wrong.lastEntry?.[1]?.[1] === 1, "node 3 has the entry after renewing its certificate");
+  await until(() => unauthorized.lastEntry?.[1]?.[1] === 1, "node 3 has the entry after renewing its certificate");
   await rejects(TcpNode.start({ join: [addressOf(first)] }), "a node without a certificate can't connect");
-  for (const node of [wrong, joined, first]) await node.remove();
+  for (const node of [unauthorized, joined, first]) await node.remove();
 });
 
 test("rejects connections with the wrong key or invalid frames", async () => {

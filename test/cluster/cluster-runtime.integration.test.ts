@@ -34,7 +34,7 @@ const context = { disk: nodeDisk, clock: systemClock(), random: systemRandom() }
 
 /** The modules that a node loads. A test can swap them to run another version of Kron. */
 const thisVersion = { prepareNode, EngineHost, ClusteredJournal };
-const { clock: engineClock, leap } = steppableClock();
+const { clock: engineClock, stepClock } = steppableClock();
 
 /** The `info` lines from all nodes, each prefixed with its node ID. */
 const infoLines: string[] = [];
@@ -48,7 +48,7 @@ class Node {
   readonly directory: string;
   readonly settings: ClusterSettings;
   readonly failures: unknown[] = [];
-  embedded!: EngineHost;
+  host!: EngineHost;
   journal!: ClusteredJournal;
 
   constructor(directory: string, settings: ClusterSettings) {
@@ -80,7 +80,7 @@ class Node {
   async start(): Promise<void> {
     const { prepareNode, EngineHost, ClusteredJournal } = this.version;
     await prepareNode(this.directory, this.settings, context);
-    this.embedded = await EngineHost.open(this.directory, {
+    this.host = await EngineHost.open(this.directory, {
       settings: parseKronOptions({ orphanAfter: "1h", snapshot: "file", logger, clock: engineClock }),
       recurrences: new Recurrences(systemZones()),
       events: { has: () => true, emit: (name, event) => void (name === "error" && this.failures.push(event)) },
@@ -97,28 +97,28 @@ class Node {
   }
 
   schedule(id: string, options: ScheduleOptions, callback: Callback = () => undefined): Promise<unknown> {
-    const { recurrences } = this.embedded.engine;
-    return this.embedded.schedule(parseRegistration(id, options, recurrences, engineClock.nowMs()), callback);
+    const { recurrences } = this.host.engine;
+    return this.host.schedule(parseRegistration(id, options, recurrences, engineClock.nowMs()), callback);
   }
 
   /** Schedules a job and waits for it to finish. */
   async run(id: string): Promise<void> {
-    const { count } = this.embedded.history;
+    const { count } = this.host.history;
     await this.schedule(id, { after: 0 });
-    await until(() => this.embedded.history.count > count, `${id} has run`);
+    await until(() => this.host.history.count > count, `${id} has run`);
   }
 
   /** Returns the sequence number and timer ID of each history row. */
   async rows(): Promise<string[]> {
-    return (await readAll(this.embedded.history)).map(({ n, timerId }) => `${n} ${timerId}`);
+    return (await readAll(this.host.history)).map(({ n, timerId }) => `${n} ${timerId}`);
   }
 
   get isLeading(): boolean {
-    return this.embedded.engine.state === "running";
+    return this.host.engine.state === "running";
   }
 
   get digest(): string {
-    return digest(this.embedded.engine.data);
+    return digest(this.host.engine.data);
   }
 }
 
@@ -157,28 +157,28 @@ test("an embedded data directory can seed a cluster, which continues without the
   ]);
   const nodes = [first, second, third];
   await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all nodes have the same state");
-  ok(second.embedded.engine.data.timers.indexOf("old") !== undefined);
+  ok(second.host.engine.data.timers.indexOf("old") !== undefined);
   equal(await third.rows(), ["1 old"]);
 
   await first.schedule("read", { every: "1h" });
-  await third.embedded.cluster?.catchUp(10_000);
-  ok(third.embedded.engine.data.timers.indexOf("read") !== undefined, "a follower sees acknowledged writes");
+  await third.host.cluster?.catchUp(10_000);
+  ok(third.host.engine.data.timers.indexOf("read") !== undefined, "a follower sees acknowledged writes");
 
-  const view = third.embedded.cluster?.view();
+  const view = third.host.cluster?.view();
   equal([view?.nodeId, view?.leaderId, view?.nodes.map(({ role }) => role)], [3, 1, ["leader", "voter", "voter"]]);
   equal(view?.nodes[1]?.health, null, "a follower doesn't know another follower's health");
   const isHealthy = (): boolean =>
-    first.embedded.cluster?.view().nodes.every(({ health, lag }) => health === "ok" && lag === 0) ?? false;
+    first.host.cluster?.view().nodes.every(({ health, lag }) => health === "ok" && lag === 0) ?? false;
   await until(isHealthy, "the leader reports every node as healthy");
-  const leaderView = first.embedded.cluster?.view();
+  const leaderView = first.host.cluster?.view();
   for (const { id, term, match, clockOffsetMs } of leaderView?.nodes ?? []) {
     equal([id, term, match], [id, leaderView?.term, leaderView?.commitIndex]);
     ok(Math.abs(clockOffsetMs ?? Number.NaN) < 1_000, "all nodes share this machine's clock");
   }
-  is(await third.embedded.cluster?.transferLeadership(2), 2, "any node can request a transfer");
+  is(await third.host.cluster?.transferLeadership(2), 2, "any node can request a transfer");
   await until(() => second.isLeading, "node 2 leads");
 
-  await first.embedded.close(5_000);
+  await first.host.close(5_000);
   await until(() => second.isLeading || third.isLeading, "another node leads");
   const [leader, follower] = second.isLeading ? [second, third] : [third, second];
   let runs = 0;
@@ -189,9 +189,9 @@ test("an embedded data directory can seed a cluster, which continues without the
   await first.start();
   await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all nodes have the same state again");
   equal([runs, follower.failures.length], [1, 0]);
-  await first.embedded.cluster?.remove(first.journal.membership?.status.id ?? 0);
-  await until(() => leader.embedded.cluster?.view().nodes.length === 2, "node 1 has left");
-  for (const node of [first, follower, leader]) await node.embedded.close(5_000);
+  await first.host.cluster?.remove(first.journal.membership?.status.id ?? 0);
+  await until(() => leader.host.cluster?.view().nodes.length === 2, "node 1 has left");
+  for (const node of [first, follower, leader]) await node.host.close(5_000);
   for (const node of nodes) rmSync(node.directory, { recursive: true });
 });
 
@@ -204,32 +204,32 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   const third = await Node.create([first]);
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   await first.run("seen");
-  await until(() => third.embedded.history.count === 1, "node 3 has a history row");
-  const firstMissedIndex = third.embedded.engine.data.appliedIndex + 1;
-  await third.embedded.close(5_000);
+  await until(() => third.host.history.count === 1, "node 3 has a history row");
+  const firstMissedIndex = third.host.engine.data.appliedIndex + 1;
+  await third.host.close(5_000);
   await until(() => first.isLeading || second.isLeading, "there is a leader");
   const leader = first.isLeading ? first : second;
   await leader.run("unseen");
   for (let round = 0; round < 3; round += 1) {
     const payload = "x".repeat(200_000);
-    await Promise.all([1, 2, 3, 4].map((one) => leader.schedule(`t${round}-${one}`, { every: "1h", payload })));
+    await Promise.all([1, 2, 3, 4].map((index) => leader.schedule(`t${round}-${index}`, { every: "1h", payload })));
   }
   for (const node of [first, second]) {
-    const { embedded } = node;
-    await until(() => embedded.engine.data.timers.size === 14, "the node has all the timers");
-    await embedded.snapshots.compact();
+    const { host } = node;
+    await until(() => host.engine.data.timers.size === 14, "the node has all the timers");
+    await host.snapshots.compact();
   }
   await third.start();
   await until(() => third.failures.length > 0 || third.digest === leader.digest, "node 3 has caught up or failed");
   if (third.failures.length > 0) {
     is((third.failures[0] as { code: string }).code, "KRON_NODE_BEHIND");
-    await third.embedded.close(1_000);
+    await third.host.close(1_000);
     await third.start();
   }
   await until(() => third.digest === leader.digest, "node 3 has the leader's state");
   // An event subscriber that resumes on this node must learn that the snapshot skipped some entries.
   const replayed: JournalEvent[] = [];
-  const { appliedIndex } = third.embedded.engine.data;
+  const { appliedIndex } = third.host.engine.data;
   const range = { types: ["timer"], firstIndex: firstMissedIndex, lastIndex: appliedIndex };
   const replay = replayInChildProcess({ dataDir: third.directory });
   await replay(range, (event) => void replayed.push(event), new AbortController().signal);
@@ -240,12 +240,12 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   for (const id of ["acknowledged", "later"]) {
     await leader.schedule(id, { every: "1h" });
     await until(() => third.digest === leader.digest, "node 3 has the timer");
-    const index = leader.embedded.engine.data.appliedIndex;
-    await third.embedded.close(5_000);
+    const index = leader.host.engine.data.appliedIndex;
+    await third.host.close(5_000);
     markBehind(third.directory, nodeDisk);
     await third.start();
     // The snapshot from the previous fetch is missing entries that this node has acknowledged since, so it mustn't be reused.
-    ok(third.embedded.snapshots.snapshotIndex >= index, `the snapshot includes ${id}`);
+    ok(third.host.snapshots.snapshotIndex >= index, `the snapshot includes ${id}`);
     // New entries follow the snapshot, so they mustn't trigger another fetch.
     for (let number = 0; number < 200; number += 1) await leader.schedule(`${id}-${number}`, { every: "1h" });
     await until(() => third.digest === leader.digest, "node 3 has caught up from its snapshot");
@@ -253,7 +253,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
     equal(await third.rows(), rows, "the history files came with the snapshot");
   }
   const others = leader === first ? [third, second] : [third, first];
-  for (const node of [...others, leader]) await node.embedded.close(5_000);
+  for (const node of [...others, leader]) await node.host.close(5_000);
   for (const node of [first, second, third]) rmSync(node.directory, { recursive: true });
 });
 
@@ -272,7 +272,7 @@ test("an interrupted join resumes with the same node ID", async () => {
   await until(() => first.journal.membership?.members.confState.voters.length === 2, "node 2 is a voter");
   equal([...(first.journal.membership?.members.nodes.keys() ?? [])], [1, 2]);
   for (const node of [second, first]) {
-    await node.embedded.close(5_000);
+    await node.host.close(5_000);
     rmSync(node.directory, { recursive: true });
   }
 });
@@ -291,14 +291,14 @@ test("the leader upgrades the format only once all members support it, then reje
     });
     await until(
       () => hasRun,
-      () => `${id} runs. Its node is ${leader.embedded.engine.state}, after:\n${infoLines.slice(-20).join("\n")}`,
+      () => `${id} runs. Its node is ${leader.host.engine.state}, after:\n${infoLines.slice(-20).join("\n")}`,
     );
-    return leader.embedded.engine.data.format;
+    return leader.host.engine.data.format;
   };
-  leap();
+  stepClock();
   is(await formatAfterWake("mixed"), nextFormat - 1);
   await until(() => older.digest === leader.digest, "the older node has caught up");
-  await older.embedded.close(1_000);
+  await older.host.close(1_000);
   is(await formatAfterWake("down"), nextFormat - 1, "a node that is down may come back with the older version");
   const before = `${older.directory}-before`;
   copyDirectory(older.directory, before);
@@ -307,20 +307,20 @@ test("the leader upgrades the format only once all members support it, then reje
   let wakes = 0;
   await until(async () => (await formatAfterWake(`all-${wakes++}`)) === nextFormat, "the format is upgraded");
   await until(() => older.digest === leader.digest, "the upgraded node has caught up");
-  await older.embedded.close(1_000);
+  await older.host.close(1_000);
   older.version = thisVersion;
   const versionError = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
   await rejects(older.start(), versionError);
   // This copy predates the upgrade, so the node can only learn the format from its peers.
-  const unaware = new Node(before, older.settings);
-  await unaware.start();
-  const { engine } = unaware.embedded;
+  const staleCopy = new Node(before, older.settings);
+  await staleCopy.start();
+  const { engine } = staleCopy.host;
   await until(() => engine.logWriter.failure !== undefined, "the node is rejected");
   await rejects(Promise.reject(engine.logWriter.failure), versionError);
   const joining = mkdtempSync(join(tmpdir(), "kron-clustered-"));
   await rejects(Node.create([leader], joining), versionError);
   is(leader.journal.membership?.members.lastId, 3);
-  await Promise.allSettled([unaware, newer, leader].map((node) => node.embedded.close(1_000)));
+  await Promise.allSettled([staleCopy, newer, leader].map((node) => node.host.close(1_000)));
   for (const directory of [before, joining, older.directory, newer.directory, leader.directory])
     rmSync(directory, { recursive: true });
 });

@@ -25,23 +25,23 @@ async function timersAt(node: ServerProcess): Promise<readonly (readonly string[
 
 let leader: ServerProcess;
 let follower: ServerProcess;
-let other: ServerProcess;
+let otherFollower: ServerProcess;
 
 test.before(async () => {
   const nodes = await startCluster();
   leader = await leaderOf(nodes);
-  [follower, other] = nodes.filter((node) => node !== leader) as [ServerProcess, ServerProcess];
+  [follower, otherFollower] = nodes.filter((node) => node !== leader) as [ServerProcess, ServerProcess];
 });
 
 test.after(async () => {
-  for (const node of [leader, follower, other]) await node.kill();
+  for (const node of [leader, follower, otherFollower]) await node.kill();
 });
 
 test("a follower forwards changes to the leader and reads its own writes", async () => {
   await follower.command("timer", "add", "report", "--every", "1h", "--http", "http://127.0.0.1:1/");
   equal(await timersAt(follower), [["report", "scheduled"]]);
-  await other.command("timer", "pause", "report");
-  equal(await timersAt(other), [["report", "paused"]]);
+  await otherFollower.command("timer", "pause", "report");
+  equal(await timersAt(otherFollower), [["report", "paused"]]);
   const rejected = await kronAsync(["timer", "trigger", "raport", "--data-dir", follower.dataDir]);
   is(rejected.exitCode, 3);
   match(rejected.stderr, /"raport" not found[\s\S]*hint: .*"report"/);
@@ -64,11 +64,11 @@ test("a follower's dashboard shows the cluster and forwards changes", async () =
 
 test("a command timer stores no working directory unless --cwd is given", async () => {
   const add = ["timer", "add", "backup", "--every", "1h", "--data-dir", follower.dataDir];
-  const here = await kronAsync([...add, "--", "./backup.sh"]);
-  is(here.exitCode, 0, here.stderr);
-  match(here.stderr, /note: the command will run in the leader's working directory/);
+  const withoutCwd = await kronAsync([...add, "--", "./backup.sh"]);
+  is(withoutCwd.exitCode, 0, withoutCwd.stderr);
+  match(withoutCwd.stderr, /note: the command will run in the leader's working directory/);
   const cwdOf = async (): Promise<unknown> => {
-    const { timer } = (await other.command("timer", "status", "backup")) as {
+    const { timer } = (await otherFollower.command("timer", "status", "backup")) as {
       timer: { options: { cwd?: string } };
     };
     return timer.options.cwd;
@@ -76,7 +76,7 @@ test("a command timer stores no working directory unless --cwd is given", async 
   is(await cwdOf(), undefined);
   is((await kronAsync([...add, "--cwd", "/", "--", "./bin/sh"])).stderr, "");
   is(await cwdOf(), "/");
-  await other.command("timer", "cancel", "backup");
+  await otherFollower.command("timer", "cancel", "backup");
 });
 
 test("a follower shows data that only the leader has", async () => {
@@ -88,10 +88,10 @@ test("a follower shows data that only the leader has", async () => {
   ok(cluster.nodeId !== 1);
 });
 
-const live = "kron cluster shows the nodes live";
-if (!hasTmux()) test.skip(live, "tmux is not installed");
+const liveViewTitle = "kron cluster shows the nodes live";
+if (!hasTmux()) test.skip(liveViewTitle, "tmux is not installed");
 else
-  test(live, async () => {
+  test(liveViewTitle, async () => {
     const terminal = new Terminal(["cluster", "--data-dir", follower.dataDir], { columns: 100 });
     const screen = await terminal.shows(/\[7 Cluster\][\s\S]*led by node 1[\s\S]* 3 .*voter +ok/);
     match(screen, /\(here\) voter +ok/);
@@ -110,9 +110,9 @@ test("a command waits for a new leader", async () => {
 });
 
 test("doctor reports a node as reachable when the cluster has no leader", async () => {
-  await other.kill();
-  const { runtime } = (await follower.command("doctor")) as { runtime: { live: { reachable: boolean } } };
-  is(runtime.live.reachable, true);
+  await otherFollower.kill();
+  const { runtime } = (await follower.command("doctor")) as { runtime: { liveViewTitle: { reachable: boolean } } };
+  is(runtime.liveViewTitle.reachable, true);
 });
 
 test("a node's dashboard reports that there is no leader", async () => {

@@ -59,10 +59,10 @@ export const faults = {
 
   async oneWayPartition(lab: ClusterLab) {
     const { leader, others } = await lab.roles();
-    const isMute = lab.random.chance(0.5);
+    const isOutboundCut = lab.random.chance(0.5);
     for (const other of others) {
-      if (isMute) lab.network.cut(leader.place, other.place);
-      else lab.network.cut(other.place, leader.place);
+      if (isOutboundCut) lab.network.cut(leader.endpoints, other.endpoints);
+      else lab.network.cut(other.endpoints, leader.endpoints);
     }
     await leaderOf(others);
     await lab.checkProgress();
@@ -72,43 +72,43 @@ export const faults = {
 
   async partialPartition(lab: ClusterLab) {
     const { leader, others } = await lab.roles();
-    const [one, other] = others as readonly [ServerProcess, ServerProcess];
-    cutBoth(lab, one, other);
+    const [node, other] = others as readonly [ServerProcess, ServerProcess];
+    cutBoth(lab, node, other);
     await waitMs(disruptionMs);
     await lab.checkProgress();
     lab.network.heal();
     // A node that's cut off from the leader starts campaigning, but the node that can reach both won't vote for it.
-    cutBoth(lab, leader, one);
+    cutBoth(lab, leader, node);
     await waitMs(disruptionMs);
     await lab.checkProgress();
     lab.network.heal();
-    await waitUntilHealthy(lab, one);
+    await waitUntilHealthy(lab, node);
   },
 
   async slowLink(lab: ClusterLab) {
     const { leader, others } = await lab.roles();
     const slow = lab.random.pick(others);
-    lab.network.delay(leader.place, slow.place, 300);
-    lab.network.delay(slow.place, leader.place, 300);
+    lab.network.delay(leader.endpoints, slow.endpoints, 300);
+    lab.network.delay(slow.endpoints, leader.endpoints, 300);
     await lab.checkProgress();
     lab.network.heal();
   },
 
   async randomFaults(lab: ClusterLab) {
-    for (let left = 3; left > 0; left -= 1) {
-      const [one, other] = [lab.random.pick(lab.nodes), lab.random.pick(lab.nodes)];
+    for (let remaining = 3; remaining > 0; remaining -= 1) {
+      const [node, other] = [lab.random.pick(lab.nodes), lab.random.pick(lab.nodes)];
       if (lab.random.chance(0.3)) lab.network.heal();
-      if (lab.random.chance(0.5)) lab.network.cut(one.place, other.place);
-      if (lab.random.chance(0.3)) lab.network.delay(other.place, one.place, lab.random.int(1, 500));
+      if (lab.random.chance(0.5)) lab.network.cut(node.endpoints, other.endpoints);
+      if (lab.random.chance(0.3)) lab.network.delay(other.endpoints, node.endpoints, lab.random.int(1, 500));
       if (lab.random.chance(0.3)) {
-        one.process.child.kill("SIGSTOP");
+        node.process.child.kill("SIGSTOP");
         await waitMs(lab.random.int(0, disruptionMs));
-        one.process.child.kill("SIGCONT");
+        node.process.child.kill("SIGCONT");
       }
       if (lab.random.chance(0.3)) {
-        await one.kill();
+        await node.kill();
         await waitMs(lab.random.int(0, disruptionMs / 2));
-        await one.restart();
+        await node.restart();
       }
       await waitMs(lab.random.int(0, disruptionMs / 4));
     }
@@ -144,15 +144,15 @@ export const faults = {
   },
 } satisfies Readonly<Record<string, (lab: ClusterLab) => Promise<void>>>;
 
-function cutBoth({ network }: ClusterLab, one: ServerProcess, other: ServerProcess): void {
-  network.cut(one.place, other.place);
-  network.cut(other.place, one.place);
+function cutBoth({ network }: ClusterLab, node: ServerProcess, other: ServerProcess): void {
+  network.cut(node.endpoints, other.endpoints);
+  network.cut(other.endpoints, node.endpoints);
 }
 
 /** Resolves once the leader reports `node` as healthy. */
 export async function waitUntilHealthy({ nodes }: ClusterLab, node: ServerProcess): Promise<void> {
   await until(async () => {
-    const seen = await nodesOf(await leaderOf(nodes));
-    return seen.find(({ http }) => node.url.endsWith(http))?.health === "ok" || undefined;
+    const views = await nodesOf(await leaderOf(nodes));
+    return views.find(({ http }) => node.url.endsWith(http))?.health === "ok" || undefined;
   }, "the node is healthy");
 }

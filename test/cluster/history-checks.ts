@@ -80,14 +80,17 @@ function checkRuns(id: string, history: readonly HistoryEntry[], executions: Exe
       [last.fencingToken, last.fencingToken],
       `${id} ${runId}: the result is from the last attempt`,
     );
-    for (const one of attempts) {
-      ok(one.attempt === last.attempt || one.fencingToken < last.fencingToken, `${id} ${runId}: tokens increase`);
+    for (const execution of attempts) {
+      ok(
+        execution.attempt === last.attempt || execution.fencingToken < last.fencingToken,
+        `${id} ${runId}: tokens increase`,
+      );
     }
   }
   const started = history.filter(({ runId }) => runId !== undefined);
-  for (const [at, { startedAtMs = 0, fencingToken = 0 }] of started.entries()) {
-    const before = started[at - 1];
-    if (before === undefined || (before.startedAtMs ?? 0) >= startedAtMs) continue;
-    ok((before.fencingToken ?? 0) < fencingToken, `${id}: tokens increase across runs and leaders`);
+  for (const [index, { startedAtMs = 0, fencingToken = 0 }] of started.entries()) {
+    const previous = started[index - 1];
+    if (previous === undefined || (previous.startedAtMs ?? 0) >= startedAtMs) continue;
+    ok((previous.fencingToken ?? 0) < fencingToken, `${id}: tokens increase across runs and leaders`);
   }
 }

@@ -14,8 +14,8 @@ const freeAddress = async (): Promise<string> => `127.0.0.1:${await freePort()}`
 
 /** Runs `kron server …` with the data directory `name` and a free HTTP port. */
 async function server(name: string, raft: string, ...args: readonly string[]): Promise<KronProcess> {
-  const place = ["--data-dir", join(directory, name), "--http", await freeAddress(), "--raft", raft];
-  return new KronProcess(["server", ...args, ...place], { env: { KRON_CLUSTER_TOKEN: token } });
+  const locationArgs = ["--data-dir", join(directory, name), "--http", await freeAddress(), "--raft", raft];
+  return new KronProcess(["server", ...args, ...locationArgs], { env: { KRON_CLUSTER_TOKEN: token } });
 }
 
 async function listening(run: KronProcess): Promise<KronProcess> {
@@ -34,20 +34,20 @@ async function stderrOfFailure(run: KronProcess): Promise<string> {
 }
 
 test("joins through the first reachable node, and restarts with the same command when none is reachable", async () => {
-  const [one, two, unreachable] = [await freeAddress(), await freeAddress(), await freeAddress()];
-  const first = await listening(await server("one", one, "start"));
-  const second = await listening(await server("two", two, "join", unreachable, one));
+  const [firstAddress, secondAddress, unreachable] = [await freeAddress(), await freeAddress(), await freeAddress()];
+  const first = await listening(await server("one", firstAddress, "start"));
+  const second = await listening(await server("two", secondAddress, "join", unreachable, firstAddress));
   await stop(second);
   await stop(first);
-  await stop(await listening(await server("two", two, "join", unreachable, one)));
+  await stop(await listening(await server("two", secondAddress, "join", unreachable, firstAddress)));
 });
 
 test("rejects a data directory from another cluster", async () => {
-  const [one, other] = [await freeAddress(), await freeAddress()];
-  const first = await listening(await server("first", one, "start"));
-  await stop(await listening(await server("other", other, "start")));
+  const [firstAddress, otherAddress] = [await freeAddress(), await freeAddress()];
+  const first = await listening(await server("first", firstAddress, "start"));
+  await stop(await listening(await server("other", otherAddress, "start")));
   match(
-    await stderrOfFailure(await server("other", other, "join", one)),
+    await stderrOfFailure(await server("other", otherAddress, "join", firstAddress)),
     /Cannot join.*belongs to a different cluster/,
   );
   await stop(first);

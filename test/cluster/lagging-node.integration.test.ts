@@ -56,9 +56,9 @@ test.after(async () => {
   }
 });
 
-async function followerOf(all: readonly ServerProcess[]): Promise<ServerProcess> {
-  const leader = await leaderOf(all);
-  const [follower] = all.filter((node) => node !== leader);
+async function followerOf(candidates: readonly ServerProcess[]): Promise<ServerProcess> {
+  const leader = await leaderOf(candidates);
+  const [follower] = candidates.filter((node) => node !== leader);
   ok(follower !== undefined);
   return follower;
 }
@@ -95,8 +95,8 @@ async function checkCaughtUp(name: string, node: ServerProcess): Promise<void> {
   await waitForTimer(node, `${name}-0`);
   await until(async () => {
     const { cluster } = (await node.command("server", "nodes")) as { cluster: { nodeId: number } };
-    const seen = await nodesSeenBy(await leaderOf(nodes));
-    return seen.some(({ id, health, lag }) => id === cluster.nodeId && health === "ok" && lag === 0) || undefined;
+    const views = await nodesSeenBy(await leaderOf(nodes));
+    return views.some(({ id, health, lag }) => id === cluster.nodeId && health === "ok" && lag === 0) || undefined;
   }, "the node is healthy and has no lag");
   ok(
     (node.process.stderr.match(/Server is listening again/g)?.length ?? 0) <= 1,

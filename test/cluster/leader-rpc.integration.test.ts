@@ -14,7 +14,10 @@ import { silent, TcpNode, testKey } from "./tcp-rig.ts";
 const test = suite("leader RPC");
 const system = systemClock();
 /** Skips retry delays, which are under a second, but leaves timeouts alone. */
-const clock: Clock = { ...system, wakeAfter: (ms, wake, keeps) => system.wakeAfter(ms < 1_000 ? 0 : ms, wake, keeps) };
+const clock: Clock = {
+  ...system,
+  wakeAfter: (ms, wake, keepAlive) => system.wakeAfter(ms < 1_000 ? 0 : ms, wake, keepAlive),
+};
 const context = { clock, random: systemRandom() };
 const settingsFor = (join: readonly string[]) => ({ join, key: testKey, tls: undefined, logger: silent });
 
@@ -31,13 +34,15 @@ test("uses the first node that responds", async () => {
 test("lists every address in the error when no Kron node responds", async () => {
   const web = createServer();
   await new Promise<void>((resolve) => web.listen(0, "127.0.0.1", resolve));
-  const other = `127.0.0.1:${(web.address() as AddressInfo).port}`;
+  const webAddress = `127.0.0.1:${(web.address() as AddressInfo).port}`;
   const unreachable = `127.0.0.1:${await freePort()}`;
   const warnings: string[] = [];
   const logger = { ...silent, warn: (_: object, line: string) => void warnings.push(line) };
-  await rejects(callLeaderAsNonMember({ ...settingsFor([unreachable, other]), logger }, context, "join", []), {
+  await rejects(callLeaderAsNonMember({ ...settingsFor([unreachable, webAddress]), logger }, context, "join", []), {
     code: "KRON_UNREACHABLE",
-    message: new RegExp(`^Cannot reach a cluster node at ${unreachable}, ${other}: .*something other than a Kron node`),
+    message: new RegExp(
+      `^Cannot reach a cluster node at ${unreachable}, ${webAddress}: .*something other than a Kron node`,
+    ),
     hint: /the --raft address/,
   });
   equal(warnings, ["Waiting for the cluster leader to respond"]);

@@ -51,28 +51,28 @@ export function findViolation<Input, Output>(
   return undefined;
 }
 
-/** Returns every linearization in which call `ended` has taken effect, possibly after other calls in flight. */
+/** Returns every linearization in which call `returned` has taken effect, possibly after other calls in flight. */
 function linearize(
-  ended: number,
+  returned: number,
   before: readonly Linearization[],
   stepsFrom: (state: string) => readonly (readonly [number, string | undefined])[],
 ): readonly Linearization[] {
   const seen = new Set<string>();
   const found = new Map<string, Linearization>();
-  const open = [...before];
-  for (let one = open.pop(); one !== undefined; one = open.pop()) {
+  const stack = [...before];
+  for (let one = stack.pop(); one !== undefined; one = stack.pop()) {
     const { state, done } = one;
     const key = `${done.join()} ${state}`;
     if (seen.has(key)) continue;
     seen.add(key);
-    if (done.includes(ended)) {
-      const left = done.filter((at) => at !== ended);
-      found.set(`${left.join()} ${state}`, { state, done: left });
+    if (done.includes(returned)) {
+      const remaining = done.filter((at) => at !== returned);
+      found.set(`${remaining.join()} ${state}`, { state, done: remaining });
       continue;
     }
     for (const [at, next] of stepsFrom(state)) {
       if (next === undefined || done.includes(at)) continue;
-      open.push({ state: next, done: [...done, at].sort((a, b) => a - b) });
+      stack.push({ state: next, done: [...done, at].sort((a, b) => a - b) });
     }
   }
   return [...found.values()];

@@ -14,7 +14,7 @@ export function machineFaults(network: MachineNetwork) {
     /** The leader is killed while it's unplugged, so its peers never see their connections close. */
     async leaderUnplugged(lab: ClusterLab) {
       const { leader, others } = await lab.roles();
-      network.unplug(leader.place);
+      network.unplug(leader.endpoints);
       await leaderOf(others);
       await lab.checkProgress();
       await leader.kill();
@@ -25,8 +25,8 @@ export function machineFaults(network: MachineNetwork) {
 
     async linkFlapping(lab: ClusterLab) {
       const node = lab.random.pick(lab.nodes);
-      for (let left = flaps; left > 0; left -= 1) {
-        network.unplug(node.place);
+      for (let remaining = flaps; remaining > 0; remaining -= 1) {
+        network.unplug(node.endpoints);
         await waitMs(lab.random.int(0, maxFlapMs));
         network.heal();
         await waitMs(lab.random.int(0, maxFlapMs));
@@ -38,7 +38,7 @@ export function machineFaults(network: MachineNetwork) {
     /** The cluster is healthy, but clients can only reach the followers. */
     async leaderHidden(lab: ClusterLab) {
       const { leader } = await lab.roles();
-      network.hide(leader.place);
+      network.hide(leader.endpoints);
       await lab.checkProgress();
       network.heal();
       await waitUntilHealthy(lab, leader);

@@ -16,7 +16,7 @@ import type { NodeEndpoints, NodeNetwork } from "./node-network.ts";
 /** An unassigned MAC address. Frames sent to it are dropped. */
 const blackHoleMac = "02:00:00:00:00:fe";
 const subnet = "10.77.0";
-const ownNumber = 254;
+const hostNumber = 254;
 
 interface Machine {
   readonly number: number;
@@ -29,19 +29,19 @@ type Holder = ChildProcessByStdio<Writable, Readable, null>;
 /** A bridge and the simulated machines attached to it. */
 export class MachineNetwork implements NodeNetwork {
   readonly #machines = new Map<string, Machine>();
-  #last = 0;
+  #lastNumber = 0;
   /** Callbacks that undo the active faults. */
-  readonly #repairs = new Map<string, () => void>();
+  readonly #undoCallbacks = new Map<string, () => void>();
 
   constructor() {
     ip("link add wire type bridge");
-    ip(`address add ${subnet}.${ownNumber}/24 dev wire`);
+    ip(`address add ${subnet}.${hostNumber}/24 dev wire`);
     ip("link set wire up");
   }
 
-  async place(): Promise<NodeEndpoints> {
-    this.#last += 1;
-    const number = this.#last;
+  async allocate(): Promise<NodeEndpoints> {
+    this.#lastNumber += 1;
+    const number = this.#lastNumber;
     const holder = await createNamespace();
     const machine = { number, holder };
     ip(`link add port${number} type veth peer name eth0 address ${macAddressOf(number)} netns ${holder.pid}`);
@@ -63,20 +63,20 @@ export class MachineNetwork implements NodeNetwork {
   }
 
   /** Drops packets to a node from the clients, which run in this process. Other nodes can still reach it. */
-  hide(place: NodeEndpoints): void {
-    this.#dropPackets(undefined, this.#machineOf(place));
+  hide(endpoints: NodeEndpoints): void {
+    this.#dropPackets(undefined, this.#machineOf(endpoints));
   }
 
   /** Takes a machine's link down. */
-  unplug(place: NodeEndpoints): void {
-    const { number } = this.#machineOf(place);
+  unplug(endpoints: NodeEndpoints): void {
+    const { number } = this.#machineOf(endpoints);
     ip(`link set port${number} down`);
-    this.#repairs.set(`port${number}`, () => ip(`link set port${number} up`));
+    this.#undoCallbacks.set(`port${number}`, () => ip(`link set port${number} up`));
   }
 
   heal(): void {
-    for (const repair of this.#repairs.values()) repair();
-    this.#repairs.clear();
+    for (const undo of this.#undoCallbacks.values()) undo();
+    this.#undoCallbacks.clear();
   }
 
   /** Deletes the bridge so that another can be created. Stop the nodes first. */
@@ -95,7 +95,7 @@ export class MachineNetwork implements NodeNetwork {
     const send = (mac: string): void =>
       ip(`neighbour replace ${subnet}.${to.number} lladdr ${mac} nud permanent dev ${device}`, from);
     send(blackHoleMac);
-    this.#repairs.set(`${from?.number} ${to.number}`, () => send(macAddressOf(to.number)));
+    this.#undoCallbacks.set(`${from?.number} ${to.number}`, () => send(macAddressOf(to.number)));
   }
 
   #machineOf({ address }: NodeEndpoints): Machine {
@@ -111,7 +111,7 @@ async function createNamespace(): Promise<Holder> {
   holder.stdin.write("?");
   // Once `cat` echoes, the namespace exists.
   await once(holder.stdout, "data");
-  for (const held of [holder, holder.stdin as Socket, holder.stdout as Socket]) held.unref();
+  for (const handle of [holder, holder.stdin as Socket, holder.stdout as Socket]) handle.unref();
   return holder;
 }
 

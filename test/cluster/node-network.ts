@@ -17,7 +17,7 @@ export interface NodeEndpoints {
 /** A network whose links can be cut. */
 export interface NodeNetwork {
   /** Allocates addresses for a new node. */
-  place(): Promise<NodeEndpoints>;
+  allocate(): Promise<NodeEndpoints>;
   /** Blocks traffic from `from` to `to` without closing any connections. */
   cut(from: NodeEndpoints, to: NodeEndpoints): void;
   /** Adds latency to traffic from `from` to `to`. Does nothing if the network doesn't support it. */

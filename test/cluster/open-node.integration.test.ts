@@ -23,18 +23,18 @@ test("keeps requesting a snapshot, with a delay between attempts, until it's sto
   const leader = await TcpNode.start();
   const directory = mkdtempSync(join(tmpdir(), "kron-open-"));
   const listen = `127.0.0.1:${await freePort()}`;
-  const others = { listen, http: "", tls: undefined, timing: timings.standard, logger: silent };
-  const settings = { ...others, join: [leader.log.address], key: testKey };
+  const baseSettings = { listen, http: "", tls: undefined, timing: timings.standard, logger: silent };
+  const settings = { ...baseSettings, join: [leader.log.address], key: testKey };
   const opening = new AbortController();
   const pauses: number[] = [];
   const clock: Clock = {
     ...system,
-    wakeAfter(ms, wake, keeps) {
+    wakeAfter(ms, wake, keepAlive) {
       if (ms === 5_000) {
         pauses.push(ms);
         if (pauses.length === 2) opening.abort(new KronError("KRON_STOPPED", "Enough"));
       }
-      return system.wakeAfter(ms === 5_000 ? 0 : ms, wake, keeps);
+      return system.wakeAfter(ms === 5_000 ? 0 : ms, wake, keepAlive);
     },
   };
   const context = { disk: nodeDisk, clock, random: systemRandom() };

@@ -22,9 +22,9 @@ export async function allocateEndpoints(): Promise<NodeEndpoints> {
 export class ProxyNetwork implements NodeNetwork {
   readonly #links = new Map<string, SlowLink>();
 
-  async place(): Promise<NodeEndpoints> {
-    const place = await allocateEndpoints();
-    return { ...place, address: await this.#open(place.raft) };
+  async allocate(): Promise<NodeEndpoints> {
+    const endpoints = await allocateEndpoints();
+    return { ...endpoints, address: await this.#startProxy(endpoints.raft) };
   }
 
   cut(from: NodeEndpoints, to: NodeEndpoints): void {
@@ -40,11 +40,11 @@ export class ProxyNetwork implements NodeNetwork {
   }
 
   /** Starts a proxy to the node listening on `raft`, and returns the address that other nodes should use. */
-  async #open(raft: string): Promise<string> {
-    const proxy = createServer((near) => {
-      near.on("error", ignore);
-      near.once("data", (hello: Buffer) => {
-        this.#join(near, hello, connect({ host, port: Number(raft.split(":")[1]) }), addressOf(proxy));
+  async #startProxy(raft: string): Promise<string> {
+    const proxy = createServer((clientSocket) => {
+      clientSocket.on("error", ignore);
+      clientSocket.once("data", (hello: Buffer) => {
+        this.#join(clientSocket, hello, connect({ host, port: Number(raft.split(":")[1]) }), addressOf(proxy));
       });
     });
     // The proxy never needs closing, because its connections end when the nodes exit.
@@ -60,10 +60,10 @@ export class ProxyNetwork implements NodeNetwork {
     return link;
   }
 
-  #join(near: Socket, hello: Buffer, far: Socket, to: string): void {
-    near.pause();
-    near.unshift(hello);
-    this.#link(parseSender(hello), to).join(near, far);
+  #join(clientSocket: Socket, hello: Buffer, serverSocket: Socket, to: string): void {
+    clientSocket.pause();
+    clientSocket.unshift(hello);
+    this.#link(parseSender(hello), to).join(clientSocket, serverSocket);
   }
 }
 

@@ -16,7 +16,7 @@ export const token = "shared-by-all-nodes";
 interface ServerOptions {
   readonly dataDir: string;
   readonly env: Readonly<Record<string, string>>;
-  readonly place: NodeEndpoints;
+  readonly endpoints: NodeEndpoints;
   /** The nodes to join. Empty for the first node. */
   readonly members: readonly NodeEndpoints[];
 }
@@ -32,15 +32,15 @@ export class ServerProcess {
   readonly dataDir: string;
   readonly client: Client;
   readonly url: string;
-  readonly place: NodeEndpoints;
+  readonly endpoints: NodeEndpoints;
   readonly #args: readonly string[];
   readonly #env: ServerOptions["env"];
   process: KronProcess;
 
-  constructor({ dataDir, env, place, members }: ServerOptions) {
-    const { http, raft, address } = place;
+  constructor({ dataDir, env, endpoints, members }: ServerOptions) {
+    const { http, raft, address } = endpoints;
     this.dataDir = dataDir;
-    this.place = place;
+    this.endpoints = endpoints;
     this.url = `http://${http}`;
     // This client talks only to this node, and gives up quickly if the node is down.
     this.client = new Client(this.url, { token, deadline: "2s" });
@@ -80,7 +80,7 @@ export class ServerProcess {
   }
 
   #start(): KronProcess {
-    return new KronProcess(this.#args, { env: this.#env, launcher: this.place.launcher });
+    return new KronProcess(this.#args, { env: this.#env, launcher: this.endpoints.launcher });
   }
 
   /** Runs a CLI command against this server's data directory, and returns its parsed JSON output. */
@@ -97,8 +97,8 @@ export async function startServer(
   members: readonly ServerProcess[],
   { dataDir = join(scratchDirectory(), ".kron"), env = {} }: Partial<Pick<ServerOptions, "dataDir" | "env">> = {},
 ): Promise<ServerProcess> {
-  const places = members.map((member) => member.place);
-  const server = new ServerProcess({ dataDir, env, place: await network.place(), members: places });
+  const memberEndpoints = members.map((member) => member.endpoints);
+  const server = new ServerProcess({ dataDir, env, endpoints: await network.allocate(), members: memberEndpoints });
   await server.listening();
   return server;
 }
@@ -130,19 +130,19 @@ export async function ensureFirstNodeLeads(nodes: readonly ServerProcess[]): Pro
 
 /** Resolves once the voters are exactly `nodes`. */
 export async function waitForVoters(nodes: readonly ServerProcess[]): Promise<void> {
-  const wanted = nodes.map(({ url }) => url).sort();
+  const expectedUrls = nodes.map(({ url }) => url).sort();
   await until(
     async () => {
       const leader = await leaderOf(nodes);
-      const found = (await nodesOf(leader)).filter(({ role }) => role === "leader" || role === "voter");
+      const voters = (await nodesOf(leader)).filter(({ role }) => role === "leader" || role === "voter");
       return (
-        found
+        voters
           .map(({ http }) => `http://${http}`)
           .sort()
-          .join() === wanted.join() || undefined
+          .join() === expectedUrls.join() || undefined
       );
     },
-    `the voters are ${wanted.join(", ")}`,
+    `the voters are ${expectedUrls.join(", ")}`,
   );
 }
 
@@ -164,15 +164,15 @@ export async function nodesOf(server: ServerProcess): Promise<readonly NodeView[
 
 /** Waits until one of `nodes` is the leader and ready for writes, and returns it. */
 export async function leaderOf(nodes: readonly ServerProcess[]): Promise<ServerProcess> {
-  let all: readonly (ServerStatus | undefined)[] = [];
+  let statuses: readonly (ServerStatus | undefined)[] = [];
   const findLeader = async (): Promise<ServerProcess | undefined> => {
-    all = await Promise.all(nodes.map((node) => node.status()));
-    return nodes.find((_, at) => all[at]?.role === "Leader" && all[at].state === "ready");
+    statuses = await Promise.all(nodes.map((node) => node.status()));
+    return nodes.find((_, index) => statuses[index]?.role === "Leader" && statuses[index].state === "ready");
   };
   // A timeout here points to a cluster bug that may be hard to reproduce, so include each node's status and log.
   const describeNodes = (): string =>
     nodes
-      .map(({ url, process }, at) => `${url}: ${JSON.stringify(all[at])}\n${process.stderr.slice(-2_000)}`)
+      .map(({ url, process }, index) => `${url}: ${JSON.stringify(statuses[index])}\n${process.stderr.slice(-2_000)}`)
       .join("\n");
   return until(findLeader, () => `there is a leader\n${describeNodes()}`);
 }

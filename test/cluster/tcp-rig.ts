@@ -55,31 +55,31 @@ export class TcpNode implements LogSink {
 
   /** Starts a node, in a new directory by default. Without `join`, it bootstraps a new cluster. */
   static async start(options: TcpNodeOptions = {}): Promise<TcpNode> {
-    const { join: others = [], key = testKey, tls, timing = { heartbeatMs: 50, electionMs: 1_000 } } = options;
+    const { join: contacts = [], key = testKey, tls, timing = { heartbeatMs: 50, electionMs: 1_000 } } = options;
     const node = new TcpNode(options.directory ?? mkdtempSync(join(tmpdir(), "kron-tcp-")));
-    const port = options.address ?? `127.0.0.1:${await freePort()}`;
+    const listenAddress = options.address ?? `127.0.0.1:${await freePort()}`;
     const settings = {
-      listen: port,
-      address: port,
+      listen: listenAddress,
+      address: listenAddress,
       http: "",
-      join: others,
+      join: contacts,
       key,
       tls,
       timing,
       logger: options.logger ?? silent,
     };
     const isNew = options.directory === undefined;
-    if (isNew && others.length > 0) {
+    if (isNew && contacts.length > 0) {
       await prepareNode(node.directory, settings, { disk: nodeDisk, clock, random });
     }
-    const founder = others.length > 0 ? undefined : { id: bootstrapNodeId, incarnation: random.bytes(16) };
+    const bootstrapNode = contacts.length > 0 ? undefined : { id: bootstrapNodeId, incarnation: random.bytes(16) };
     node.journal = await openReplica(
       {
         directory: node.directory,
         disk: nodeDisk,
         clock,
         random,
-        founder,
+        bootstrapNode,
         profile: "standard",
         report: () => undefined,
         onFailed: (error) => {

@@ -54,7 +54,7 @@ const definiteErrors: readonly KronErrorCode[] = [
 const indefiniteErrors: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
 const deadlineMs = 8_000;
 /** Far enough in the future that the timer is never due. */
-const at = "2099-01-01T00:00:00Z";
+const farFuture = "2099-01-01T00:00:00Z";
 const maxCalls = 100;
 /** Each call with an unknown outcome doubles the checker's search space. */
 const maxLostCalls = 5;
@@ -77,7 +77,7 @@ export class RegisterLoad {
   constructor(urls: readonly string[], token: string, random: Seeded) {
     this.#random = random;
     this.#token = token;
-    this.#clients = urls.map((url, place) => this.#work(`client ${place + 1}`, urls, url));
+    this.#clients = urls.map((url, index) => this.#work(`client ${index + 1}`, urls, url));
     // `end` rethrows any error.
     Promise.all(this.#clients).catch(() => undefined);
   }
@@ -91,9 +91,9 @@ export class RegisterLoad {
 
   async #work(name: string, urls: readonly string[], url: string): Promise<void> {
     const connections = new HttpConnections();
-    const parts = { connections, clock: systemClock(), random: systemRandom(), token: () => this.#token };
-    const writes = new HttpLink({ ...parts, addresses: parseAddresses(urls) });
-    const reads = new HttpLink({ ...parts, addresses: parseAddresses(url) });
+    const deps = { connections, clock: systemClock(), random: systemRandom(), token: () => this.#token };
+    const writes = new HttpLink({ ...deps, addresses: parseAddresses(urls) });
+    const reads = new HttpLink({ ...deps, addresses: parseAddresses(url) });
     while (!this.#isStopped) {
       const recorder = this.#recorder();
       const input = this.#randomInput();
@@ -128,7 +128,7 @@ function requestOf(path: string, input: RegisterInput): ApiRequest {
   const { kind: method } = input;
   // Only reads are safe to retry. A retried write could land after another client's write.
   const request = { method, path, isRepeatable: method === "GET", deadlineMs };
-  if (input.kind === "PUT") return { ...request, body: { at, task: "never", ...fields(input) } };
+  if (input.kind === "PUT") return { ...request, body: { at: farFuture, task: "never", ...fields(input) } };
   return input.kind === "PATCH" ? { ...request, body: { timeout: input.timeout } } : request;
 }
 

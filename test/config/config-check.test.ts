@@ -117,8 +117,8 @@ test("reports all problems at once, each with its path", () => {
       fine: { every: "5m", http: "http://x", payload: { n: 1 } },
     },
   };
-  const found = problems(invalid);
-  const reported = new Set(found.map(({ path }) => path));
+  const reportedProblems = problems(invalid);
+  const reported = new Set(reportedProblems.map(({ path }) => path));
   for (const path of [
     ...["concurrensy", "logger", "checkpoint.every", "timers.backup.cron", "timers.backup.command"],
     ...[
@@ -133,8 +133,8 @@ test("reports all problems at once, each with its path", () => {
     assert.ok(reported.has(path), `${path} is missing from ${[...reported].join(" ")}`);
   assert.not(reported.has("timers.fine"));
   assert.not(reported.has("timers.shell.command"), "a string command is valid when shell is set");
-  assert.match(found[0]?.hint ?? "", /concurrency/);
-  assert.match(found[1]?.hint ?? "", /new Kron/);
+  assert.match(reportedProblems[0]?.hint ?? "", /concurrency/);
+  assert.match(reportedProblems[1]?.hint ?? "", /new Kron/);
 });
 
 test("rejects callback timers and malformed timer definitions", () => {
@@ -161,8 +161,8 @@ test("cron timers default to the config's time zone", () => {
       c: { every: "1h", command: ["x"] },
     },
   });
-  const zonesOf = timers.map(({ definition: { schedule } }) => schedule.kind === "cron" && schedule.timezone);
-  assert.equal(zonesOf, ["Europe/Riga", "UTC", false]);
+  const timerZones = timers.map(({ definition: { schedule } }) => schedule.kind === "cron" && schedule.timezone);
+  assert.equal(timerZones, ["Europe/Riga", "UTC", false]);
 });
 
 test("reports a single problem in full, with its hint", () => {

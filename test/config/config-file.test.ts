@@ -20,9 +20,9 @@ test.beforeEach(() => {
 });
 test.afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-function write(name: string, text: string): string {
+function write(name: string, content: string): string {
   const path = join(directory, name);
-  writeFileSync(path, text);
+  writeFileSync(path, content);
   return path;
 }
 
@@ -48,8 +48,8 @@ test("loads JSON, ESM and CommonJS, and returns undefined when there's no config
     ["kron.config.js", "module.exports = { concurrency: 1 };"],
     ["other.mjs", "export const config = { concurrency: 1 };"],
   ];
-  for (const [name, text] of samples) {
-    const path = write(name, text);
+  for (const [name, content] of samples) {
+    const path = write(name, content);
     assert.equal(await load(name.startsWith("kron") ? undefined : name), { concurrency: 1 }, name);
     rmSync(path);
   }
@@ -78,8 +78,8 @@ test("loads TypeScript if Node can strip types, and otherwise suggests .mjs", as
 });
 
 test("resolves kron-scheduler relative to the config, and explains how to install it if it's missing", async () => {
-  const text = 'import { defineConfig } from "kron-scheduler";\nexport default defineConfig({ concurrency: 1 });';
-  write("kron.config.mjs", text);
+  const content = 'import { defineConfig } from "kron-scheduler";\nexport default defineConfig({ concurrency: 1 });';
+  write("kron.config.mjs", content);
   assert.match((await loadError()).hint ?? "", /Run `npm install \/.*` in .*without defineConfig/);
   mkdirSync(join(directory, "node_modules"));
   symlinkSync(repositoryPath("."), join(directory, "node_modules", "kron-scheduler"));

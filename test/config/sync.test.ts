@@ -38,7 +38,7 @@ function configured(options: Record<string, ScheduleOptions>): readonly Configur
 }
 
 /** Returns a store that throws after applying `failAt` changes. */
-function store(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly applied: string[] } {
+function createStore(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly applied: string[] } {
   const applied: string[] = [];
   return {
     applied,
@@ -58,7 +58,7 @@ function store(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly appli
 function run(
   declared: Record<string, ScheduleOptions>,
   overrides: Partial<SyncRequest> = {},
-  target: TimerStore = store(),
+  target: TimerStore = createStore(),
 ): Promise<SyncResult> {
   const request = {
     markStore: createFileMarkStore(dataDir),
@@ -71,45 +71,45 @@ function run(
 }
 
 const kinds = ({ steps }: SyncResult): string[] => steps.map(({ kind, id }) => `${kind} ${id}`);
-const marked = (source = "main"): string[] => [...(readMarks(dataDir).get(source)?.keys() ?? [])].sort();
+const markedIds = (source = "main"): string[] => [...(readMarks(dataDir).get(source)?.keys() ?? [])].sort();
 
 test("creates and marks timers, and a second sync writes nothing", async () => {
   assert.equal(kinds(await run({ a: every, b: every })), ["create a", "create b"]);
-  assert.equal(marked(), ["a", "b"]);
+  assert.equal(markedIds(), ["a", "b"]);
   const { mtimeMs, ino, mode } = statSync(join(dataDir, marksFileName));
   assert.is(mode & 0o777, 0o600);
-  const again = store();
-  assert.equal(kinds(await run({ a: every, b: every }, {}, again)), ["unchanged a", "unchanged b"]);
-  assert.equal(again.applied, []);
+  const secondStore = createStore();
+  assert.equal(kinds(await run({ a: every, b: every }, {}, secondStore)), ["unchanged a", "unchanged b"]);
+  assert.equal(secondStore.applied, []);
   const after = statSync(join(dataDir, marksFileName));
   assert.equal([after.mtimeMs, after.ino], [mtimeMs, ino]);
 });
 
 test("a dry run changes nothing", async () => {
-  const target = store();
+  const target = createStore();
   const result = await run({ a: every }, { isDryRun: true }, target);
   assert.is(result.isDone, false);
   assert.equal(target.applied, []);
-  assert.equal(marked(), []);
+  assert.equal(markedIds(), []);
 });
 
 test("prunes only marked timers, and only when asked to", async () => {
   await run({ a: every, b: every });
   timers.set("by-hand", { ...(configured({ x: every })[0] as ConfiguredTimer), id: "by-hand", anchorMs: 0 });
   assert.equal(kinds(await run({ a: every })), ["unchanged a", "keep b"]);
-  assert.equal(marked(), ["a", "b"], "it can still be pruned later");
+  assert.equal(markedIds(), ["a", "b"], "it can still be pruned later");
   assert.equal(kinds(await run({ a: every }, { prune: true })), ["unchanged a", "prune b"]);
   assert.equal([...timers.keys()].sort(), ["a", "by-hand"]);
-  assert.equal(marked(), ["a"]);
+  assert.equal(markedIds(), ["a"]);
 });
 
 test("the timers of an interrupted sync can still be pruned", async () => {
-  await run({ a: every, b: every, c: every }, {}, store(2)).then(
+  await run({ a: every, b: every, c: every }, {}, createStore(2)).then(
     () => assert.unreachable(),
     (error: Error) => assert.is(error.message, "killed"),
   );
   assert.equal([...timers.keys()], ["a", "b"]);
-  assert.equal(marked(), ["a", "b", "c"], "marks are written first");
+  assert.equal(markedIds(), ["a", "b", "c"], "marks are written first");
   assert.equal(kinds(await run({}, { prune: true })), ["prune a", "prune b", "untrack c"]);
   assert.is(timers.size, 0);
 });
@@ -118,17 +118,17 @@ test("the timers of an interrupted update can still be pruned", async () => {
   const other = { ...every, every: "2h" };
   for (const failAt of [0, 1]) {
     await run({ a: every, z: every });
-    await run({ a: other, z: other }, {}, store(failAt)).catch(() => undefined);
+    await run({ a: other, z: other }, {}, createStore(failAt)).catch(() => undefined);
     assert.equal(kinds(await run({}, { prune: true })), ["prune a", "prune z"]);
   }
 });
 
 test("doesn't prune a timer that was recreated outside the config", async () => {
-  await run({ a: every }, {}, store(0)).catch(() => undefined);
+  await run({ a: every }, {}, createStore(0)).catch(() => undefined);
   timers.set("a", { ...(configured({ a: { ...every, every: "3h" } })[0] as ConfiguredTimer), anchorMs: 0 });
   assert.equal(kinds(await run({}, { prune: true })), ["keep a"]);
   assert.is(timers.size, 1);
-  assert.equal(marked(), []);
+  assert.equal(markedIds(), []);
 });
 
 test("one config can't take another's timers without adopt", async () => {
@@ -139,9 +139,9 @@ test("one config can't take another's timers without adopt", async () => {
   assert.is(conflicting.isDone, false);
   assert.is(timers.size, 1, "one conflict stops the whole sync");
   assert.is((await run({ a: every, b: every }, { ...other, onRejected: "skip" })).isDone, true);
-  assert.equal([marked(), marked("other")], [["a"], ["b"]]);
+  assert.equal([markedIds(), markedIds("other")], [["a"], ["b"]]);
   await run({ a: every, b: every }, { ...other, adopt: true });
-  assert.equal([marked(), marked("other")], [[], ["a", "b"]]);
+  assert.equal([markedIds(), markedIds("other")], [[], ["a", "b"]]);
 });
 
 test("doesn't recreate a one-time timer that ran and was evicted", async () => {
@@ -154,7 +154,7 @@ test("doesn't recreate a one-time timer that ran and was evicted", async () => {
 });
 
 test("leaves it to the store to compare redacted secrets", async () => {
-  const hidden = (target: TimerStore): TimerStore => ({
+  const withRedactedSecrets = (target: TimerStore): TimerStore => ({
     ...target,
     recorded: async (ids) =>
       new Map(
@@ -165,27 +165,27 @@ test("leaves it to the store to compare redacted secrets", async () => {
   });
   const declared = { "has-secret": { ...every, env: { TOKEN: "x" } }, other: { ...every, env: { TOKEN: "y" } } };
   await run(declared);
-  const at = store();
-  const dry = await run(declared, { isDryRun: true }, hidden(at));
-  assert.equal(kinds(dry), ["unchanged has-secret", "unchanged other"]);
-  assert.equal(at.applied, []);
-  const done = await run(declared, {}, hidden(at));
-  assert.equal(at.applied, ["has-secret", "other"]);
-  assert.equal(kinds(done), ["update has-secret", "unchanged other"], "the store reports which timer changed");
+  const target = createStore();
+  const dryRun = await run(declared, { isDryRun: true }, withRedactedSecrets(target));
+  assert.equal(kinds(dryRun), ["unchanged has-secret", "unchanged other"]);
+  assert.equal(target.applied, []);
+  const result = await run(declared, {}, withRedactedSecrets(target));
+  assert.equal(target.applied, ["has-secret", "other"]);
+  assert.equal(kinds(result), ["update has-secret", "unchanged other"], "the store reports which timer changed");
 });
 
 test("an unreadable marks file stops the sync with a recovery hint", async () => {
-  for (const text of [
+  for (const content of [
     "{",
     "[]",
     '{"version":2,"sources":{}}',
     '{"version":1,"sources":{"m":[]}}',
     '{"version":1,"sources":{"m":{"a":1}}}',
   ]) {
-    writeFileSync(join(dataDir, marksFileName), text);
+    writeFileSync(join(dataDir, marksFileName), content);
     const before = readFileSync(join(dataDir, marksFileName), "utf8");
     await run({ a: every }).then(
-      () => assert.unreachable(text),
+      () => assert.unreachable(content),
       (error: { code?: string; hint?: string }) => {
         assert.is(error.code, "KRON_DIR_UNUSABLE");
         assert.match(error.hint ?? "", /Delete the file/);

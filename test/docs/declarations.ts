@@ -30,14 +30,14 @@ export function exportsOf(entry: "index" | "client" | "testing"): Declaration[] 
 }
 
 function parseDeclaration(text: string, name: string): Declaration {
-  const found = new RegExp(`^(?:declare )?(class|function|const|interface|type) ${name}\\b(.*)`, "m").exec(text);
-  if (found === null) throw new Error(`${typesDirectory} has no declaration of ${name}`);
-  const [, word, first = ""] = found;
-  const kind = word as Declaration["kind"];
-  const body = text.slice(found.index).replace(/\/\*\*[\s\S]*?\*\//g, "");
+  const match = new RegExp(`^(?:declare )?(class|function|const|interface|type) ${name}\\b(.*)`, "m").exec(text);
+  if (match === null) throw new Error(`${typesDirectory} has no declaration of ${name}`);
+  const [, keyword, first = ""] = match;
+  const kind = keyword as Declaration["kind"];
+  const body = text.slice(match.index).replace(/\/\*\*[\s\S]*?\*\//g, "");
   if (kind === "interface" || kind === "class") {
-    const own = membersOf(body.slice(0, body.search(/^\}/m)));
-    return { kind, name, text: "", members: new Map([...inheritedMembers(text, first), ...own]) };
+    const ownMembers = membersOf(body.slice(0, body.search(/^\}/m)));
+    return { kind, name, text: "", members: new Map([...inheritedMembers(text, first), ...ownMembers]) };
   }
   const statement = body.slice(body.indexOf(first), body.search(/;$/m));
   return { kind, name, text: oneLine(statement.replace(/^\s*[=:]/, "")), members: new Map() };
@@ -45,21 +45,21 @@ function parseDeclaration(text: string, name: string): Declaration {
 
 /** Returns the members inherited from a base class, or from an unexported `Base` in `Omit<Base, "one" | "other">`. */
 function inheritedMembers(text: string, heading: string): ReadonlyMap<string, string> {
-  const found = /^ extends (\w+) (?:implements|\{)|extends Omit<(\w+), ([^>]*)>/.exec(heading);
-  const base = found?.[1] ?? found?.[2] ?? "";
-  if (found === null || !new RegExp(`^(?:declare )?(?:class|interface) ${base}\\b`, "m").test(text)) return new Map();
+  const match = /^ extends (\w+) (?:implements|\{)|extends Omit<(\w+), ([^>]*)>/.exec(heading);
+  const base = match?.[1] ?? match?.[2] ?? "";
+  if (match === null || !new RegExp(`^(?:declare )?(?:class|interface) ${base}\\b`, "m").test(text)) return new Map();
   const { kind, members } = parseDeclaration(text, base);
   if (kind === "interface" && new RegExp(`^export type \\{[^}]*\\b${base}\\b`, "m").test(text)) return new Map();
-  return new Map([...members].filter(([name]) => name !== "constructor" && !found[3]?.includes(`"${name}"`)));
+  return new Map([...members].filter(([name]) => name !== "constructor" && !match[3]?.includes(`"${name}"`)));
 }
 
 /** Members are indented by one level. Deeper lines belong to the preceding member. */
 function membersOf(body: string): Map<string, string> {
   const members = new Map<string, string>();
   for (const part of body.split(/^ {4}(?=[\w#[])/m).slice(1)) {
-    const found = /^(?:readonly |get )?(\[?[\w.]+\]?)(\??)([\s\S]*);\s*$/.exec(part.trimEnd());
-    if (found === null || /^(#|private|protected)/.test(part)) continue;
-    const [, name = "", optional = "", type = ""] = found;
+    const match = /^(?:readonly |get )?(\[?[\w.]+\]?)(\??)([\s\S]*);\s*$/.exec(part.trimEnd());
+    if (match === null || /^(#|private|protected)/.test(part)) continue;
+    const [, name = "", optional = "", type = ""] = match;
     const text = part.startsWith("get ") ? oneLine(type.replace("()", "")) : oneLine(type.replace(/^:/, ""));
     // An undefined option is the same as an omitted one, so the docs don't repeat `| undefined`.
     members.set(name, optional === "" ? text : text.replace(/ \| undefined$/, ""));

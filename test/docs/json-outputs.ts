@@ -92,9 +92,9 @@ export class JsonOutputs {
 
   /** Returns the program: an import of the module `types`, then one output per line. `commandAt` maps a line number back to its command. */
   program(types: string): { readonly text: string; readonly commandAt: (line: number) => string } {
-    const lines = this.#outputs.map(({ type, value }, at) => {
+    const lines = this.#outputs.map(({ type, value }, index) => {
       // JSON Lines items also have a `version`, which only the types of whole documents declare.
-      return `export const output${at}: ${type} & { version: 1 } = ${value};`;
+      return `export const output${index}: ${type} & { version: 1 } = ${value};`;
     });
     return {
       text: [`import type * as json from "${types}";`, ...lines].join("\n"),

@@ -41,35 +41,37 @@ export function parsePage(path: string, text: string): Page {
   const blocks: Block[] = [];
   const problems: string[] = [];
   const lines = text.split("\n");
-  for (let at = 0; at < lines.length; at += 1) {
-    const fence = /^( {0,3})(`{3,}|~{3,})\s*(.*)$/.exec(lines[at] ?? "");
+  for (let index = 0; index < lines.length; index += 1) {
+    const fence = /^( {0,3})(`{3,}|~{3,})\s*(.*)$/.exec(lines[index] ?? "");
     if (fence === null) {
-      const isCode = /^(\t| {4})\s*\S/.test(lines[at] ?? "") && (lines[at - 1] ?? "").trim() === "";
-      if (isCode) problems.push(`${at + 1}: an indented block has no kind; fence it`);
+      const isCode = /^(\t| {4})\s*\S/.test(lines[index] ?? "") && (lines[index - 1] ?? "").trim() === "";
+      if (isCode) problems.push(`${index + 1}: an indented block has no kind; fence it`);
       continue;
     }
-    const [, indent = "", marks = "", info = ""] = fence;
-    const startLine = at + 1;
-    do at += 1;
-    while (at < lines.length && !(lines[at] ?? "").trim().startsWith(marks));
-    const body = lines.slice(startLine, at).map((line) => (line.startsWith(indent) ? line.slice(indent.length) : line));
+    const [, indent = "", delimiter = "", info = ""] = fence;
+    const startLine = index + 1;
+    do index += 1;
+    while (index < lines.length && !(lines[index] ?? "").trim().startsWith(delimiter));
+    const body = lines
+      .slice(startLine, index)
+      .map((line) => (line.startsWith(indent) ? line.slice(indent.length) : line));
     const block = parseBlock(info, startLine + 1, body.join("\n"));
     if (typeof block === "string") problems.push(`${startLine}: ${block}`);
-    else add(blocks, block);
+    else addBlock(blocks, block);
   }
   return { path, blocks, problems };
 }
 
 /** A file's code may span several blocks. They're merged with padding, so line numbers still match the page. */
-function add(blocks: Block[], block: Block): void {
-  const at = blocks.findIndex(({ file, kind }) => file !== undefined && file === block.file && kind === block.kind);
-  const first = blocks[at];
+function addBlock(blocks: Block[], block: Block): void {
+  const index = blocks.findIndex(({ file, kind }) => file !== undefined && file === block.file && kind === block.kind);
+  const first = blocks[index];
   if (first === undefined || first.treatment !== "code") {
     blocks.push(block);
     return;
   }
   const gap = block.line - first.line - first.text.split("\n").length + 1;
-  blocks[at] = { ...first, text: `${first.text}${"\n".repeat(gap)}${block.text}` };
+  blocks[index] = { ...first, text: `${first.text}${"\n".repeat(gap)}${block.text}` };
 }
 
 function parseBlock(info: string, line: number, text: string): Block | string {
@@ -108,23 +110,23 @@ export interface Command {
 export function parseCommands({ kind, line, text }: Block): Command[] {
   const commands: { command: string; line: number; output: string | undefined }[] = [];
   const lines = text.split("\n");
-  for (let at = 0; at < lines.length; at += 1) {
-    const first = lines[at] ?? "";
+  for (let index = 0; index < lines.length; index += 1) {
+    const first = lines[index] ?? "";
     const isCommand = kind === "console" ? first.startsWith("$ ") : !/^\s*(#.*)?$/.test(first);
     if (!isCommand) {
       const last = commands.at(-1);
       if (kind === "console" && last !== undefined) last.output += `${first}\n`;
       continue;
     }
-    const startLine = line + at;
+    const startLine = line + index;
     let command = kind === "console" ? first.slice(2) : first;
     const heredocDelimiter = /<<-?\s*['"]?(\w+)/.exec(command)?.[1];
     while (
-      at + 1 < lines.length &&
-      (heredocDelimiter === undefined ? command.endsWith("\\") : (lines[at] ?? "") !== heredocDelimiter)
+      index + 1 < lines.length &&
+      (heredocDelimiter === undefined ? command.endsWith("\\") : (lines[index] ?? "") !== heredocDelimiter)
     ) {
-      at += 1;
-      command += `\n${lines[at] ?? ""}`;
+      index += 1;
+      command += `\n${lines[index] ?? ""}`;
     }
     commands.push({ command, line: startLine, output: kind === "console" ? "" : undefined });
   }

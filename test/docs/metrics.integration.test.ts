@@ -9,7 +9,7 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { spawnKronAndWait } from "../bin/live-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { findProgram } from "../support/postgres-server.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
@@ -41,7 +41,7 @@ function check(args: readonly string[], { input = "", file }: { input?: string; 
 async function shopMetrics(): Promise<string> {
   const clock = new VirtualClock(1_000);
   const dataDir = scratchDirectory();
-  await using kron = make({ clock, dataDir });
+  await using kron = createKron({ clock, dataDir });
   const fail = (): never => {
     throw new Error("No stock");
   };

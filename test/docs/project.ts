@@ -45,8 +45,8 @@ export async function loadPage(path: string): Promise<ConfiguredPage> {
   const names = new Map([[namesPath, Object.keys(await import(namesPath))]]);
   const setupPath = repositoryPath(`dist/test/docs/pages/${name}.js`);
   if (!existsSync(setupPath)) return { ...page, name, setup: {}, names };
-  const { setup = {}, ...others } = (await import(setupPath)) as { readonly setup?: PageSetup };
-  names.set(setupPath, Object.keys(others));
+  const { setup = {}, ...stubs } = (await import(setupPath)) as { readonly setup?: PageSetup };
+  names.set(setupPath, Object.keys(stubs));
   return { ...page, name, setup, names };
 }
 
@@ -106,12 +106,12 @@ const tsconfig = {
 /** Pads a block so its line numbers match the page, and imports the stubs that it uses without declaring. */
 function withStubImports({ line, text }: Block, page: ConfiguredPage): string {
   const imports: string[] = [];
-  const taken = new Set<string>();
+  const imported = new Set<string>();
   // A page's own stubs take precedence over the shared ones.
   for (const [path, names] of [...page.names].reverse()) {
-    const wanted = names.filter((name) => !taken.has(name) && usesUndeclared(text, name));
-    for (const name of wanted) taken.add(name);
-    if (wanted.length > 0) imports.push(`import { ${wanted.join(", ")} } from ${JSON.stringify(path)};`);
+    const needed = names.filter((name) => !imported.has(name) && usesUndeclared(text, name));
+    for (const name of needed) imported.add(name);
+    if (needed.length > 0) imports.push(`import { ${needed.join(", ")} } from ${JSON.stringify(path)};`);
   }
   return `${imports.join(" ")}${"\n".repeat(line - 1)}${text}\n`;
 }
@@ -132,9 +132,9 @@ function compile(directory: string, pages: readonly ConfiguredPage[]): string[] 
   if (error !== undefined) throw error;
   if (stderr !== "") throw new Error(stderr);
   return stdout.split("\n").flatMap((text) => {
-    const found = /^(?:.*\/)?source\/([^/]+)\/(.*?)\((\d+),\d+\): error (TS\d+): (.*)$/.exec(text);
-    if (found === null) return /error TS/.test(text) ? [text] : [];
-    const [, name, file = "", line, code = "", message] = found;
+    const match = /^(?:.*\/)?source\/([^/]+)\/(.*?)\((\d+),\d+\): error (TS\d+): (.*)$/.exec(text);
+    if (match === null) return /error TS/.test(text) ? [text] : [];
+    const [, name, file = "", line, code = "", message] = match;
     // JavaScript samples can't annotate their parameters, so allow implicit `any`.
     if (file.endsWith(".js") && ["TS7006", "TS7031"].includes(code)) return [];
     return [`${pages.find((page) => page.name === name)?.path}:${line}: ${code} ${message}`];

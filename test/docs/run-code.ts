@@ -32,13 +32,13 @@ Kron.prototype.enqueue = async function (this: Runtime, ...rest: unknown[]) {
 await import(pathToFileURL(resolve(file)).href);
 for (const [kron, timers] of timersByInstance) {
   if (kron.state === "new") await kron.start();
-  if (kron.state === "running") await runEach(kron, timers);
+  if (kron.state === "running") await triggerTimers(kron, timers);
   await kron.shutdown();
 }
 // Samples don't have to close their own servers and other handles.
 process.exit();
 
-async function runEach(kron: Runtime, timers: ReadonlySet<string>): Promise<void> {
+async function triggerTimers(kron: Runtime, timers: ReadonlySet<string>): Promise<void> {
   const results = new Map<string, RunEvent>();
   let notify: () => void = () => undefined;
   kron.on("run", (event) => {

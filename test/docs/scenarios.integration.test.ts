@@ -31,24 +31,24 @@ for (const path of pages) {
   const blocks = scenarioBlocksOf(readFileSync(repositoryPath(path), "utf8"));
   for (const [index, { scenario, steps }] of blocks.entries()) {
     test(`${path}: block ${index + 1} (${scenario}) works as shown`, async () => {
-      const createScene = scenarios[scenario ?? ""];
+      const startScenario = scenarios[scenario ?? ""];
       assert.ok(
-        createScene !== undefined,
+        startScenario !== undefined,
         `The block needs a scenario comment naming one of: ${Object.keys(scenarios).join(", ")}`,
       );
       assert.ok(steps.length > 0);
-      const scene = await createScene();
-      const binDirectory = join(scene.directory, "bin");
+      const running = await startScenario();
+      const binDirectory = join(running.directory, "bin");
       mkdirSync(binDirectory);
       const script = `#!/bin/sh\n${programLine}\n`;
       writeFileSync(join(binDirectory, "kron"), script, { mode: 0o755 });
       const path = `${binDirectory}${delimiter}${process.env.PATH ?? ""}`;
-      const shell = new ShellSession(scene.directory, { PATH: path, KRON_HOME: scene.dataDir });
+      const shell = new ShellSession(running.directory, { PATH: path, KRON_HOME: running.dataDir });
       try {
         for (const step of steps) await shell.type(step);
       } finally {
         await shell.end();
-        await scene.end();
+        await running.end();
       }
     });
   }

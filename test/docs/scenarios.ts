@@ -12,7 +12,7 @@ import { quiet } from "../support/quiet.ts";
 import { nextRun } from "../support/runtimes.ts";
 
 /** A running scenario. Commands run in `directory`, against the data directory `dataDir`. */
-export interface Scene {
+export interface RunningScenario {
   readonly directory: string;
   readonly dataDir: string;
   end(): Promise<void>;
@@ -23,7 +23,7 @@ const stuck = (): Promise<never> => new Promise(() => undefined);
 const minuteMs = 60_000;
 
 /** Scenario factories, by name. */
-export const scenarios: Readonly<Record<string, () => Promise<Scene>>> = {
+export const scenarios: Readonly<Record<string, () => Promise<RunningScenario>>> = {
   day,
   lost,
   busy: () => live({ concurrency: 1 }, { hog: stuck, report: () => "sent" }),
@@ -44,7 +44,7 @@ function place(): { readonly directory: string; readonly dataDir: string } {
 }
 
 /** Several hours of history, with a paused timer, a slow run, failures, and a five-hour suspension. */
-async function day(): Promise<Scene> {
+async function day(): Promise<RunningScenario> {
   const { directory, dataDir } = place();
   const clock = new VirtualClock("2026-11-24T00:00:00Z");
   const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
@@ -74,7 +74,7 @@ async function shutDown(kron: Kron, clock: VirtualClock): Promise<void> {
 }
 
 /** A run that was interrupted by a shutdown and succeeded after the restart. */
-async function lost(): Promise<Scene> {
+async function lost(): Promise<RunningScenario> {
   const { directory, dataDir } = place();
   const clock = new VirtualClock("2026-11-24T09:00:00Z");
   const options = { after: "1m", retry: { base: "10s" } } as const;
@@ -89,7 +89,10 @@ async function lost(): Promise<Scene> {
 }
 
 /** A running scheduler with one immediate job per callback, in the given order. */
-async function live(options: KronOptions, callbacks: Readonly<Record<string, () => unknown>>): Promise<Scene> {
+async function live(
+  options: KronOptions,
+  callbacks: Readonly<Record<string, () => unknown>>,
+): Promise<RunningScenario> {
   const { directory, dataDir } = place();
   const kron = new Kron({ dataDir, logger: quiet, ...options });
   for (const [id, callback] of Object.entries(callbacks)) await kron.schedule(id, { after: 0 }, callback);
@@ -100,11 +103,11 @@ async function live(options: KronOptions, callbacks: Readonly<Record<string, () 
 }
 
 /** A journal with a corrupt byte in a synced entry. */
-async function damaged(): Promise<Scene> {
-  const scene = await day();
+async function damaged(): Promise<RunningScenario> {
+  const scenario = await day();
   // Delete the snapshot, or recovery wouldn't need the entry.
-  rmSync(join(scene.dataDir, "kron.snapshot.pages"));
-  const path = join(scene.dataDir, "kron.aof");
+  rmSync(join(scenario.dataDir, "kron.snapshot.pages"));
+  const path = join(scenario.dataDir, "kron.aof");
   const bytes = readFileSync(path);
   // Target a frame that contains entries, just past its 40-byte header (see docs/internals/journal-format.md).
   const frames = Array.from({ length: bytes.length / 8 }, (_, at) => at * 8).filter(
@@ -113,17 +116,17 @@ async function damaged(): Promise<Scene> {
   const place = (frames[3] ?? 0) + 44;
   bytes[place] = (bytes[place] ?? 0) ^ 0xff;
   writeFileSync(path, bytes);
-  return scene;
+  return scenario;
 }
 
-async function damagedSnapshot(): Promise<Scene> {
-  const scene = await day();
-  appendFileSync(join(scene.dataDir, "kron.snapshot.pages"), "not ours");
-  return scene;
+async function damagedSnapshot(): Promise<RunningScenario> {
+  const scenario = await day();
+  appendFileSync(join(scenario.dataDir, "kron.snapshot.pages"), "not ours");
+  return scenario;
 }
 
 /** A running scheduler whose disk is full. */
-async function full(): Promise<Scene> {
+async function full(): Promise<RunningScenario> {
   const faults = { isFull: false };
   const disk: Disk = {
     ...nodeDisk,
@@ -149,7 +152,7 @@ async function full(): Promise<Scene> {
 }
 
 /** A stored timer whose handler no longer exists. */
-async function orphaned(): Promise<Scene> {
+async function orphaned(): Promise<RunningScenario> {
   const { directory, dataDir } = place();
   const before = new Kron({ dataDir, logger: quiet });
   await before.schedule("old-name", { every: "1h" }, () => "sent");
@@ -161,20 +164,20 @@ async function orphaned(): Promise<Scene> {
   return { directory, dataDir, end: () => kron.shutdown() };
 }
 
-async function brokenModule(): Promise<Scene> {
+async function brokenModule(): Promise<RunningScenario> {
   const { directory, dataDir } = place();
   mkdirSync(join(directory, "jobs"));
   writeFileSync(join(directory, "jobs", "broken.mjs"), "export default () => { retrun 1; };\n");
   const kron = new Kron({ dataDir, logger: quiet, baseDir: directory });
   await kron.schedule("clean", { after: 0, module: "./jobs/broken.mjs", retry: false });
-  const died = nextRun(kron, "RUN_DEAD");
+  const runDead = nextRun(kron, "RUN_DEAD");
   await kron.start();
-  await died;
+  await runDead;
   return { directory, dataDir, end: () => kron.shutdown() };
 }
 
 /** A journal written while the clock stepped back an hour. */
-async function clock(): Promise<Scene> {
+async function clock(): Promise<RunningScenario> {
   const { directory, dataDir } = place();
   const virtual = new VirtualClock("2026-11-24T09:00:00Z");
   const kron = new Kron({ dataDir, clock: virtual, disk: fastSyncDisk, logger: quiet });
@@ -188,13 +191,13 @@ async function clock(): Promise<Scene> {
 }
 
 /** A three-node cluster, led by the first node. */
-async function cluster(): Promise<Scene> {
+async function cluster(): Promise<RunningScenario> {
   const nodes = await startCluster();
   return { directory: scratchDirectory(), dataDir: nodes[0]?.dataDir ?? "", end: () => killAll(nodes) };
 }
 
 /** The data directory of the only surviving node, which doesn't know whether the last change committed. */
-async function clusterLost(): Promise<Scene> {
+async function clusterLost(): Promise<RunningScenario> {
   const nodes = await startCluster();
   const leader = await leaderOf(nodes);
   const [survivor, gone] = nodes.filter((node) => node !== leader);

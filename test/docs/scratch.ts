@@ -38,13 +38,13 @@ interface Background {
 /** A sandbox for running one page. */
 export class Scratch {
   readonly directory: string;
-  readonly #hidden: string;
+  readonly #harnessDirectory: string;
   readonly #background: Background[] = [];
 
   /** Creates the working directory `directory`, and `hidden` for harness files that the page shouldn't see. */
   constructor(directory: string, hidden: string) {
     this.directory = directory;
-    this.#hidden = hidden;
+    this.#harnessDirectory = hidden;
     for (const path of [directory, join(hidden, "bin"), join(hidden, "root")]) mkdirSync(path, { recursive: true });
     this.#writeShim("kron", programLine);
     this.#writeShim("npx", `[ "$1" = kron ] || { echo "npx: only kron, not $1" >&2; exit 1; }; shift; ${programLine}`);
@@ -56,28 +56,30 @@ export class Scratch {
 
   /** Writes a file in the page's directory, or at a redirected system path. */
   write(path: string, text: string, mode = 0o644): void {
-    const full = resolve(this.directory, this.#mapped(path));
-    mkdirSync(dirname(full), { recursive: true });
-    writeFileSync(full, this.#mapped(text), { mode });
+    const fullPath = resolve(this.directory, this.#redirectPaths(path));
+    mkdirSync(dirname(fullPath), { recursive: true });
+    writeFileSync(fullPath, this.#redirectPaths(text), { mode });
   }
 
   /** Runs a shell command. Exported variables and the working directory carry over from earlier commands. */
   async run(command: string): Promise<CommandResult> {
-    const state = join(this.#hidden, "state");
-    const script = `. "${state}"\n${this.#mapped(command)}\ncode=$?\n{ export -p; echo "cd '$PWD'"; } > "${state}"\nexit $code`;
+    const state = join(this.#harnessDirectory, "state");
+    const script = `. "${state}"\n${this.#redirectPaths(command)}\ncode=$?\n{ export -p; echo "cd '$PWD'"; } > "${state}"\nexit $code`;
     const child = this.#spawn(script);
     const { exited, output } = captureOutput(child);
     const deadline = new Deadline(commandDeadlineMs, () => killGroup(child, "SIGKILL"));
     const exitCode = await exited;
     deadline.clear();
-    return { exitCode, output: this.#unmapped(output()) };
+    return { exitCode, output: this.#restorePaths(output()) };
   }
 
   /** Starts a long-running command, and resolves once its output matches `ready`. */
   async start(command: string, ready = /ready/i): Promise<void> {
     // Kron's commands print a line when they're ready, but a sample app might not.
-    const announced = command.startsWith("node ") ? `NODE_OPTIONS="--import=${announcer}" ` : "";
-    const child = this.#spawn(`. "${join(this.#hidden, "state")}"\n${announced}exec ${this.#mapped(command)}`);
+    const preload = command.startsWith("node ") ? `NODE_OPTIONS="--import=${announcer}" ` : "";
+    const child = this.#spawn(
+      `. "${join(this.#harnessDirectory, "state")}"\n${preload}exec ${this.#redirectPaths(command)}`,
+    );
     const { exited, output, changed } = captureOutput(child);
     this.#background.push({ command, child, exited });
     let hasExited = false;
@@ -115,7 +117,7 @@ export class Scratch {
         ...rest,
         HOME: this.directory,
         TZ: "UTC",
-        PATH: `${join(this.#hidden, "bin")}${delimiter}${dirname(process.execPath)}${delimiter}${process.env.PATH ?? ""}`,
+        PATH: `${join(this.#harnessDirectory, "bin")}${delimiter}${dirname(process.execPath)}${delimiter}${process.env.PATH ?? ""}`,
       },
       stdio: ["ignore", "pipe", "pipe"],
     });
@@ -124,15 +126,15 @@ export class Scratch {
   }
 
   #writeShim(name: string, script: string): void {
-    writeFileSync(join(this.#hidden, "bin", name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    writeFileSync(join(this.#harnessDirectory, "bin", name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
 
-  #mapped(text: string): string {
-    return redirectSystemPaths(`${this.#hidden}/root`, text);
+  #redirectPaths(text: string): string {
+    return redirectSystemPaths(`${this.#harnessDirectory}/root`, text);
   }
 
-  #unmapped(text: string): string {
-    return text.replaceAll(`${this.#hidden}/root/`, "/").replaceAll(this.directory, "~");
+  #restorePaths(text: string): string {
+    return text.replaceAll(`${this.#harnessDirectory}/root/`, "/").replaceAll(this.directory, "~");
   }
 }
 

@@ -35,7 +35,7 @@ export function stepsOf(block: string): Step[] {
  */
 export function hasLines(expected: readonly string[], text: string): boolean {
   const lines = text.split("\n").map((line) => line.trim());
-  let at = 0;
+  let index = 0;
   return expected.every((line) => {
     if (line.trim() === "…") return true;
     const pattern = line
@@ -43,8 +43,8 @@ export function hasLines(expected: readonly string[], text: string): boolean {
       .split("…")
       .map((part) => escapeRegExp(part).replace(/\s+/g, "\\s+"));
     const matcher = new RegExp(`^${pattern.join(".*")}$`);
-    while (at < lines.length && !matcher.test(lines[at] ?? "")) at++;
-    return at++ < lines.length;
+    while (index < lines.length && !matcher.test(lines[index] ?? "")) index++;
+    return index++ < lines.length;
   });
 }
 

@@ -79,11 +79,15 @@ test("tasks with Zod, Valibot, and ArkType schemas also compile with TypeScript 
 });
 
 test("compiler errors call out a Date in a payload and show a task's own payload type", () => {
-  const wrong = `import { Kron } from "kron-scheduler";
+  const invalidCode = `import { Kron } from "kron-scheduler";
     const kron = new Kron();
     void kron.enqueue("mail", { rows: [{ at: new Date() }] });
     export const shown: 0 = kron.task<{ to: string }>("mail", () => undefined).enqueue;`;
-  const output = compile("typescript/bin/tsc", { "wrong.mts": wrong }, { module: "nodenext", skipLibCheck: true });
+  const output = compile(
+    "typescript/bin/tsc",
+    { "wrong.mts": invalidCode },
+    { module: "nodenext", skipLibCheck: true },
+  );
   assert.match(output, "a Date is not plain data: use date.toISOString()");
   assert.match(output, "(payload: { to: string; }, options?: JobOptions");
 });

@@ -43,7 +43,7 @@ interface HostedAttempt extends Executing {
 class Simulation implements WorkersHost {
   readonly rig: EngineRig;
   /** Invariant violations observed while attempts were executing. */
-  readonly faults: string[] = [];
+  readonly violations: string[] = [];
   readonly #random: Seeded;
   /** Without workers, due jobs may briefly stay in the timer queue. */
   readonly #hasWorkers: boolean;
@@ -64,10 +64,10 @@ class Simulation implements WorkersHost {
   }
 
   async run(steps: number): Promise<void> {
-    this.#host();
+    this.#registerHandlers();
     for (let n = 0; n < this.#random.int(2, 7); n++) await this.#schedule(`t${n}`);
     for (let step = 0; step < steps; step++) {
-      await this.#act();
+      await this.#randomAction();
       await this.rig.clock.advance(this.#random.int(0, 4_000));
     }
     await this.#quiesce();
@@ -96,14 +96,14 @@ class Simulation implements WorkersHost {
     this.#isCalm = true;
     this.rig.log.isFull = false;
     if (this.rig.log.isHeld) this.rig.log.release();
-    this.#comeBack();
+    this.#restoreHandlers();
     await this.rig.clock.advance("2s");
-    for (const [id, options] of this.#options) await this.rig.declare(id, options, this.#callback(id));
+    for (const [id, options] of this.#options) await this.rig.declare(id, options, this.#createHandler(id));
     for (const id of this.#options.keys()) await this.rig.settle(this.rig.commands.resume(id).catch(() => undefined));
     await this.rig.clock.advance("5m");
   }
 
-  async #act(): Promise<void> {
+  async #randomAction(): Promise<void> {
     const random = this.#random;
     const { rig } = this;
     const id = random.pick([...this.#options.keys()]);
@@ -167,10 +167,10 @@ class Simulation implements WorkersHost {
         return;
       case 11:
       case 12:
-        return this.#leave();
+        return this.#removeHandlers();
       case 13:
       case 14:
-        return this.#comeBack();
+        return this.#restoreHandlers();
       case 15:
         // The module host dies.
         for (const attempt of [...this.#hosted]) attempt.end({ kind: "lost", error: new Error("The host ended") });
@@ -191,17 +191,17 @@ class Simulation implements WorkersHost {
     this.#hosted.clear();
     if (this.#random.chance(0.5)) await this.rig.clock.advance(this.#random.int(1, 30_000));
     this.rig.start();
-    this.#host();
+    this.#registerHandlers();
     // Most timers get their handlers back immediately. The rest get them later, or not until the next restart.
     for (const [id, options] of this.#options) {
       if (this.#random.chance(0.8))
-        void this.rig.schedule(id, options, this.#callback(id), { isDeclared: true }).catch(() => undefined);
+        void this.rig.schedule(id, options, this.#createHandler(id), { isDeclared: true }).catch(() => undefined);
     }
   }
 
   async #schedule(id: string): Promise<void> {
     const options = this.#randomOptions();
-    const result = this.rig.schedule(id, options, this.#callback(id)).catch(() => undefined);
+    const result = this.rig.schedule(id, options, this.#createHandler(id)).catch(() => undefined);
     this.#options.set(id, options);
     await this.rig.clock.settle();
     // Not awaited, because it can't settle while the log is held.
@@ -236,7 +236,7 @@ class Simulation implements WorkersHost {
   }
 
   /** Removes the process that has some of the callbacks, along with its running attempts. */
-  #leave(): void {
+  #removeHandlers(): void {
     const ids = this.#knownIds().filter(() => this.#random.chance(0.5));
     for (const id of ids) {
       for (const other of this.#executing.get(id) ?? []) if (!other.isHosted) this.#executing.get(id)?.delete(other);
@@ -244,7 +244,7 @@ class Simulation implements WorkersHost {
     this.rig.leave(...ids);
   }
 
-  #comeBack(): void {
+  #restoreHandlers(): void {
     this.rig.rejoin(...this.#knownIds());
   }
 
@@ -254,10 +254,10 @@ class Simulation implements WorkersHost {
   }
 
   /** Registers tasks and the module host. Most modules finish unprompted, some when aborted, some when terminated, and some never. */
-  #host(): void {
+  #registerHandlers(): void {
     const generation = this.#generation;
     if (this.#hasWorkers) new SimulatedWorkers(this, generation);
-    this.rig.task("own", (context) => this.#callback(context.timerId)(context));
+    this.rig.task("own", (context) => this.#createHandler(context.timerId)(context));
     this.rig.task("quick", ({ fencingToken }) => {
       this.check(!this.#tokens.has(fencingToken), "an attempt is executed once");
       this.#tokens.add(fencingToken);
@@ -269,13 +269,13 @@ class Simulation implements WorkersHost {
       const id = attempt.spec.timerId;
       this.check(!this.#tokens.has(attempt.spec.fencingToken), "an attempt is executed once");
       this.#tokens.add(attempt.spec.fencingToken);
-      let isOver = false;
+      let isFinished = false;
       const hosted: HostedAttempt = {
         isAborted: () => attempt.aborts.length > 0,
         isHosted: true,
         end: (end) => {
-          if (isOver) return;
-          isOver = true;
+          if (isFinished) return;
+          isFinished = true;
           if (generation === this.#generation) {
             this.#hosted.delete(hosted);
             this.#executing.get(id)?.delete(hosted);
@@ -286,7 +286,7 @@ class Simulation implements WorkersHost {
       this.#recordStart(id, hosted);
       this.#hosted.add(hosted);
       const error = new Error("no luck");
-      const later = (ms: number, end: AttemptResult): void => void rig.clock.wakeAfter(ms, () => hosted.end(end));
+      const finishAfter = (ms: number, end: AttemptResult): void => void rig.clock.wakeAfter(ms, () => hosted.end(end));
       if (random.chance(0.1)) return hosted.end({ kind: "succeeded", result: 1 });
       if (this.#isCalm || random.chance(0.8)) {
         const end = random.pick<AttemptResult>([
@@ -294,20 +294,20 @@ class Simulation implements WorkersHost {
           { kind: "failed", error },
           { kind: "lost", error },
         ]);
-        later(random.int(0, 6_000), end);
+        finishAfter(random.int(0, 6_000), end);
       }
-      if (random.chance(0.6)) attempt.onAbort = () => later(random.int(0, 2_500), { kind: "failed", error });
+      if (random.chance(0.6)) attempt.onAbort = () => finishAfter(random.int(0, 2_500), { kind: "failed", error });
       attempt.onTerminate = () => {
         this.check(attempt.aborts.length === 1, "an attempt is aborted exactly once before it's terminated");
         this.check(attempt.terminations === 1, "an attempt is terminated once");
         const ending = random.pick(["thread-terminated", "process-killed"] as const);
-        if (random.chance(0.9)) later(random.pick([0, 10, 4_000, 7_000]), { kind: "lost", error, ending });
+        if (random.chance(0.9)) finishAfter(random.pick([0, 10, 4_000, 7_000]), { kind: "lost", error, ending });
       };
     };
   }
 
   /** Returns a handler with a random duration and outcome. Some ignore their abort signal, and some never finish. */
-  #callback(id: string) {
+  #createHandler(id: string) {
     return async (context: RunContext): Promise<unknown> => {
       const generation = this.#generation;
       const random = this.#random;
@@ -332,7 +332,7 @@ class Simulation implements WorkersHost {
 
   /** Collects a violation for later, since throwing inside a handler would only fail that attempt. */
   check(condition: boolean, message: string): void {
-    if (!condition) this.faults.push(message);
+    if (!condition) this.violations.push(message);
   }
 
   /** Unless overlap is `allow`, any attempt that's still executing when another starts must have been aborted. */
@@ -347,7 +347,7 @@ class Simulation implements WorkersHost {
 }
 
 test(`random histories account for every occurrence (${rounds} rounds from seed ${firstSeed})`, async () => {
-  const endings: Record<string, number> = {};
+  const terminations: Record<string, number> = {};
   const totals = { succeeded: 0, dead: 0, cancelled: 0, lost: 0, released: 0, missed: 0, skipped: 0 };
   for (let round = 0; round < rounds; round++) {
     const seed = firstSeed + round;
@@ -355,32 +355,32 @@ test(`random histories account for every occurrence (${rounds} rounds from seed 
     const { rig } = simulation;
     try {
       await simulation.run(60);
-      assert.equal(simulation.faults, [], simulation.faults.join("; "));
-      const account = checkAccount(rig.store.entries());
-      for (const name of Object.keys(totals) as (keyof typeof totals)[]) totals[name] += account[name];
+      assert.equal(simulation.violations, [], simulation.violations.join("; "));
+      const tally = checkAccount(rig.store.entries());
+      for (const name of Object.keys(totals) as (keyof typeof totals)[]) totals[name] += tally[name];
       for (const token of simulation.tokens)
-        assert.ok(account.tokens.has(token), "every executed attempt has a start record");
-      compareStates(rig, account.state);
+        assert.ok(tally.tokens.has(token), "every executed attempt has a start record");
+      compareStates(rig, tally.state);
       assert.equal(checkState(rig.engine.data), []);
-      const { state: _state, tokens: _tokens, ...counts } = account;
+      const { state: _state, tokens: _tokens, ...counts } = tally;
       assert.equal(assertLogVerifies(rig.store.entries()), counts, "the model and the verifier agree");
-      countEndings(rig, endings);
+      countTerminations(rig, terminations);
       checkLiveness(rig);
     } catch (error) {
       throw new Error(`KRON_SEED=${seed}: ${error instanceof Error ? error.stack : String(error)}`);
     }
     rig.crash();
   }
-  console.log(`simulation from seed ${firstSeed}: ${JSON.stringify({ ...totals, ...endings })}`);
+  console.log(`simulation from seed ${firstSeed}: ${JSON.stringify({ ...totals, ...terminations })}`);
 });
 
 /** Tallies the forced terminations in the log, by method. */
-function countEndings(rig: EngineRig, endings: Record<string, number>): void {
+function countTerminations(rig: EngineRig, terminations: Record<string, number>): void {
   for (const [, ...records] of rig.store.entries()) {
     for (const record of records) {
       const ending =
         record[0] === Kind.RUN_CANCELLED ? record[4] : record[0] === Kind.RUN_TIMED_OUT ? record[7] : undefined;
-      if (typeof ending === "string") endings[ending] = (endings[ending] ?? 0) + 1;
+      if (typeof ending === "string") terminations[ending] = (terminations[ending] ?? 0) + 1;
     }
   }
 }

@@ -28,7 +28,7 @@ const abandonedLimitMs = httpLimits.unauthenticated.timeoutMs * 1.5;
 const connectionSlack = 10;
 
 type PortName = "http" | "https" | "metrics" | "ui" | "raft";
-type Ending = "half-close" | "reset" | "abandon";
+type CloseMode = "half-close" | "reset" | "abandon";
 
 /** The processes under test. */
 export class HttpFuzzer {
@@ -83,19 +83,24 @@ export class HttpFuzzer {
   /** Runs one round on a single connection and resolves with a label for its outcome. Rejects if it finds a bug. */
   async round(random: Seeded): Promise<string> {
     const name = random.pick<PortName>(["http", "http", "http", "https", "https", "metrics", "ui", "ui", "raft"]);
-    const ending = random.pick<Ending>(["half-close", "half-close", "reset", name === "http" ? "abandon" : "reset"]);
+    const closeMode = random.pick<CloseMode>([
+      "half-close",
+      "half-close",
+      "reset",
+      name === "http" ? "abandon" : "reset",
+    ]);
     const bursts = Array.from({ length: random.int(1, 4) }, () => randomBurst(random, name));
     const finished = new AbortController();
     const stalled = sleep(roundLimitMs, undefined, { signal: finished.signal }).then(() =>
       assert.fail(`No result after ${roundLimitMs} ms`),
     );
     try {
-      const received = await Promise.race([this.#sendAndCheck(name, bursts, ending), stalled]);
+      const received = await Promise.race([this.#sendAndCheck(name, bursts, closeMode), stalled]);
       return `${name}: ${/^HTTP\/1\.1 (\d+)/.exec(received)?.[1] ?? "no response"}`;
     } catch (cause) {
       const sent = bursts.map((burst) => JSON.stringify(burst.slice(0, 600))).join("\n");
       const logs = this.#processes.map(({ stderr }) => stderr.slice(-1_500)).join("\n");
-      throw new Error(`${name}, ${ending}: ${String(cause)}\nSent:\n${sent}\nLogs:\n${logs}`);
+      throw new Error(`${name}, ${closeMode}: ${String(cause)}\nSent:\n${sent}\nLogs:\n${logs}`);
     } finally {
       finished.abort();
     }
@@ -107,8 +112,8 @@ export class HttpFuzzer {
     for (const process of this.#processes) await process.exited();
   }
 
-  async #sendAndCheck(name: PortName, bursts: readonly string[], ending: Ending): Promise<string> {
-    const received = await this.#send(name, bursts, ending);
+  async #sendAndCheck(name: PortName, bursts: readonly string[], closeMode: CloseMode): Promise<string> {
+    const received = await this.#send(name, bursts, closeMode);
     assert.doesNotMatch(received, /HTTP\/1\.1 500 /);
     assert.ok(!received.includes(secret), "A response contains a payload");
     // A process that is stuck or has crashed fails this request.
@@ -122,15 +127,15 @@ export class HttpFuzzer {
     return received;
   }
 
-  async #send(name: PortName, bursts: readonly string[], ending: Ending | "await-response"): Promise<string> {
-    const tcp = connect({ host: "127.0.0.1", port: this.#ports[name], allowHalfOpen: ending === "abandon" });
+  async #send(name: PortName, bursts: readonly string[], closeMode: CloseMode | "await-response"): Promise<string> {
+    const tcp = connect({ host: "127.0.0.1", port: this.#ports[name], allowHalfOpen: closeMode === "abandon" });
     await once(tcp, "connect");
     const socket = name === "https" ? connectTls({ socket: tcp, rejectUnauthorized: false }) : tcp;
     if (socket !== tcp) await once(socket, "secureConnect");
     const closed = new Promise((resolve) => socket.on("error", () => undefined).once("close", resolve));
     let received = "";
     let onData = (): void => undefined;
-    if (ending !== "abandon") {
+    if (closeMode !== "abandon") {
       socket.setEncoding("latin1").on("data", (text: string) => {
         received += text;
         onData();
@@ -142,10 +147,10 @@ export class HttpFuzzer {
       });
       socket.write(burst, "latin1");
       // An incomplete request gets no response.
-      await Promise.race([responded, closed, ...(ending === "await-response" ? [] : [sleep(20)])]);
+      await Promise.race([responded, closed, ...(closeMode === "await-response" ? [] : [sleep(20)])]);
     }
-    if (ending === "abandon") this.#abandoned.push({ socket, sinceMs: performance.now() });
-    else if (ending === "half-close") await Promise.all([socket.end(), closed]);
+    if (closeMode === "abandon") this.#abandoned.push({ socket, sinceMs: performance.now() });
+    else if (closeMode === "half-close") await Promise.all([socket.end(), closed]);
     else if (socket === tcp && !tcp.destroyed && !tcp.writableEnded) tcp.resetAndDestroy();
     else socket.destroy();
     return received;
@@ -155,7 +160,8 @@ export class HttpFuzzer {
     const ageMs = ({ sinceMs }: { readonly sinceMs: number }): number => performance.now() - sinceMs;
     while (this.#abandoned[0] !== undefined && ageMs(this.#abandoned[0]) > 2 * abandonedLimitMs)
       this.#abandoned.shift()?.socket.destroy();
-    const allowed = this.#abandoned.filter((one) => ageMs(one) < abandonedLimitMs).length + connectionSlack;
+    const allowed =
+      this.#abandoned.filter((connection) => ageMs(connection) < abandonedLimitMs).length + connectionSlack;
     const { text } = await send(this.#ports.http, "GET", "/metrics?max_timers=0", { token });
     const open = Number(/^kron_http_connections (\d+)/m.exec(text)?.[1]);
     assert.ok(open <= allowed, `${open} connections are open, but at most ${allowed} should be`);
@@ -172,7 +178,7 @@ const dashboardLines = [
   "POST ?pulse",
   "POST ?call=timer.get",
 ];
-const oddLines = [
+const unusualLines = [
   ...[
     "GET /v1/attach",
     "CONNECT localhost:80",
@@ -234,14 +240,14 @@ function randomBurst(random: Seeded, name: PortName): string {
 
 function randomRequest(random: Seeded, name: PortName): string {
   const dashboardLine = random.pick(dashboardLines).replace(" ", name === "ui" ? " /" : " /ui");
-  const usualLine = name === "ui" ? dashboardLine : name === "metrics" ? "GET /metrics" : "GET /healthz";
+  const typicalLine = name === "ui" ? dashboardLine : name === "metrics" ? "GET /metrics" : "GET /healthz";
   const line = random.pick([
-    usualLine,
-    usualLine,
-    usualLine,
+    typicalLine,
+    typicalLine,
+    typicalLine,
     dashboardLine,
     random.pick(apiLines),
-    random.pick(oddLines),
+    random.pick(unusualLines),
   ]);
   const headers = [
     "Host: localhost",

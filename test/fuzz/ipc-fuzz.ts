@@ -46,11 +46,11 @@ const methods: Readonly<Record<string, IpcMethod>> = {
   ticks: {
     kind: "stream",
     open(params, stream) {
-      const more = (): void => {
+      const pushItems = (): void => {
         for (let count = 0; count < 50 && stream.push(params); count += 1);
       };
-      stream.onCredit(more);
-      more();
+      stream.onCredit(pushItems);
+      pushItems();
     },
   },
   mute: { kind: "stream", open: (_params, stream) => stream.ready().then(() => stream.end()) },
@@ -73,7 +73,7 @@ export class FuzzFailure extends Error {}
 export async function fuzzRound(random: Seeded): Promise<string> {
   const isServer = random.chance(0.6);
   const frames = isServer ? clientTranscript(random) : serverTranscript(clientCallCount, random);
-  const done = mutate(frames, isServer ? 2 : 3, random);
+  const mutations = mutate(frames, isServer ? 2 : 3, random);
   const reports: unknown[] = [];
   const rig = isServer ? newServer({ methods, limits, reports }) : startedClient();
   try {
@@ -83,21 +83,21 @@ export async function fuzzRound(random: Seeded): Promise<string> {
     }
     await checkHealthy();
   } catch (error) {
-    throw new FuzzFailure(`${isServer ? "server" : "client"} after ${done.join(", ")}: ${(error as Error).stack}`);
+    throw new FuzzFailure(`${isServer ? "server" : "client"} after ${mutations.join(", ")}: ${(error as Error).stack}`);
   }
-  const how = rig.session.endError?.code ?? (rig.session.isEnded ? "closed" : "continues");
-  return `${isServer ? "server" : "client"}: ${how}`;
+  const outcome = rig.session.endError?.code ?? (rig.session.isEnded ? "closed" : "continues");
+  return `${isServer ? "server" : "client"}: ${outcome}`;
 }
 
 async function play(session: Session, time: ManualClock, bytes: Uint8Array, random: Seeded): Promise<void> {
   const maxSize = random.pick([1, 7, 60, 400, 5_000, 1_000_000]);
-  for (let at = 0; at < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length; ) {
     const size = random.int(1, maxSize);
     const startMs = performance.now();
-    session.feed(bytes.subarray(at, at + size));
-    const tookMs = performance.now() - startMs;
-    if (tookMs > maxChunkMs) throw new Error(`${size} bytes took ${tookMs} ms`);
-    at += size;
+    session.feed(bytes.subarray(offset, offset + size));
+    const elapsedMs = performance.now() - startMs;
+    if (elapsedMs > maxChunkMs) throw new Error(`${size} bytes took ${elapsedMs} ms`);
+    offset += size;
     check(session, maxSize);
     if (random.chance(0.3)) await settle(session, random);
     if (random.chance(0.02)) {
@@ -146,7 +146,7 @@ function startedClient(): { session: ClientSession; time: ManualClock } {
     requests.begin(stream);
     const read = (): void =>
       void stream.next().then(
-        ({ done }) => done || read(),
+        ({ done: mutations }) => mutations || read(),
         () => undefined,
       );
     read();

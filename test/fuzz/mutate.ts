@@ -9,12 +9,12 @@ import type { Seeded } from "../support/seeded.ts";
  */
 export function mutate(frames: Uint8Array[], first: number, random: Seeded): string[] {
   const applied: string[] = [];
-  const times = random.pick([0, 1, 1, 1, 2, 4, 8]);
-  for (let time = 0; time < times && frames.length > 0; time += 1) {
+  const mutationCount = random.pick([0, 1, 1, 1, 2, 4, 8]);
+  for (let round = 0; round < mutationCount && frames.length > 0; round += 1) {
     const from = random.chance(0.8) ? Math.min(first, frames.length - 1) : 0;
     const at = random.int(from, frames.length - 1);
-    const [name, change] = random.pick(mutations);
-    change(frames, at, random);
+    const [name, mutation] = random.pick(mutations);
+    mutation(frames, at, random);
     applied.push(`${name}@${at}`);
   }
   return applied;
@@ -41,18 +41,18 @@ function replace(frames: Uint8Array[], at: number, frame: Uint8Array | undefined
 }
 
 function swap(frames: Uint8Array[], at: number, random: Seeded): void {
-  const other = random.int(0, frames.length - 1);
-  const [one, two] = [frames[at], frames[other]];
-  if (one === undefined || two === undefined) return;
-  frames[at] = two;
-  frames[other] = one;
+  const otherIndex = random.int(0, frames.length - 1);
+  const [frame, otherFrame] = [frames[at], frames[otherIndex]];
+  if (frame === undefined || otherFrame === undefined) return;
+  frames[at] = otherFrame;
+  frames[otherIndex] = frame;
 }
 
 function splice(frames: Uint8Array[], at: number, random: Seeded): void {
-  const [one, two] = [frames[at], random.pick(frames)];
-  if (one === undefined) return;
-  const head = one.subarray(0, random.int(0, one.length));
-  const tail = two.subarray(random.int(0, two.length));
+  const [frame, otherFrame] = [frames[at], random.pick(frames)];
+  if (frame === undefined) return;
+  const head = frame.subarray(0, random.int(0, frame.length));
+  const tail = otherFrame.subarray(random.int(0, otherFrame.length));
   frames[at] = resealed(Buffer.concat([head, tail]));
 }
 

@@ -18,7 +18,7 @@ import type { Seeded } from "../support/seeded.ts";
 import type { Step } from "./sandbox.ts";
 
 /** Streams and long polls are abandoned after this long. */
-const patienceMs = 50;
+const abandonAfterMs = 50;
 
 const targets = (Object.entries(operations) as [OperationName, Operation][]).filter(
   ([, { kind, input }]) => kind !== "change" || input?.json.properties.dryRun !== undefined,
@@ -70,31 +70,31 @@ const hints: readonly (readonly [name: RegExp, values: readonly (string | number
   [/timezone/, ["UTC", "Pacific/Kiritimati", "America/Santiago"]],
 ];
 
-interface World {
+interface Fixture {
   readonly name: string;
   readonly address: string;
   readonly client: IpcClient;
 }
 
 /** Reads change nothing, so all rounds share the servers. */
-let worlds: readonly World[] | undefined;
+let fixtures: readonly Fixture[] | undefined;
 
 export async function runRound(random: Seeded, step: Step): Promise<string> {
-  worlds ??= [
-    await createWorld("empty", step),
-    await createWorld("no history", step),
-    await createWorld("short history", step),
+  fixtures ??= [
+    await createFixture("empty", step),
+    await createFixture("no history", step),
+    await createFixture("short history", step),
   ];
-  const world = random.pick(worlds);
+  const fixture = random.pick(fixtures);
   const [name, operation] = random.pick(targets);
   const isHttp = operation.input === undefined || (operation.http?.startsWith("GET") === true && random.chance(0.3));
   const outcome = isHttp
-    ? await requestOverHttp(world, name as HttpName, random, step)
-    : await callOnSocket(world, name, operation, random, step);
+    ? await requestOverHttp(fixture, name as HttpName, random, step)
+    : await callOnSocket(fixture, name, operation, random, step);
   return `${name}: ${outcome}`;
 }
 
-async function createWorld(name: string, step: Step): Promise<World> {
+async function createFixture(name: string, step: Step): Promise<Fixture> {
   const server = new ServerRig();
   await server.start();
   const dataDir = join(server.directory, "data");
@@ -127,14 +127,14 @@ async function createWorld(name: string, step: Step): Promise<World> {
   return { name, address: server.address, client: await IpcClient.connect(dataDir, { clock: systemClock() }) };
 }
 
-async function callOnSocket(world: World, name: string, { kind, input }: Operation, random: Seeded, step: Step) {
+async function callOnSocket(fixture: Fixture, name: string, { kind, input }: Operation, random: Seeded, step: Step) {
   const params = { ...randomObject(input?.json ?? {}, random), ...(kind === "change" && { dryRun: true }) };
   const isEndless = /^(run\.wait|run\.output|events|stats)$/.test(name);
-  const options = isEndless ? { signal: AbortSignal.timeout(patienceMs) } : { deadlineMs: 600_000 };
-  return step(`${name} ${inspect(params, { maxStringLength: 100 })} (${world.name})`, async () => {
+  const options = isEndless ? { signal: AbortSignal.timeout(abandonAfterMs) } : { deadlineMs: 600_000 };
+  return step(`${name} ${inspect(params, { maxStringLength: 100 })} (${fixture.name})`, async () => {
     try {
-      if (kind === "stream") for await (const _ of world.client.stream(name, params, options));
-      else await world.client.call(name, params, options);
+      if (kind === "stream") for await (const _ of fixture.client.stream(name, params, options));
+      else await fixture.client.call(name, params, options);
       return "ok";
     } catch (error) {
       if (options.signal?.aborted === true) return "ok";
@@ -146,7 +146,7 @@ async function callOnSocket(world: World, name: string, { kind, input }: Operati
   });
 }
 
-async function requestOverHttp(world: World, name: HttpName, random: Seeded, step: Step): Promise<string> {
+async function requestOverHttp(fixture: Fixture, name: HttpName, random: Seeded, step: Step): Promise<string> {
   const route = routes[name];
   const encode = (value: unknown): string =>
     encodeURIComponent((typeof value === "string" ? value : JSON.stringify(value)).toWellFormed());
@@ -154,11 +154,11 @@ async function requestOverHttp(world: World, name: HttpName, random: Seeded, ste
   const query = Object.entries(randomObject(querySchema(route), random))
     .flatMap(([key, value]) => [value].flat().map((item) => `${key}=${encode(item)}`))
     .join("&");
-  const signal = name === "events" || name === "run.wait" ? AbortSignal.timeout(patienceMs) : null;
-  return step(`GET ${path}?${query} (${world.name})`, async () => {
+  const signal = name === "events" || name === "run.wait" ? AbortSignal.timeout(abandonAfterMs) : null;
+  return step(`GET ${path}?${query} (${fixture.name})`, async () => {
     try {
       const headers = { authorization: `Bearer ${adminToken}` };
-      const response = await fetch(`http://${world.address}${path}?${query}`, { headers, signal });
+      const response = await fetch(`http://${fixture.address}${path}?${query}`, { headers, signal });
       const body = await response.text();
       if (response.status >= 500) throw new Error(`Status ${response.status}: ${body}`);
       return response.ok ? "ok" : "rejected";

@@ -12,7 +12,7 @@ import type { Seeded } from "../support/seeded.ts";
 
 const maxHeapMb = 256;
 /** Catches hangs and endless loops, which the child can't report. */
-const maxSilenceMs = 30_000;
+const hangTimeoutMs = 30_000;
 
 /** Runs one request under the limits. `description` appears in the failure. */
 export type Step = <Result>(description: string, action: () => Promise<Result>) => Promise<Result>;
@@ -48,7 +48,7 @@ export function startSandbox(name: string): Sandbox {
       const fail = (reason: string): void => reject(new Error(`${reason}\nLast request: ${lastStep}`));
       const restartDeadline = (): void => {
         deadline?.clear();
-        deadline = new Deadline(maxSilenceMs, () => fail("The request hangs"));
+        deadline = new Deadline(hangTimeoutMs, () => fail("The request hangs"));
       };
       child.on("message", ({ kind, text }: Report) => {
         restartDeadline();

@@ -27,8 +27,8 @@ export function clientTranscript(random: Seeded): Uint8Array[] {
 
 function request(opened: number[], random: Seeded): Uint8Array {
   const method = random.pick(methods);
-  const usual = (channels as Readonly<Record<string, number>>)[method] ?? 0;
-  const stream = random.chance(0.95) ? usual : random.int(0, 2);
+  const expectedChannel = (channels as Readonly<Record<string, number>>)[method] ?? 0;
+  const stream = random.chance(0.95) ? expectedChannel : random.int(0, 2);
   const params = random.pick([null, 1, "text", { a: [1, 2, { b: "é" }] }, "x".repeat(3_000)]);
   const body: unknown[] = [method, random.pick([0, 1, 30_000]), params];
   if (stream === 1) body.push(random.pick([1, 3, 256]));

@@ -67,11 +67,11 @@ const optionNames =
   "cron every at after timezone timeout jitter misfire retry expect tags http command module heartbeat".split(" ");
 
 /** Responds with the JSON in the request's query. */
-const mirror = createServer((request, response) => {
+const echoServer = createServer((request, response) => {
   const json = decodeURIComponent(request.url?.slice("/?".length) ?? "");
   response.setHeader("content-type", "application/json").end(json);
 }).listen(0, "127.0.0.1");
-await once(mirror, "listening");
+await once(echoServer, "listening");
 
 /** The methods that `Kron` and `Client` have in common. */
 type Api = Pick<
@@ -115,7 +115,7 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
     const name = random.pick(optionNames);
     const schedule = /^(cron|every|at|after)$/.test(name) ? {} : { cron: "0 3 29 2 *" };
     const target = /^(http|command|module)$/.test(name) ? {} : { task: "echo" };
-    const option = random.pick([text, hugeText(random), value]);
+    const option = random.pick([text, hugeString(random), value]);
     await api.schedule(id, { ...schedule, ...target, [name]: option } as Parameters<Api["schedule"]>[1] & {
       task: string;
     });
@@ -142,7 +142,7 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
     await api.schedule(id, {
       after: 0,
       retry: false,
-      http: `http://127.0.0.1:${(mirror.address() as AddressInfo).port}/?${query}`,
+      http: `http://127.0.0.1:${(echoServer.address() as AddressInfo).port}/?${query}`,
     });
     await api.finished(id);
   },
@@ -178,7 +178,7 @@ export async function runRound(random: Seeded, step: Step): Promise<string> {
   for (let call = 0; call < callsPerRound; call++) {
     const [name, enter] = random.pick(Object.entries(entryPoints));
     const value = randomValue(random, 0);
-    const text = random.chance(0.15) ? hugeText(random) : randomText(random);
+    const text = random.chance(0.15) ? hugeString(random) : randomString(random);
     await step(`${mode}, ${name}: ${inspect([text, value], { depth: 5, maxStringLength: 80 })}`, async () => {
       const odd = enter({ api, random, behaviors, id: `t${call}` }, value, text).catch((error: unknown) => {
         if (!isKronError(error) || !/_INVALID$|FORBIDDEN/.test(error.code)) throw error;
@@ -263,12 +263,12 @@ async function readAll(api: Api) {
   return { timers, history: (await api.search({ outcome: ["SUCCEEDED", "DEAD"] })).items };
 }
 
-function hugeText(random: Seeded): string {
+function hugeString(random: Seeded): string {
   return `${"".padEnd(200_000, random.pick(repeatedUnits))}!`;
 }
 
-function randomText(random: Seeded): string {
-  if (random.chance(0.05)) return hugeText(random);
+function randomString(random: Seeded): string {
+  if (random.chance(0.05)) return hugeString(random);
   if (random.chance(0.2)) return random.pick(oddKeys);
   return "x".repeat(random.pick(paddings)) + random.pick(oddCharacters) + random.pick(["", "x"]);
 }
@@ -279,13 +279,13 @@ function randomValue(random: Seeded, depth: number): unknown {
     return JSON.parse(`${'{"a":'.repeat(levels)}1${"}".repeat(levels)}`);
   }
   if (depth === 3 || random.chance(depth === 0 ? 0.1 : 0.6)) {
-    return random.chance(0.5) ? randomText(random) : random.pick([1, 0, null, true, "Object", 1e300]);
+    return random.chance(0.5) ? randomString(random) : random.pick([1, 0, null, true, "Object", 1e300]);
   }
   const values = Array.from({ length: random.int(0, 4) }, () => randomValue(random, depth + 1));
   if (random.chance(0.2)) return values;
   // Unlike an assignment, `fromEntries` creates an own `__proto__` property, as `JSON.parse` does.
   return Object.fromEntries(
-    values.map((value) => [random.chance(0.8) ? random.pick(oddKeys) : randomText(random), value]),
+    values.map((value) => [random.chance(0.8) ? random.pick(oddKeys) : randomString(random), value]),
   );
 }
 

@@ -9,9 +9,9 @@ const test = suite("history compression");
 test("each result inflates independently, even when a reused stream has seen the same bytes", async () => {
   const text = Buffer.from("The mail to customer 4711 was sent. ".repeat(100));
   for (let round = 0; round < 4; round++) {
-    const small = await deflate(text);
-    assert.ok(small.length < text.length / 10);
-    assert.ok(inflateRawSync(small).equals(text));
+    const compressed = await deflate(text);
+    assert.ok(compressed.length < text.length / 10);
+    assert.ok(inflateRawSync(compressed).equals(text));
   }
 });
 

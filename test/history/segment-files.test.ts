@@ -86,7 +86,7 @@ class FilesLab extends HistoryLab {
     return new History({ state, archive, retention: unlimitedRetention, clock: this.clock });
   }
 
-  examine(): ReturnType<typeof inspectHistory> {
+  inspect(): ReturnType<typeof inspectHistory> {
     const count = this.state.historyCount;
     return inspectHistory(new SegmentFiles({ directory, disk: this.sim, count }), count);
   }
@@ -111,7 +111,7 @@ function matches(
     [task, row.task],
   ];
   return (
-    pairs.every(([wanted, own]) => wanted === undefined || wanted === own) &&
+    pairs.every(([wanted, actual]) => wanted === undefined || wanted === actual) &&
     tags.every((tag) => row.tags.includes(tag)) &&
     outcomes?.includes(row.outcome) !== false &&
     row.finishedAtMs >= sinceMs &&
@@ -205,7 +205,7 @@ test("a corrupt byte loses at most one block, and any loss is reported", async (
         lab.rows.filter(({ n }) => found.has(n)),
       );
       assert.ok(lost <= 30, `${path}:${at}`);
-      assert.is((await lab.examine()).missingRows, lost, `${path}:${at}`);
+      assert.is((await lab.inspect()).missingRows, lost, `${path}:${at}`);
       outcomes.add(lost === 0 ? "index" : "block");
     }
     lab.sim.put(path, original);
@@ -237,7 +237,7 @@ test("rewrites blocks after a failed sync", async () => {
 
 test("hides and prunes expired rows, unless their timer has a longer retention", async () => {
   const lab = new FilesLab({ ...unlimitedRetention, ageMs: 8 * dayMs });
-  const idsNow = async (): Promise<string[]> => (await readAll(lab.history)).map(({ timerId }) => timerId);
+  const currentIds = async (): Promise<string[]> => (await readAll(lab.history)).map(({ timerId }) => timerId);
   lab.job("dead", { isDead: true });
   lab.job("usual");
   await lab.checkpoint();
@@ -246,11 +246,11 @@ test("hides and prunes expired rows, unless their timer has a longer retention",
   lab.job("short", { definition: { history: { ageMs: dayMs } } });
   lab.atMs += 6 * dayMs;
   await lab.checkpoint();
-  assert.equal(await idsNow(), ["long", "usual", "dead"]);
+  assert.equal(await currentIds(), ["long", "usual", "dead"]);
   lab.atMs += 10 * dayMs;
-  assert.equal(await idsNow(), ["long"]);
+  assert.equal(await currentIds(), ["long"]);
   await lab.checkpoint();
-  const { kept, dropped, missingRows } = await lab.examine();
+  const { kept, dropped, missingRows } = await lab.inspect();
   assert.equal(
     dropped.map(({ series, reason, rows }) => `${series} ${reason} ${rows}`),
     ["dead age 1", "jobs age 1"],
@@ -266,7 +266,7 @@ test("prunes the oldest jobs when over the size limit, but keeps dead runs and a
     for (let i = 0; i < 100; i++) lab.job(`mail-${round}-${i}`);
     await lab.checkpoint();
   }
-  const { kept, dropped, missingRows } = await lab.examine();
+  const { kept, dropped, missingRows } = await lab.inspect();
   assert.ok(kept.reduce((sum, { bytes }) => sum + bytes, 0) <= 32 << 10);
   assert.equal([dropped.map(({ series, reason }) => `${series} ${reason}`), missingRows], [["jobs size"], 0]);
   const { jobs } = lab.history.droppedThrough;
@@ -285,7 +285,7 @@ test("a busy timer displaces only its own rows", async () => {
     await lab.checkpoint();
   }
   assert.equal(
-    (await lab.examine()).dropped.map(({ series }) => series),
+    (await lab.inspect()).dropped.map(({ series }) => series),
     ["busy"],
   );
 });
@@ -297,7 +297,7 @@ test("prunes dead runs last when over the size limit", async () => {
     lab.job(`mail-${round}`);
     await lab.checkpoint();
   }
-  const { kept, dropped, missingRows } = await lab.examine();
+  const { kept, dropped, missingRows } = await lab.inspect();
   assert.ok(kept.reduce((sum, { bytes }) => sum + bytes, 0) <= 8 << 10);
   assert.equal([dropped.map(({ series }) => series).sort(), missingRows], [["dead", "jobs"], 0]);
   const { dead } = lab.history.droppedThrough;
@@ -316,7 +316,7 @@ test("prunes even when the disk is full, and counts the pruned rows once space f
   assert.equal(lab.pathsOf("jobs"), []);
   lab.faults = {};
   await lab.checkpoint();
-  const { dropped, missingRows } = await lab.examine();
+  const { dropped, missingRows } = await lab.inspect();
   assert.equal([dropped.reduce((sum, { rows }) => sum + rows, 0), missingRows], [lab.rows.length, 0]);
 });
 

@@ -80,13 +80,13 @@ test("stops reading requests while 1 MiB is queued to send, without losing any",
   ok(session.queuedBytes < 1_200_000, `${session.queuedBytes} bytes are queued`);
   ok(session.unreadBytes > 0);
   is(session.wakeAtMs, Number.POSITIVE_INFINITY, "the frame timeout is suspended while the server isn't reading");
-  const answered: number[] = [];
-  for (let round = 0; round < 100 && answered.length < 100; round += 1) {
-    answered.push(...sent(session).map(({ seq }) => seq));
+  const responseSeqs: number[] = [];
+  for (let round = 0; round < 100 && responseSeqs.length < 100; round += 1) {
+    responseSeqs.push(...sent(session).map(({ seq }) => seq));
     session.resume();
   }
   equal(
-    answered,
+    responseSeqs,
     Array.from({ length: 100 }, (_, index) => index + 1),
   );
 });
@@ -147,8 +147,8 @@ test("a client with a permanent backlog doesn't retain completed requests", asyn
   await new Promise(setImmediate);
   setFlagsFromString("--expose-gc");
   runInNewContext("gc")();
-  const kept = requests.filter((params) => params.deref() !== undefined).length;
-  ok(kept < 100, `${kept} are retained`);
+  const retainedCount = requests.filter((params) => params.deref() !== undefined).length;
+  ok(retainedCount < 100, `${retainedCount} are retained`);
 });
 
 test("limits a stream's credit", () => {

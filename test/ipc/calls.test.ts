@@ -98,11 +98,11 @@ test("a link carries messages both ways until one side closes it", async () => {
   const client = await rig.connect();
   const { link, reply } = await client.link("talk", "p");
   is(reply, "opened");
-  const got: unknown[] = [];
+  const echoed: unknown[] = [];
   await new Promise<void>((resolve) => {
     link.onMessages((messages) => {
-      got.push(...messages);
-      if (got.length === 4) resolve();
+      echoed.push(...messages);
+      if (echoed.length === 4) resolve();
     });
     for (const n of [1, 2, 3]) link.send(["m", n]);
   });
@@ -111,7 +111,7 @@ test("a link carries messages both ways until one side closes it", async () => {
     ["m", 2],
     ["m", 3],
   ]);
-  equal(got, [
+  equal(echoed, [
     ["early", "p"],
     ["echo", "m", 1],
     ["echo", "m", 2],
@@ -140,11 +140,11 @@ test("keeps concurrent links and streams separate", async () => {
   const client = await rig.connect();
   const links = await Promise.all(["a", "b"].map((name) => client.link("talk", name)));
   const received = links.map(({ link }) => {
-    const got: unknown[] = [];
+    const echoed: unknown[] = [];
     return new Promise<unknown[]>((resolve) => {
       link.onMessages((messages) => {
-        got.push(...messages);
-        if (got.length === 3) resolve(got);
+        echoed.push(...messages);
+        if (echoed.length === 3) resolve(echoed);
       });
     });
   });

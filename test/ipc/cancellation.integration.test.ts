@@ -247,19 +247,19 @@ test("a link closes on both sides after a close, a listener error, a failed open
   is(await codeOf(client.link("open", "close")), "KRON_CANCELLED");
   links.length = 0;
 
-  const mine = await client.link("open");
+  const closedByClient = await client.link("open");
   let wait = nextClose();
-  mine.link.close();
+  closedByClient.link.close();
   await wait;
   is(closeErrors.pop(), undefined);
-  mine.link.send(["ignored"]);
+  closedByClient.link.send(["ignored"]);
 
-  const theirs = await client.link("open");
-  const gone = new Promise<unknown>((resolve) => theirs.link.onClose(resolve));
+  const closedByServer = await client.link("open");
+  const peerClosed = new Promise<unknown>((resolve) => closedByServer.link.onClose(resolve));
   links.at(-1)?.close();
-  is(await gone, undefined);
+  is(await peerClosed, undefined);
   is(
-    await new Promise<unknown>((resolve) => theirs.link.onClose(resolve)),
+    await new Promise<unknown>((resolve) => closedByServer.link.onClose(resolve)),
     undefined,
     "a listener added after the close is still called",
   );
@@ -366,7 +366,7 @@ test("applies backpressure to many large concurrent calls", async () => {
 
 test("with keepAlive: false, neither server nor client keeps the process alive", async () => {
   const rig = await serve({});
-  const own = createDirectory();
+  const childDirectory = createDirectory();
   const module = (path: string): string => JSON.stringify(new URL(path, import.meta.url).href);
   const script = `
     const { IpcClient } = await import(${module("../../src/ipc/client.js")});
@@ -374,7 +374,7 @@ test("with keepAlive: false, neither server nor client keeps the process alive",
     const { systemClock, systemRandom } = await import(${module("../../src/system/system.js")});
     const options = { clock: systemClock(), random: systemRandom(), keepAlive: false };
     const client = await IpcClient.connect(${JSON.stringify(rig.directory)}, options);
-    const directory = ${JSON.stringify(own)};
+    const directory = ${JSON.stringify(childDirectory)};
     const identity = { uuid: "u", mode: "m" };
     await IpcServer.listen(directory, { ...options, methods: new Map(), identity, logger: console });
     await IpcClient.connect(directory, options);
@@ -385,7 +385,7 @@ test("with keepAlive: false, neither server nor client keeps the process alive",
   });
   const [code] = await once(child, "exit");
   is(code, 0);
-  rmSync(own, { recursive: true });
+  rmSync(childDirectory, { recursive: true });
   await rig.stop();
 });
 

@@ -35,7 +35,8 @@ const test = suite("IPC sockets");
 
 const echo = { echo: { kind: "unary", call: (params: unknown) => params } } as const;
 const socketIn = (directory: string): string => join(directory, "kron.sock");
-const dial = (directory: string, more = {}): Promise<IpcClient> => IpcClient.connect(directory, { clock, ...more });
+const dial = (directory: string, overrides = {}): Promise<IpcClient> =>
+  IpcClient.connect(directory, { clock, ...overrides });
 
 async function codeOf(promise: Promise<unknown>): Promise<string> {
   const error = await rejection(promise);
@@ -93,7 +94,7 @@ test("replaces a stale socket even if the event loop stalls during the probe", a
 
 test("both sides reject a file, directory or symlink at the socket path, and leave it in place", async () => {
   const elsewhere = await serve(echo);
-  for (const put of [
+  for (const plant of [
     (path: string) => writeFileSync(path, "mine"),
     (path: string) => mkdirSync(path),
     (path: string) => symlinkSync("/dev/null", path),
@@ -101,7 +102,7 @@ test("both sides reject a file, directory or symlink at the socket path, and lea
     (path: string) => symlinkSync(socketIn(elsewhere.directory), path),
   ]) {
     const directory = createDirectory();
-    put(socketIn(directory));
+    plant(socketIn(directory));
     const before = lstatSync(socketIn(directory));
     is(await codeOf(serve(echo, {}, directory)), "KRON_IPC_ENDPOINT");
     is(await codeOf(dial(directory)), "KRON_IPC_ENDPOINT");
@@ -315,13 +316,13 @@ test("limits the number and lifetime of unauthenticated connections", async () =
 
 test("a client suspended during the handshake gets KRON_UNREACHABLE", async () => {
   const rig = await serve(echo, { limits: { handshakeTimeoutMs: 50 } });
-  const behind = join(rig.directory, "behind.sock");
-  renameSync(socketIn(rig.directory), behind);
+  const realSocketPath = join(rig.directory, "behind.sock");
+  renameSync(socketIn(rig.directory), realSocketPath);
   // Discard everything the client sends.
-  const frozen = createServer((client) => void connect(behind).pipe(client.resume()));
-  await once(frozen.listen(socketIn(rig.directory)), "listening");
+  const blackHole = createServer((client) => void connect(realSocketPath).pipe(client.resume()));
+  await once(blackHole.listen(socketIn(rig.directory)), "listening");
   is(await codeOf(dial(rig.directory)), "KRON_UNREACHABLE");
-  frozen.close();
+  blackHole.close();
   await rig.stop();
 });
 

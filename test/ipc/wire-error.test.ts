@@ -27,8 +27,8 @@ test("preserves code, message, hint and details, including their absence", () =>
 });
 
 test("drops unserializable or oversized details, truncates long messages and replaces lone surrogates", () => {
-  const odd = roundTrip(new KronError("KRON_CONFLICT", "No", { details: { map: new Map([[1, 2]]) } }));
-  is(odd.details, undefined);
+  const unserializable = roundTrip(new KronError("KRON_CONFLICT", "No", { details: { map: new Map([[1, 2]]) } }));
+  is(unserializable.details, undefined);
   is(roundTrip(new KronError("KRON_CONFLICT", "No", { details: { x: "x".repeat(20_000) } })).details, undefined);
   const long = roundTrip(new KronError("KRON_CONFLICT", "x".repeat(10_000), { hint: "\ud800!" }));
   is(long.message.length, 4_097);
@@ -36,8 +36,8 @@ test("drops unserializable or oversized details, truncates long messages and rep
 });
 
 test("maps an unknown code to KRON_INTERNAL and preserves it in the details", () => {
-  const later = parseErrorFrame(["KRON_OF_TOMORROW", "Something", null, { a: 1 }]);
-  equal([later.code, later.details], ["KRON_INTERNAL", { a: 1, code: "KRON_OF_TOMORROW" }]);
+  const unknownCode = parseErrorFrame(["KRON_OF_TOMORROW", "Something", null, { a: 1 }]);
+  equal([unknownCode.code, unknownCode.details], ["KRON_INTERNAL", { a: 1, code: "KRON_OF_TOMORROW" }]);
   is(parseErrorFrame(["toString", "x", null, null]).code, "KRON_INTERNAL");
 });
 
@@ -62,8 +62,8 @@ test("converts any thrown value to a KronError, and rethrows failed assertions a
     },
   });
   is(unreadable.message, "The thrown value could not be read");
-  const own = new KronError("KRON_CONFLICT", "No");
-  is(toKronError(own), own);
+  const kronError = new KronError("KRON_CONFLICT", "No");
+  is(toKronError(kronError), kronError);
   const uncaught = new Promise((resolve) => process.once("uncaughtException", resolve));
   const failed = new AssertionError("cannot be");
   is(toKronError(failed).code, "KRON_INTERNAL");

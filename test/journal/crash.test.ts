@@ -14,7 +14,7 @@ const test = suite("journal crash");
 const active = `${directory}/kron.aof`;
 
 /** Recovers from the crashed disk and checks the result against the number of entries acknowledged and proposed. */
-function checkAfter(disk: SimDisk, acknowledged: number, proposed: number, what: string): void {
+function assertRecovers(disk: SimDisk, acknowledged: number, proposed: number, what: string): void {
   const reopened = open(disk);
   const found = numbersOf(reopened.replayed);
   ok(found.length >= acknowledged, `${what}: ${found.length} of ${acknowledged} acknowledged`);
@@ -34,7 +34,7 @@ function* subsets(count: number, lost: SectorFate): Generator<SectorFate[]> {
 }
 
 /** Returns a disk where entries 1–4 are acknowledged and entries 5–8 are written but still syncing. */
-async function makeUnsynced(isSameSegment = true): Promise<SimDisk> {
+async function createUnsyncedDisk(isSameSegment = true): Promise<SimDisk> {
   const disk = new SimDisk();
   // The segment size decides whether the unsynced batch shares a segment with the acknowledged entries.
   const opened = open(disk, { limits: { ...smallLimits, minSegmentBytes: isSameSegment ? 16_384 : 4096 } });
@@ -63,7 +63,7 @@ for (const [lost, isSameSegment] of [
 ] as const) {
   const where = isSameSegment ? "the same" : "a new";
   test(`recovers all acknowledged entries from any partial write to ${where} segment, with ${lost} data in lost sectors`, async () => {
-    const disk = await makeUnsynced(isSameSegment);
+    const disk = await createUnsyncedDisk(isSameSegment);
     is(
       disk.paths().some((path) => /[0-9a-f]{16}$/.test(path)),
       !isSameSegment,
@@ -78,10 +78,10 @@ for (const [lost, isSameSegment] of [
           names: (count) => count,
         };
         const after = disk.crash(choice);
-        checkAfter(after, 4, 8, fates.join());
+        assertRecovers(after, 4, 8, fates.join());
         // Recovered entries are durable, so even a worst-case second crash changes nothing.
         const count = numbersOf(open(after).replayed).length;
-        checkAfter(
+        assertRecovers(
           after.crash({ sector: () => lost, size: () => "old", names: () => 0 }),
           count,
           count,
@@ -93,7 +93,7 @@ for (const [lost, isSameSegment] of [
 }
 
 test("saves a torn tail to a file, reports it, and continues after the last good entry", async () => {
-  const disk = await makeUnsynced();
+  const disk = await createUnsyncedDisk();
   const sectors = disk.dirtySectors(active);
   const after = disk.crash({
     sector: (path, sector) => (path === active && sector === sectors[1] ? "old" : "new"),
@@ -115,11 +115,11 @@ test("saves a torn tail to a file, reports it, and continues after the last good
 });
 
 test("recovers all acknowledged entries after a crash at any point during segment rotation", async () => {
-  for (const wanted of casesOf(range(1, 59))) {
+  for (const failingCall of casesOf(range(1, 59))) {
     const disk = new SimDisk();
     const opened = open(disk);
     let acknowledged = 0;
-    const stopAt = wanted;
+    const stopAt = failingCall;
     let proposed = 0;
     // Write enough entries first, then fail every disk call from the chosen one on.
     while (acknowledged < 14) {
@@ -131,7 +131,7 @@ test("recovers all acknowledged entries after a crash at any point during segmen
     }
     disk.failIf = () => (disk.calls >= base + stopAt ? "EIO" : undefined);
     const base = disk.calls;
-    for (let more = 0; more < 12; more += 1) {
+    for (let extraCount = 0; extraCount < 12; extraCount += 1) {
       try {
         opened.journal.propose(entryOf(proposed + 1, 300));
         proposed += 1;
@@ -146,7 +146,7 @@ test("recovers all acknowledged entries after a crash at any point during segmen
       for (const size of ["old", "new"] as const) {
         for (let names = 0; names <= 4; names += 1) {
           const after = disk.crash({ sector: () => lost, size: () => size, names: (count) => Math.min(count, names) });
-          checkAfter(after, acknowledged, proposed, `call ${wanted}, ${lost}, ${size}, ${names} names`);
+          assertRecovers(after, acknowledged, proposed, `call ${failingCall}, ${lost}, ${size}, ${names} names`);
         }
       }
     }
@@ -154,7 +154,7 @@ test("recovers all acknowledged entries after a crash at any point during segmen
 });
 
 test("survives a crash at any disk call during recovery", async () => {
-  const disk = await makeUnsynced();
+  const disk = await createUnsyncedDisk();
   const sectors = disk.dirtySectors(active);
   for (const torn of [0, 1, 3, sectors.length - 1]) {
     const choice: CrashChoice = {
@@ -180,7 +180,7 @@ test("survives a crash at any disk call during recovery", async () => {
             size: () => (fate === "new" ? "new" : "old"),
             names: (count) => Math.min(count, names),
           });
-          checkAfter(second, 4, 8, `torn ${torn}, call ${call}, ${fate}, ${names} names`);
+          assertRecovers(second, 4, 8, `torn ${torn}, call ${call}, ${fate}, ${names} names`);
         }
       }
     }

@@ -20,13 +20,13 @@ test("createJournal() creates an empty journal that opens only with the matching
   equal(disk.paths(), [`${directory}/kron.sync`]);
   const { verdict, firstIndex, lastIndex, durableIndex } = readJournal(directory, disk, () => undefined);
   equal([verdict.kind, firstIndex, lastIndex, durableIndex], ["missing", 42, 41, 41]);
-  for (const wrong of [
+  for (const mismatched of [
     undefined,
     { ...base, index: 40 },
     { ...base, index: 42 },
     { ...base, uuid: uuid.map(() => 6) },
   ]) {
-    throws(() => open(disk.copy(), {}, wrong), isKronError);
+    throws(() => open(disk.copy(), {}, mismatched), isKronError);
   }
   const opened = open(disk, {}, base);
   ok(Buffer.from(opened.journal.uuid).equals(uuid));

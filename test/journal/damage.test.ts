@@ -48,10 +48,10 @@ const files = (disk: SimDisk): string[] => disk.paths().filter((path) => !path.e
 /** Returns the offsets to damage: every byte that differs from a neighbor, and every eighth of the rest. */
 function offsetsToDamage(bytes: Buffer): readonly number[] {
   const first = random.int(0, 7);
-  const places = [...bytes.keys()].filter(
+  const offsets = [...bytes.keys()].filter(
     (at) => at % 8 === first || bytes[at] !== bytes[at - 1] || bytes[at] !== bytes[at + 1],
   );
-  return casesOf(places);
+  return casesOf(offsets);
 }
 
 /** Applies `change` to a copy of the file at `path` and checks the result of opening the journal. Returns true if the open failed. */
@@ -131,12 +131,12 @@ test("open() rejects a missing segment but tolerates a missing sync marker", asy
 
 test("open() rejects files overwritten by another segment or copied from another journal", async () => {
   const { disk } = await createJournal();
-  const other = new SimDisk();
-  const opened = open(other, { random: { bytes: (count) => new Uint8Array(count).fill(7) } });
+  const otherDisk = new SimDisk();
+  const opened = open(otherDisk, { random: { bytes: (count) => new Uint8Array(count).fill(7) } });
   for (let number = 1; number < 40; number += 1) await commit(opened, entryOf(number, 20 * (number % 4)));
   const segments = files(disk).filter((path) => path.includes(".aof"));
   for (const target of segments) {
-    for (const source of [disk, other]) {
+    for (const source of [disk, otherDisk]) {
       for (const from of segments) {
         if ((source === disk && from === target) || !source.exists(from)) continue;
         const damaged = disk.copy();
@@ -146,7 +146,7 @@ test("open() rejects files overwritten by another segment or copied from another
     }
   }
   const damaged = disk.copy();
-  damaged.put(`${directory}/kron.sync`, other.contents(`${directory}/kron.sync`));
+  damaged.put(`${directory}/kron.sync`, otherDisk.contents(`${directory}/kron.sync`));
   is(tryOpen(damaged).code, "KRON_JOURNAL_CORRUPT", "sidecar");
 });
 

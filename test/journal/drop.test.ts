@@ -193,10 +193,10 @@ test("reports any disk error during a drop, loses nothing, and can retry unless 
   const oldest = sealedFirstIndexes(disk)[3] ?? 0;
   const baseline = disk.copy();
   const good = open(baseline, { limits: tinyLimits });
-  const opening = baseline.calls;
+  const callsAfterOpen = baseline.calls;
   await good.journal.dropBefore(oldest);
-  ok(baseline.calls >= opening + 8);
-  for (let call = opening + 1; call <= baseline.calls; call += 1) {
+  ok(baseline.calls >= callsAfterOpen + 8);
+  for (let call = callsAfterOpen + 1; call <= baseline.calls; call += 1) {
     const after = disk.copy();
     const opened = open(after, { limits: tinyLimits });
     after.failAt = { call, code: "EACCES" };

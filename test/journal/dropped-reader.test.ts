@@ -90,12 +90,12 @@ test("readJournal() stays consistent when a writer appends and drops segments be
   // The verdicts seen. "dropped" tells the reader to start over.
   const kinds = new Set<string>();
   for (const options of [{}, { base: baseAt(5) }, { from: 5 }, { base: baseAt(count) }] as const) {
-    for (const isGone of [true, false]) {
+    for (const dropsMost of [true, false]) {
       for (const call of casesOf(range(1, 59))) {
         const start = await longDisk(count);
         const later = start.copy();
         const opened = await openLong(later, count + 12);
-        await opened.journal.dropBefore(isGone ? count + 8 : 9);
+        await opened.journal.dropBefore(dropsMost ? count + 8 : 9);
         const live = start.copy();
         let callCount = 0;
         live.failIf = () => {
@@ -152,26 +152,26 @@ test("repairJournal() truncates a journal with dropped segments so that it reope
       const before = damaged.contents(path).fill(0xaa, 1030, 1100);
       damaged.put(path, before);
       const readable = read(damaged).indexes;
-      const needed = base?.index ?? first - 1;
+      const snapshotIndex = base?.index ?? first - 1;
       const report = repairJournal(directory, damaged, { ...noLock, acceptLoss: true, base });
       const what = `${path}, base ${base?.index}`;
       is(damaged.openCount, 0);
-      const kept = Math.max(needed, report.lastIndex);
-      is(report.lastIndex, kept, what);
+      const expectedLastIndex = Math.max(snapshotIndex, report.lastIndex);
+      is(report.lastIndex, expectedLastIndex, what);
       if (report.outcome === "repaired") {
         ok(
           report.quarantined.some((aside) => damaged.contents(aside).includes(before.subarray(1024, 1100))),
           what,
         );
-        ok(kept >= (readable.at(-1) ?? first - 1), what);
-      } else is(kept, count, what);
-      const start = baseAt(needed);
+        ok(expectedLastIndex >= (readable.at(-1) ?? first - 1), what);
+      } else is(expectedLastIndex, count, what);
+      const start = baseAt(snapshotIndex);
       const reopened = open(damaged, { limits: tinyLimits }, start);
-      is(reopened.journal.replayedIndex, kept, what);
-      equal(numbersOf(reopened.replayed), range(needed + 1, kept), what);
-      await commit(reopened, longEntry(kept + 1));
+      is(reopened.journal.replayedIndex, expectedLastIndex, what);
+      equal(numbersOf(reopened.replayed), range(snapshotIndex + 1, expectedLastIndex), what);
+      await commit(reopened, longEntry(expectedLastIndex + 1));
       await reopened.journal.close();
-      equal(numbersOf(open(damaged.copy(), {}, start).replayed), range(needed + 1, kept + 1), what);
+      equal(numbersOf(open(damaged.copy(), {}, start).replayed), range(snapshotIndex + 1, expectedLastIndex + 1), what);
       is(read(damaged, { base: start }).kind, "clean", what);
     }
   }
@@ -211,7 +211,7 @@ test("repairJournal() with a snapshot can be retried after a crash at any disk c
   const disk = await droppedDisk(first);
   const path = sealedPaths(disk)[1] ?? "";
   disk.put(path, disk.contents(path).fill(0xaa, 1030));
-  for (const [index, kept] of [
+  for (const [index, expectedLastIndex] of [
     [first + 1, 0],
     [first - 3, first - 3],
     [first + 4, first + 4],
@@ -219,7 +219,7 @@ test("repairJournal() with a snapshot can be retried after a crash at any disk c
     const base = baseAt(index);
     const whole = disk.copy();
     const { lastIndex } = repairJournal(directory, whole, { ...noLock, acceptLoss: true, base });
-    if (kept > 0) is(lastIndex, kept);
+    if (expectedLastIndex > 0) is(lastIndex, expectedLastIndex);
     for (const call of casesOf(range(1, whole.calls))) {
       const damaged = disk.copy();
       damaged.failIf = () => (damaged.calls >= call ? "EIO" : undefined);

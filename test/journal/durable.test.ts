@@ -160,7 +160,7 @@ test("keeps segments within a 64 KiB limit and uses the last free space on a nea
   const { journal, sink, clock } = opened;
   let number = 0;
   for (let round = 0; round < 40; round += 1) {
-    for (let more = 0; more < 50; more += 1) {
+    for (let batchIndex = 0; batchIndex < 50; batchIndex += 1) {
       number += 1;
       journal.propose(entryOf(number, 900));
     }

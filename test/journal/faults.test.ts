@@ -13,9 +13,9 @@ import { commit, directory, entryOf, numbersOf, open, type TestJournal, turns } 
 
 const test = suite("journal faults");
 
-const afterAll: CrashChoice = { sector: () => "new", size: () => "new", names: (count) => count };
-const afterLoss: CrashChoice = { sector: () => "old", size: () => "old", names: () => 0 };
-const afterGarbage: CrashChoice = { sector: () => "garbage", size: () => "new", names: (count) => count };
+const keepUnsynced: CrashChoice = { sector: () => "new", size: () => "new", names: (count) => count };
+const loseUnsynced: CrashChoice = { sector: () => "old", size: () => "old", names: () => 0 };
+const garbleUnsynced: CrashChoice = { sector: () => "garbage", size: () => "new", names: (count) => count };
 
 interface WorkloadResult {
   readonly proposed: number[];
@@ -37,7 +37,7 @@ async function runWorkload(disk: SimDisk, durability: Durability): Promise<Workl
   }
   const proposed: number[] = [];
   for (let round = 0; round < 14; round += 1) {
-    for (let more = 0; more < 1 + (round % 3); more += 1) {
+    for (let batchIndex = 0; batchIndex < 1 + (round % 3); batchIndex += 1) {
       const number = proposed.length + 1;
       try {
         opened.journal.propose(entryOf(number, 150 * (number % 4)));
@@ -69,13 +69,13 @@ async function runWorkload(disk: SimDisk, durability: Durability): Promise<Workl
 }
 
 /** Checks recovery after three kinds of crash: unsynced data survives, is lost, or turns to garbage. */
-function checkAfter(disk: SimDisk, result: WorkloadResult | undefined, what: string, isEverysec: boolean): void {
-  for (const choice of [afterAll, afterLoss, afterGarbage]) {
+function assertRecovers(disk: SimDisk, result: WorkloadResult | undefined, what: string, isEverysec: boolean): void {
+  for (const choice of [keepUnsynced, loseUnsynced, garbleUnsynced]) {
     const after = disk.crash(choice);
     const found = numbersOf(open(after).replayed);
     const acknowledged = result?.acknowledged ?? [];
     const rejected = result?.rejected ?? [];
-    if (!isEverysec || (choice === afterAll && result?.failed !== true)) {
+    if (!isEverysec || (choice === keepUnsynced && result?.failed !== true)) {
       equal(found.slice(0, acknowledged.length), acknowledged, `${what}: acknowledged`);
     } else {
       const common = Math.min(found.length, acknowledged.length);
@@ -109,7 +109,7 @@ for (const [kind, maxTransferBytes] of [
         if (name === "syncData" && result?.failed !== true && !isPreparedSegmentSync(disk, call)) {
           ok(false, `${what}: the journal kept going after a failed sync`);
         }
-        checkAfter(disk, result, what, kind === "everysec");
+        assertRecovers(disk, result, what, kind === "everysec");
       }
     });
   }
@@ -147,7 +147,7 @@ test("opening a torn journal either recovers it or throws a KronError when any d
         if (isKronError(error)) codes.add(error.code);
         if (after.trace[call - 1] !== "close") is(after.openCount, 0, `${what}: files left open`);
       }
-      is(open(after.crash(afterLoss)).replayed.length, 20, `${what}, then a crash`);
+      is(open(after.crash(loseUnsynced)).replayed.length, 20, `${what}, then a crash`);
     }
   }
   equal([...codes].sort(), ["KRON_DIR_UNUSABLE", "KRON_DISK_FULL"]);
@@ -240,7 +240,7 @@ test("rewrites the tail on reopen after a failed sync, since clean pages may not
   equal(numbersOf(second.replayed), [1, 2]);
   is(second.notices[0]?.kind, "tail-rewritten");
   // Syncing without rewriting would lose entry 2 here, even though it was already replayed.
-  equal(numbersOf(open(disk.crash(afterLoss)).replayed), [1, 2]);
+  equal(numbersOf(open(disk.crash(loseUnsynced)).replayed), [1, 2]);
 });
 
 test("rejects entries on a full disk, stays readable, and retries after a delay", async () => {
@@ -319,7 +319,7 @@ test("opening an intact journal either recovers it or throws a KronError when an
       ok(isKronError(error), `${what}: ${error}`);
       if (after.trace[call - 1] !== "close") is(after.openCount, 0, `${what}: files left open`);
     }
-    is(open(after.crash(afterLoss)).replayed.length, 6, `${what}, then a crash`);
+    is(open(after.crash(loseUnsynced)).replayed.length, 6, `${what}, then a crash`);
   }
 });
 
@@ -339,7 +339,7 @@ test("rewrites the tail even if its padding was truncated", async () => {
   equal(numbersOf(second.replayed), [1, 2]);
   is(second.notices[0]?.kind, "tail-rewritten");
   await commit(second, entryOf(3));
-  equal(numbersOf(open(disk.crash(afterLoss)).replayed), [1, 2, 3]);
+  equal(numbersOf(open(disk.crash(loseUnsynced)).replayed), [1, 2, 3]);
 });
 
 test("preserves a thrown non-Error value as the cause", async () => {

@@ -8,8 +8,8 @@ const read = (bytes: Uint8Array) => unpackHardState(bytes, 0, bytes.length);
 
 test("unpackHardState() accepts only an array of three non-negative integers", () => {
   equal(read(packCopy([1, 2, 3])), [1, 2, 3]);
-  for (const other of [7, [1, 2], [-1, 2, 3], [1, "2", 3], [1, 2, 0.5]]) {
-    is(read(packCopy(other)), undefined, JSON.stringify(other));
+  for (const invalid of [7, [1, 2], [-1, 2, 3], [1, "2", 3], [1, 2, 0.5]]) {
+    is(read(packCopy(invalid)), undefined, JSON.stringify(invalid));
   }
   is(read(Uint8Array.of(0xc1)), undefined, "invalid MessagePack");
 });

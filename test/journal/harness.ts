@@ -119,7 +119,7 @@ export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: B
   const notices: JournalNotice[] = [];
   const replayed: Entry[] = [];
   const sink = new TestSink();
-  const all: JournalOptions = {
+  const journalOptions: JournalOptions = {
     directory,
     disk,
     clock,
@@ -136,7 +136,7 @@ export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: B
     replayed.push(entry);
     if (index !== before + replayed.length) throw new Error(`Unexpected index ${index} at position ${replayed.length}`);
   };
-  const journal = recoverOrAbandon(lockJournal(all), all.directory, replay, base);
+  const journal = recoverOrAbandon(lockJournal(journalOptions), journalOptions.directory, replay, base);
   journal.start(sink);
   return { journal, sink, clock, notices, replayed };
 }
@@ -163,8 +163,8 @@ export async function turns(count = 8): Promise<void> {
 
 /** Proposes entries and waits for them to commit. */
 export async function commit(opened: TestJournal, ...entries: readonly Entry[]): Promise<void> {
-  const wanted = opened.sink.committedEntries.length + entries.length;
+  const expectedCount = opened.sink.committedEntries.length + entries.length;
   for (const entry of entries) opened.journal.propose(entry);
-  for (let turn = 0; turn < 1000 && opened.sink.committedEntries.length < wanted; turn += 1) await turns(1);
-  if (opened.sink.committedEntries.length !== wanted) throw new Error("The entries were not committed");
+  for (let turn = 0; turn < 1000 && opened.sink.committedEntries.length < expectedCount; turn += 1) await turns(1);
+  if (opened.sink.committedEntries.length !== expectedCount) throw new Error("The entries were not committed");
 }

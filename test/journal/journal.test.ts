@@ -150,11 +150,11 @@ test("leaves no gap in the indexes after a rejected batch", async () => {
   isFull = false;
   clock.advance(100);
   await turns(20);
-  const refused = sink.rejectedEntries.length;
-  ok(refused > 0 && refused < 12);
+  const rejectedCount = sink.rejectedEntries.length;
+  ok(rejectedCount > 0 && rejectedCount < 12);
   equal(
     sink.committedEntries.map(([index]) => index),
-    Array.from({ length: 12 - refused }, (_, at) => at + 1),
+    Array.from({ length: 12 - rejectedCount }, (_, at) => at + 1),
   );
   equal(numbersOf(open(disk.copy()).replayed), numbersOf(sink.committedEntries.map(([, , entry]) => entry)));
 });

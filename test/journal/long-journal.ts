@@ -55,7 +55,7 @@ export async function openLong(
 export async function longDisk(count: number): Promise<SimDisk> {
   const disk = new SimDisk();
   await openLong(disk, count);
-  const left = disk.copy();
-  if (left.exists(`${directory}/kron.aof.next`)) left.drop(`${directory}/kron.aof.next`);
-  return left;
+  const killed = disk.copy();
+  if (killed.exists(`${directory}/kron.aof.next`)) killed.drop(`${directory}/kron.aof.next`);
+  return killed;
 }

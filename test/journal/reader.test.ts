@@ -150,19 +150,19 @@ test("repairJournal() truncates at the damage, saves the removed bytes, and leav
       // Damage to the segment head alone wouldn't need a repair.
       const before = damaged.contents(path).fill(0xaa, offset, Math.max(1024, offset + 512));
       damaged.put(path, before);
-      const good = read(damaged).numbers;
+      const readable = read(damaged).numbers;
       const report = repairJournal(directory, damaged, { ...noLock, acceptLoss: true });
       is(report.outcome, "repaired", `${path}:${offset}`);
-      is(report.lastIndex, good.length);
+      is(report.lastIndex, readable.length);
       is(damaged.openCount, 0);
       const isSaved = report.quarantined.some((aside) =>
         damaged.contents(aside).includes(before.subarray(offset, offset + 512)),
       );
       ok(isSaved, `${path}:${offset}: the damaged bytes are set aside`);
       const reopened = open(damaged);
-      equal(numbersOf(reopened.replayed), good);
+      equal(numbersOf(reopened.replayed), readable);
       await commit(reopened, entryOf(777));
-      equal(numbersOf(open(damaged.copy()).replayed), [...good, 777]);
+      equal(numbersOf(open(damaged.copy()).replayed), [...readable, 777]);
     }
   }
 });
@@ -171,7 +171,7 @@ test("repairJournal() can be retried after a crash at any disk call", async () =
   const disk = await createJournal();
   const path = `${directory}/kron.aof.0000000000000001`;
   disk.put(path, disk.contents(path).fill(0xaa, 1024, 1030));
-  const good = read(disk).numbers;
+  const readable = read(disk).numbers;
   const baseline = disk.copy();
   repairJournal(directory, baseline, { ...noLock, acceptLoss: true });
   for (let call = 1; call <= baseline.calls; call += 1) {
@@ -187,7 +187,7 @@ test("repairJournal() can be retried after a crash at any disk call", async () =
         const after = damaged.crash({ sector: () => fate, size: () => fate, names: (count) => Math.min(count, names) });
         let code = "";
         try {
-          equal(numbersOf(open(after).replayed), good, `call ${call}`);
+          equal(numbersOf(open(after).replayed), readable, `call ${call}`);
           continue;
         } catch (error) {
           if (isKronError(error)) code = error.code;
@@ -195,7 +195,7 @@ test("repairJournal() can be retried after a crash at any disk call", async () =
         }
         is(code, "KRON_JOURNAL_CORRUPT");
         repairJournal(directory, after, { ...noLock, acceptLoss: true });
-        equal(numbersOf(open(after).replayed), good, `call ${call}, repeated`);
+        equal(numbersOf(open(after).replayed), readable, `call ${call}, repeated`);
       }
     }
   }
@@ -203,9 +203,9 @@ test("repairJournal() can be retried after a crash at any disk call", async () =
 
 test("repairJournal() replaces another journal's sync marker, and fails if no segment is readable", async () => {
   const disk = await createJournal(5);
-  const other = new SimDisk();
-  open(other, { random: { bytes: (count) => new Uint8Array(count).fill(9) } });
-  disk.put(`${directory}/kron.sync`, other.contents(`${directory}/kron.sync`));
+  const otherDisk = new SimDisk();
+  open(otherDisk, { random: { bytes: (count) => new Uint8Array(count).fill(9) } });
+  disk.put(`${directory}/kron.sync`, otherDisk.contents(`${directory}/kron.sync`));
   is(repairJournal(directory, disk, { ...noLock, acceptLoss: true }).outcome, "repaired");
   equal(numbersOf(open(disk.copy()).replayed), [1, 2, 3, 4, 5]);
   const lost = new SimDisk();

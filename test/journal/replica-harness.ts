@@ -38,7 +38,7 @@ export async function openNode(disk: Disk, options: Partial<ReplicaOptions> = {}
       directory,
       disk,
       clock,
-      founder,
+      bootstrapNode: founder,
       random: testRandom(),
       profile: "standard",
       limits: smallLimits,

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 /** Creates a temporary directory. Call `dispose` to remove it. */
-export function logDirectory(): { readonly path: string; readonly dispose: () => void } {
+export function createLogDirectory(): { readonly path: string; readonly dispose: () => void } {
   const path = mkdtempSync(join(tmpdir(), "kron-logs-"));
   return { path, dispose: () => rmSync(path, { recursive: true, force: true }) };
 }

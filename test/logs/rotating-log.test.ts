@@ -4,22 +4,22 @@ import * as assert from "uvu/assert";
 import { RotatingLog } from "../../src/logs/rotating-log.ts";
 import { TestClock } from "../journal/harness.ts";
 import { suite } from "../support/suite.ts";
-import { logDirectory } from "./log-directory.ts";
+import { createLogDirectory } from "./log-directory.ts";
 
 const test = suite("logs/rotating-log");
-const { path: directory, dispose } = logDirectory();
+const { path: directory, dispose } = createLogDirectory();
 const clock = new TestClock();
-let logs = 0;
+let logCount = 0;
 
 test.after(dispose);
 
-function createLog(more: { maxOlder?: number; path?: string } = {}) {
-  logs += 1;
-  const path = more.path ?? join(directory, `d${logs}`, "app.log");
+function createLog(options: { maxRotatedFiles?: number; path?: string } = {}) {
+  logCount += 1;
+  const path = options.path ?? join(directory, `d${logCount}`, "app.log");
   const errors: string[] = [];
   const onError = ({ message }: Error): void => void errors.push(message);
-  const log = new RotatingLog({ path, maxBytes: 10, maxRotatedFiles: more.maxOlder ?? 2, clock, onError });
-  return { log, path, troubles: errors, read: (suffix = "") => readFileSync(path + suffix, "utf8") };
+  const log = new RotatingLog({ path, maxBytes: 10, maxRotatedFiles: options.maxRotatedFiles ?? 2, clock, onError });
+  return { log, path, errors, read: (suffix = "") => readFileSync(path + suffix, "utf8") };
 }
 
 test("rotates when the current file is full and deletes the oldest", () => {
@@ -51,7 +51,7 @@ test("counts existing content toward the size limit", () => {
 });
 
 test("starts the file over when no rotated files are retained", () => {
-  const { log, path, read } = createLog({ maxOlder: 0 });
+  const { log, path, read } = createLog({ maxRotatedFiles: 0 });
   log.write("1234567\n");
   log.write(Buffer.from("abc\n"));
   log.close();
@@ -76,7 +76,7 @@ test("creates a new file after the current one is moved or deleted", () => {
 test("buffers lines while the data directory is missing instead of recreating it", () => {
   const dataDir = join(directory, "deleted");
   mkdirSync(dataDir);
-  const { log, read, troubles: errors } = createLog({ path: join(dataDir, "logs", "app.log") });
+  const { log, read, errors } = createLog({ path: join(dataDir, "logs", "app.log") });
   log.write("one\n");
   rmSync(dataDir, { recursive: true });
   for (const line of ["two\n", "three\n", "too much\n"]) log.write(line);
@@ -91,7 +91,7 @@ test("buffers lines while the data directory is missing instead of recreating it
 test("reports an error when it can't create the log directory", () => {
   const blocked = join(directory, "blocked");
   writeFileSync(blocked, "");
-  const { log, troubles: errors } = createLog({ path: join(blocked, "app.log") });
+  const { log, errors } = createLog({ path: join(blocked, "app.log") });
   log.write("a\n");
   log.close();
   assert.is(errors.length, 1);
@@ -100,7 +100,7 @@ test("reports an error when it can't create the log directory", () => {
 test.skipRest(existsSync("/dev/full") ? undefined : "this system has no /dev/full");
 
 test("drops output on a full disk and reports the error once", () => {
-  const { log, troubles: errors } = createLog({ path: "/dev/full" });
+  const { log, errors } = createLog({ path: "/dev/full" });
   log.write("a\n");
   log.write("b\n");
   log.close();

@@ -2,10 +2,10 @@ import { appendFileSync, mkdirSync, renameSync, rmSync, truncateSync, writeFileS
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
 import {
-  decodeMark,
-  encodeMark,
-  maxMarkBytes,
-  type RunLogMark,
+  decodeMarker,
+  encodeMarker,
+  maxMarkerBytes,
+  type RunLogMarker,
   type RunLogPiece,
   RunLogSplitter,
 } from "../../src/logs/run-log-format.ts";
@@ -13,10 +13,10 @@ import { followLog, listRunLogs, readRunLog } from "../../src/logs/run-log-reade
 import { RunLogWriter } from "../../src/logs/run-log-writer.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
-import { logDirectory, runId, writeRunLog } from "./log-directory.ts";
+import { createLogDirectory, runId, writeRunLog } from "./log-directory.ts";
 
 const test = suite("logs/run-log-reader");
-const { path: directory, dispose } = logDirectory();
+const { path: directory, dispose } = createLogDirectory();
 
 test.after(dispose);
 
@@ -38,30 +38,30 @@ function formatPieces(pieces: readonly RunLogPiece[]): string[] {
 function split(bytes: Buffer, chunkBytes: number): string[] {
   const splitter = new RunLogSplitter();
   const pieces: RunLogPiece[] = [];
-  for (let at = 0; at < bytes.length; at += chunkBytes)
-    pieces.push(...splitter.push(bytes.subarray(at, at + chunkBytes)));
+  for (let offset = 0; offset < bytes.length; offset += chunkBytes)
+    pieces.push(...splitter.push(bytes.subarray(offset, offset + chunkBytes)));
   return formatPieces([...pieces, ...splitter.end()]);
 }
 
 test("round-trips markers within the size limit and rejects malformed ones", () => {
-  const marks: RunLogMark[] = [
+  const marks: RunLogMarker[] = [
     { kind: "attempt", attempt: 60_000, atMs: 8.64e15 },
     { kind: "truncated", maxBytes: 2 ** 30 },
     { kind: "lost", bytes: Number.MAX_SAFE_INTEGER },
   ];
   for (const mark of marks) {
-    const line = encodeMark(mark);
-    assert.ok(line.length <= maxMarkBytes);
-    assert.equal(decodeMark(Buffer.from(line.subarray(1, -1)).toString()), mark);
+    const line = encodeMarker(mark);
+    assert.ok(line.length <= maxMarkerBytes);
+    assert.equal(decodeMarker(Buffer.from(line.subarray(1, -1)).toString()), mark);
   }
   for (const text of ["", "{", "null", "[]", "{}", '{"attempt":1}', '{"cut":-1}', '{"lost":"x"}']) {
-    assert.is(decodeMark(text), undefined);
+    assert.is(decodeMarker(text), undefined);
   }
 });
 
 test("the splitter finds markers at the start of a line, regardless of chunk size", () => {
-  const attempt = Buffer.from(encodeMark({ kind: "attempt", attempt: 1, atMs: 5 })).toString("latin1");
-  const cut = Buffer.from(encodeMark({ kind: "truncated", maxBytes: 9 })).toString("latin1");
+  const attempt = Buffer.from(encodeMarker({ kind: "attempt", attempt: 1, atMs: 5 })).toString("latin1");
+  const cut = Buffer.from(encodeMarker({ kind: "truncated", maxBytes: 9 })).toString("latin1");
   const text = `${attempt}one\ntwo\n${attempt}\u001enot a mark\n\u001e{}\nx${cut}${cut}\u001e${"y".repeat(500)}\nend\u001e`;
   const expected = [
     ...["<attempt>", "one\ntwo\n", "<attempt>", `\u001enot a mark\n\u001e{}\nx${cut}`],

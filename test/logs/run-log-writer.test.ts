@@ -3,10 +3,10 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { type AppendFiles, appendFiles, RunLogWriter } from "../../src/logs/run-log-writer.ts";
 import { suite } from "../support/suite.ts";
-import { logDirectory } from "./log-directory.ts";
+import { createLogDirectory } from "./log-directory.ts";
 
 const test = suite("logs/run-log-writer");
-const { path: directory, dispose } = logDirectory();
+const { path: directory, dispose } = createLogDirectory();
 let files = 0;
 
 test.after(dispose);
@@ -16,13 +16,13 @@ function freshPath(): string {
   return join(directory, `folder${files}`, "run_1.log");
 }
 
-function createWriter(path: string, maxBytes = 1_000, more: { attempt?: number; files?: AppendFiles } = {}) {
+function createWriter(path: string, maxBytes = 1_000, options: { attempt?: number; files?: AppendFiles } = {}) {
   const errors: string[] = [];
   const log = new RunLogWriter(
     { path, maxBytes },
-    { attempt: 1, startedAtMs: 5, onError: ({ message }) => errors.push(message), ...more },
+    { attempt: 1, startedAtMs: 5, onError: ({ message }) => errors.push(message), ...options },
   );
-  return { log, troubles: errors, write: (text: string) => log.write(Buffer.from(text)) };
+  return { log, errors, write: (text: string) => log.write(Buffer.from(text)) };
 }
 
 /** Returns a file system whose appends fail after a set number of bytes while `state.fault` is set. */
@@ -84,13 +84,13 @@ test("starts a later attempt on a new line", () => {
 
 test("truncates output at the limit and writes one marker, even across attempts", () => {
   const path = freshPath();
-  const room = 100 - header.length;
+  const remainingBytes = 100 - header.length;
   const { log, write } = createWriter(path, 100);
-  write("x".repeat(room - 1));
+  write("x".repeat(remainingBytes - 1));
   write("yz");
   write("more");
   log.close();
-  const expected = `${header}${"x".repeat(room - 1)}y\n\u001e{"cut":100}\n`;
+  const expected = `${header}${"x".repeat(remainingBytes - 1)}y\n\u001e{"cut":100}\n`;
   assert.is(readFileSync(path, "latin1"), expected);
   const second = createWriter(path, 100, { attempt: 2 });
   second.write("nothing");
@@ -108,13 +108,13 @@ test("doesn't truncate output that fits exactly", () => {
 
 test("shares the limit between two writers of the same file", () => {
   const path = freshPath();
-  const [one, two] = [createWriter(path, 200), createWriter(path, 200, { attempt: 2 })];
-  one.write("1".repeat(60));
-  two.write("2".repeat(60));
-  one.write("3".repeat(400));
-  two.write("4".repeat(400));
-  one.log.close();
-  two.log.close();
+  const [first, second] = [createWriter(path, 200), createWriter(path, 200, { attempt: 2 })];
+  first.write("1".repeat(60));
+  second.write("2".repeat(60));
+  first.write("3".repeat(400));
+  second.write("4".repeat(400));
+  first.log.close();
+  second.log.close();
   const text = readFileSync(path, "latin1");
   assert.ok(text.length < 200 + 64, `${text.length} bytes`);
   assert.ok(text.includes("1".repeat(60)) && text.includes("2".repeat(60)));
@@ -123,7 +123,7 @@ test("shares the limit between two writers of the same file", () => {
 test("drops output on a full disk, reports it once, and marks the gap when space frees up", () => {
   const path = freshPath();
   const faulty = faultyFiles();
-  const { log, write, troubles: errors } = createWriter(path, 1_000, { files: faulty.files });
+  const { log, write, errors } = createWriter(path, 1_000, { files: faulty.files });
   write("before\n");
   Object.assign(faulty.state, { fault: "ENOSPC", room: 3 });
   write("lost bytes\n");
@@ -148,7 +148,7 @@ test("writes the header later if the disk starts out full", () => {
 });
 
 test("reports once, without throwing, when it can't create the directory", () => {
-  const { log, write, troubles: errors } = createWriter("/dev/null/folder/run_1.log");
+  const { log, write, errors } = createWriter("/dev/null/folder/run_1.log");
   write("a");
   write("b");
   log.close();
@@ -165,7 +165,7 @@ test("recreates a directory that was pruned between attempts", () => {
   const second = createWriter(path);
   second.write("b");
   second.log.close();
-  assert.equal(second.troubles, []);
+  assert.equal(second.errors, []);
   assert.is(readFileSync(path, "latin1"), `${header}b`);
 });
 

@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import { RunLogs } from "../../src/logs/run-logs.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
-import { logDirectory, runId, runsIn, writeRunLog } from "./log-directory.ts";
+import { createLogDirectory, runId, runsIn, writeRunLog } from "./log-directory.ts";
 
 const test = suite("logs/run-logs");
 const start = Date.parse("2026-03-01T00:00:00Z");
@@ -17,7 +17,7 @@ test.after(() => {
 
 /** `clockErrorMs` is how far the wall clock is ahead of trusted time. */
 function createRunLogs(limits: { runs?: number; ageMs?: number; bytes?: number } = {}, clockErrorMs = 0) {
-  const { path, dispose } = logDirectory();
+  const { path, dispose } = createLogDirectory();
   disposals.push(dispose);
   const clock = new VirtualClock("2026-03-01T00:00:00Z");
   const warnings: string[] = [];
@@ -89,9 +89,9 @@ test("prunes the oldest logs across all timers when over the size limit, countin
   for (let run = 0; run < 12; run += 1) writeRunLog(path, `t${run % 4}`, runId(run), 1, start - 1_000 + run);
   logs.fileFor("t0", runId(8));
   await clock.advance("10s");
-  const left = [0, 1, 2, 3].flatMap((timer) => runsIn(path, `t${timer}`)).sort();
+  const remaining = [0, 1, 2, 3].flatMap((timer) => runsIn(path, `t${timer}`)).sort();
   assert.equal(
-    left,
+    remaining,
     [3, 4, 5, 6, 7, 8, 9, 10, 11].map((run) => `${runId(run)}.log`),
   );
   assert.is(logs.bytes, 9 * 4_096);
@@ -103,15 +103,15 @@ test("limits the work done in each pruning step", async () => {
   for (let timer = 0; timer < timers; timer += 1) {
     for (const run of [1, 2]) writeRunLog(path, `t${timer}`, runId(timer * 2 + run), 1, start);
   }
-  const tooMany = () =>
+  const overLimit = () =>
     Array.from({ length: timers }, (_, timer) => runsIn(path, `t${timer}`).length).filter((n) => n > 1);
   logs.fileFor("t0", runId(2));
   await clock.advance("5s");
   await clock.advance(100);
-  const after = tooMany().length;
+  const after = overLimit().length;
   assert.ok(after > 150 && after < timers, `${after} directories are still over the limit`);
   await clock.advance("5s");
-  assert.is(tooMany().length, 0);
+  assert.is(overLimit().length, 0);
 });
 
 test("leaves unrelated files alone", async () => {

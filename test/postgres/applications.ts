@@ -31,9 +31,9 @@ export async function startApplication(
   return { process: child, lines };
 }
 
-/** Returns the lines that start with `word`, with that prefix removed. */
-export function linesAfter({ lines }: Application, word: string): readonly string[] {
-  return lines.filter((line) => line.startsWith(word)).map((line) => line.slice(word.length + 1));
+/** Returns the lines that start with `prefix`, with that prefix removed. */
+export function linesAfter({ lines }: Application, prefix: string): readonly string[] {
+  return lines.filter((line) => line.startsWith(prefix)).map((line) => line.slice(prefix.length + 1));
 }
 
 /** Kills the app, even if it's suspended, and waits for it to exit. */

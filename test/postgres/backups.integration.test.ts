@@ -8,7 +8,7 @@ import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { type OpenSnapshot, PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { codeOf, make } from "../support/runtimes.ts";
+import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { freshLogTable } from "./log-tables.ts";
 
@@ -22,7 +22,7 @@ class Shop {
   readonly losses: KronError[] = [];
 
   constructor(schema: string, lease = "1h") {
-    this.kron = make({ dataDir: undefined, store: { url: server.url, schema, lease } });
+    this.kron = createKron({ dataDir: undefined, store: { url: server.url, schema, lease } });
     this.kron.task(
       "charge",
       ({ idempotencyKey, fencingToken }) => void this.runs.push({ idempotencyKey, fencingToken }),
@@ -37,7 +37,7 @@ class Shop {
   }
 
   async charge(): Promise<void> {
-    for (let left = 3; left > 0; left -= 1) await (await this.kron.trigger("charge")).finished();
+    for (let remaining = 3; remaining > 0; remaining -= 1) await (await this.kron.trigger("charge")).finished();
   }
 }
 
@@ -48,7 +48,7 @@ function checkKeysAndTokens(runs: Shop["runs"]): void {
     "each run has a unique idempotency key",
   );
   ok(
-    runs.every(({ fencingToken }, at) => fencingToken > (runs[at - 1]?.fencingToken ?? 0)),
+    runs.every(({ fencingToken }, index) => fencingToken > (runs[index - 1]?.fencingToken ?? 0)),
     "fencing tokens increase",
   );
 }
@@ -62,7 +62,7 @@ test.after(() => server.remove());
 
 test("a dump contains every timer that existed when it started, despite later checkpoints", async () => {
   const store = { url: server.url, schema: "dumped", lease: "1h" };
-  const kron = make({ dataDir: undefined, store });
+  const kron = createKron({ dataDir: undefined, store });
   kron.task("mail", () => undefined);
   await kron.start();
   const snapshots: OpenSnapshot[] = [];
@@ -73,15 +73,15 @@ test("a dump contains every timer that existed when it started, despite later ch
   await kron.shutdown();
   const dumps = await Promise.all(snapshots.map((snapshot) => server.dump("dumped", snapshot)));
   await Promise.all(snapshots.map((snapshot) => snapshot.close()));
-  for (const [at, dump] of dumps.entries()) {
+  for (const [index, dump] of dumps.entries()) {
     await server.restore("dumped", dump);
-    const restored = make({ dataDir: undefined, store });
+    const restored = createKron({ dataDir: undefined, store });
     await restored.start();
     equal(
       (await restored.list()).map(({ id }) => id),
-      ["a", "b", "c"].slice(0, at + 1),
+      ["a", "b", "c"].slice(0, index + 1),
     );
-    equal((await restored.search()).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, at + 1));
+    equal((await restored.search()).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, index + 1));
     await restored.shutdown();
   }
 });
@@ -129,8 +129,8 @@ test("start(), calls before start(), and CLI commands all report missing entries
   const dump = await server.dump("damaged");
   for (const rows of ["position = 3", "position > 3", "true"]) {
     await server.restore("damaged", `${dump}; delete from damaged.log where ${rows};`);
-    is(await codeOf(() => make({ dataDir: undefined, store }).list()), "KRON_JOURNAL_CORRUPT", rows);
-    is(await codeOf(() => make({ dataDir: undefined, store }).start()), "KRON_JOURNAL_CORRUPT", rows);
+    is(await codeOf(() => createKron({ dataDir: undefined, store }).list()), "KRON_JOURNAL_CORRUPT", rows);
+    is(await codeOf(() => createKron({ dataDir: undefined, store }).start()), "KRON_JOURNAL_CORRUPT", rows);
   }
   const { exitCode, stderr } = command(["timer", "list", "--store", store]);
   ok(exitCode !== 0);
@@ -142,14 +142,14 @@ test("the leader's statements don't read more pages as changes pile up behind a 
   const { database } = direct;
   let pages = 0;
   // Runs each statement twice, first under EXPLAIN ANALYZE in a transaction that's rolled back.
-  const query: PgPool["query"] = async (text, values) => {
-    const measured = database.transaction(async (inside) => {
-      const { rows } = await inside(`explain (analyze, buffers, format json) ${text}`, values);
+  const query: PgPool["query"] = async (sql, values) => {
+    const measured = database.transaction(async (txQuery) => {
+      const { rows } = await txQuery(`explain (analyze, buffers, format json) ${sql}`, values);
       pages += JSON.parse(String(rows[0]?.["QUERY PLAN"]))[0].Plan["Shared Hit Blocks"];
       throw new Error("undone");
     });
     await measured.catch((error) => is(error.message, "undone"));
-    return database.query(text, values);
+    return database.query(sql, values);
   };
   const table = new LogTable(
     Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
@@ -159,10 +159,10 @@ test("the leader's statements don't read more pages as changes pile up behind a 
   const snapshot = await server.openSnapshot();
   let epoch = (await direct.acquire())?.epoch ?? 0;
   let seq = 0;
-  const change = async (by: LogTable): Promise<void> => {
-    ok(await by.append(seq, seq + 1, epoch, new Uint8Array(200)));
+  const change = async (logTable: LogTable): Promise<void> => {
+    ok(await logTable.append(seq, seq + 1, epoch, new Uint8Array(200)));
     seq += 1;
-    ok(await by.renew(epoch, seq));
+    ok(await logTable.renew(epoch, seq));
   };
   const pagesAfter = async (changes: number): Promise<number> => {
     while (seq < changes) await change(direct);

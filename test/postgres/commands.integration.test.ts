@@ -10,15 +10,15 @@ import { kron, kronJson } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { freshDirectory, make } from "../support/runtimes.ts";
+import { createKron, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killApplication, startApplication } from "./applications.ts";
 
 const test = suite("postgres commands");
 let server: PostgresServer;
 
-function idsAt(store: string, ...more: readonly string[]): unknown[] {
-  const { timers } = kronJson(["timer", "list", "--store", store, ...more]) as { timers: { id: string }[] };
+function listTimerIds(store: string, ...extraArgs: readonly string[]): unknown[] {
+  const { timers } = kronJson(["timer", "list", "--store", store, ...extraArgs]) as { timers: { id: string }[] };
   return (timers as TimerView[]).map(({ id, tenant }) => (tenant === null ? id : `${tenant}␟${id}`));
 }
 
@@ -34,20 +34,20 @@ test("commands read and modify the store when no app is running", async () => {
   const missing = kron(["timer", "list", "--store", store]);
   is(missing.exitCode, 1);
   match(missing.stderr, /No Kron tables found in schema alone/);
-  const first = make({ dataDir: undefined, store });
+  const first = createKron({ dataDir: undefined, store });
   await first.start();
   await first.schedule("later", { after: "1h" }, () => undefined);
   await first.shutdown();
-  equal(idsAt(store), ["later"]);
+  equal(listTimerIds(store), ["later"]);
   is(kron(["timer", "add", "nightly", "--cron", "0 3 * * *", "--store", store, "--", "true"]).exitCode, 0);
-  equal(idsAt(store), ["later", "nightly"]);
-  const checked = kron(["doctor", "--store", store.replace("postgres@", "postgres:secret@")]);
-  is(checked.exitCode, 0);
-  match(checked.stdout, /^store +postgres:\/\/postgres:\[redacted\]@.*schema=alone\nruntime +stopped, /);
+  equal(listTimerIds(store), ["later", "nightly"]);
+  const doctor = kron(["doctor", "--store", store.replace("postgres@", "postgres:secret@")]);
+  is(doctor.exitCode, 0);
+  match(doctor.stdout, /^store +postgres:\/\/postgres:\[redacted\]@.*schema=alone\nruntime +stopped, /);
   is(kron(["timer", "pause", "later", "--store", store]).exitCode, 0);
   const triggered = kron(["timer", "trigger", "later", "--store", store]);
   equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: Kron isn't running on this store"]);
-  const second = make({ dataDir: undefined, store });
+  const second = createKron({ dataDir: undefined, store });
   await second.start();
   equal([(await second.status("nightly"))?.state, (await second.status("later"))?.state], ["scheduled", "paused"]);
   await second.shutdown();
@@ -56,41 +56,41 @@ test("commands read and modify the store when no app is running", async () => {
 test("events -f continues after a failover", async () => {
   const store = `${server.url}?schema=followed`;
   const first = await startApplication(server.url, "followed", "2s");
-  const following = new KronProcess(["events", "-f", "--store", store]);
-  await following.waitForStdout(/(RUN_STARTED)/);
+  const follower = new KronProcess(["events", "-f", "--store", store]);
+  await follower.waitForStdout(/(RUN_STARTED)/);
   await killApplication(first);
-  const second = make({ dataDir: undefined, store });
+  const second = createKron({ dataDir: undefined, store });
   await second.start();
   let count = 0;
   await until(async () => {
     await second.schedule("next", { task: "mail", every: "1h", payload: count++ });
-    return following.stdout.includes("next");
+    return follower.stdout.includes("next");
   }, "an event from the new leader");
-  following.child.kill("SIGINT");
-  await Promise.all([following.exited(), second.shutdown()]);
+  follower.child.kill("SIGINT");
+  await Promise.all([follower.exited(), second.shutdown()]);
 });
 
 test("events -f shows what happened between two leaders exactly once", async () => {
   const store = `${server.url}?schema=between`;
-  const first = make({ dataDir: undefined, store });
+  const first = createKron({ dataDir: undefined, store });
   await first.start();
   await first.schedule("before", { task: "mail", every: "1h" });
-  const following = new KronProcess(["events", "-f", "--since", "1h", "--type", "TIMER_CREATED", "--store", store]);
-  await following.waitForStdout(/(before)/);
+  const follower = new KronProcess(["events", "-f", "--since", "1h", "--type", "TIMER_CREATED", "--store", store]);
+  await follower.waitForStdout(/(before)/);
   await first.shutdown();
   kronJson(["timer", "add", "between", "--every", "1h", "--task", "mail", "--store", store]);
-  const second = make({ dataDir: undefined, store });
+  const second = createKron({ dataDir: undefined, store });
   await second.start();
   await second.schedule("after", { task: "mail", every: "1h" });
-  await following.waitForStdout(/(after)/);
-  following.child.kill("SIGINT");
-  await Promise.all([following.exited(), second.shutdown()]);
-  equal(following.stdout.match(/before|between|after/g), ["before", "between", "after"]);
+  await follower.waitForStdout(/(after)/);
+  follower.child.kill("SIGINT");
+  await Promise.all([follower.exited(), second.shutdown()]);
+  equal(follower.stdout.match(/before|between|after/g), ["before", "between", "after"]);
 });
 
 test("events shows all tenants in log order, including new ones with -f", async () => {
   const store = `${server.url}?schema=events`;
-  const application = make({ dataDir: undefined, store });
+  const application = createKron({ dataDir: undefined, store });
   await application.start();
   const later = { task: "mail", after: "1h" };
   const add = async (tenant: string | null, id: string): Promise<void> => {
@@ -100,31 +100,31 @@ test("events shows all tenants in log order, including new ones with -f", async 
   await add(null, "second");
   await add("acme", "third");
   const events = ["events", "--type", "TIMER_CREATED", "--jsonl", "--store", store];
-  const shownIn = (text: string): string[] => text.match(/first|second|third|fourth|fifth/g) ?? [];
-  const following = new KronProcess([...events, "-f", "-n", "2"]);
-  await following.waitForStdout(/(third)/);
+  const idsIn = (text: string): string[] => text.match(/first|second|third|fourth|fifth/g) ?? [];
+  const follower = new KronProcess([...events, "-f", "-n", "2"]);
+  await follower.waitForStdout(/(third)/);
   await add("acme", "fourth");
-  await following.waitForStdout(/(fourth)/);
+  await follower.waitForStdout(/(fourth)/);
   await add("globex", "fifth");
-  await following.waitForStdout(/(fifth)/);
+  await follower.waitForStdout(/(fifth)/);
   await application.pauseAll();
-  following.child.kill("SIGINT");
-  await Promise.all([following.exited(), application.shutdown()]);
+  follower.child.kill("SIGINT");
+  await Promise.all([follower.exited(), application.shutdown()]);
   const all = ["first", "second", "third", "fourth", "fifth"];
-  equal(shownIn(following.stdout), all.slice(1));
-  equal(shownIn(kron(events).stdout), all);
+  equal(idsIn(follower.stdout), all.slice(1));
+  equal(idsIn(kron(events).stdout), all);
   is(kron(["events", "--store", store]).stdout.match(/ALL_PAUSED/g)?.length, 1);
-  equal(shownIn(kron([...events, "--after", "0"]).stdout), all);
+  equal(idsIn(kron([...events, "--after", "0"]).stdout), all);
   // An app uses the same replay to catch up on events that it missed.
   const missed: JournalEvent[] = [];
-  const read = replayInChildProcess({ url: server.url, schema: "events" });
-  await read(
+  const replay = replayInChildProcess({ url: server.url, schema: "events" });
+  await replay(
     { types: ["TIMER_CREATED"], firstIndex: 1, lastIndex: 1_000 },
     (past) => void missed.push(past),
     new AbortController().signal,
   );
   equal(
-    missed.map((past) => past.kind === "event" && shownIn(JSON.stringify(past.event))[0]),
+    missed.map((past) => past.kind === "event" && idsIn(JSON.stringify(past.event))[0]),
     all,
   );
 });
@@ -133,7 +133,7 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
   const store = `${server.url}?schema=tenants`;
   const application = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
   const check = (): void => {
-    equal(idsAt(store), ["acme\u241ftick", "globex\u241ftick"]);
+    equal(listTimerIds(store), ["acme\u241ftick", "globex\u241ftick"]);
     const { items } = kronJson(["search", "scheduled paused waiting running", "--store", store]) as {
       items: { tenant: string }[];
     };
@@ -158,7 +158,7 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
     const { exitCode, stderr } = kron(["timer", change, "acme\u241ftick", "--store", store]);
     is(exitCode, 0, stderr);
   }
-  const next = make({ dataDir: undefined, store });
+  const next = createKron({ dataDir: undefined, store });
   is((await next.tenant("acme").status("tick"))?.state, "paused");
   equal(await next.tenant("nobody").list(), []);
   await next.start();
@@ -179,19 +179,19 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
 
 test("search cursors page across tenants, and retry --dry-run works without a running app", async () => {
   const store = `${server.url}?schema=paged`;
-  const source = make({ dataDir: undefined, store });
+  const source = createKron({ dataDir: undefined, store });
   source.task("mail", { retry: false }, () => Promise.reject(new Error("refused")));
   await source.start();
   const [acme, globex] = [source.tenant("acme"), source.tenant("globex")];
-  for (const [at, owner] of [source, acme, globex, acme, acme].entries()) {
-    await (await owner.enqueue("mail", at, { id: `mail:${at}` })).finished();
+  for (const [index, scope] of [source, acme, globex, acme, acme].entries()) {
+    await (await scope.enqueue("mail", index, { id: `mail:${index}` })).finished();
   }
   await source.shutdown();
   const pages: string[] = [];
-  for (let more: string[] | undefined = []; more !== undefined; ) {
-    const { items, next } = kronJson(["search", "dead", "--limit", "2", "--store", store, ...more]);
+  for (let extraArgs: string[] | undefined = []; extraArgs !== undefined; ) {
+    const { items, next } = kronJson(["search", "dead", "--limit", "2", "--store", store, ...extraArgs]);
     pages.push((items as { payload: number }[]).map(({ payload }) => payload).join());
-    more = typeof next === "string" ? ["--cursor", next] : undefined;
+    extraArgs = typeof next === "string" ? ["--cursor", next] : undefined;
   }
   equal(pages, ["4,3", "2,1", "0"]);
   match(
@@ -200,11 +200,11 @@ test("search cursors page across tenants, and retry --dry-run works without a ru
   );
   const retry = ["timer", "retry", "--task", "mail", "--dry-run", "--limit", "2", "--store", store];
   const [counts, retried] = [[] as unknown[], new Set<string>()];
-  for (let more: string[] | undefined = []; more !== undefined; ) {
-    const { timers, changedCount, remainingCount, next } = kronJson([...retry, ...more]);
+  for (let extraArgs: string[] | undefined = []; extraArgs !== undefined; ) {
+    const { timers, changedCount, remainingCount, next } = kronJson([...retry, ...extraArgs]);
     for (const { timerId } of timers as { timerId: string }[]) retried.add(timerId);
     counts.push(`${changedCount} + ${remainingCount}`);
-    more = typeof next === "string" ? ["--cursor", next] : undefined;
+    extraArgs = typeof next === "string" ? ["--cursor", next] : undefined;
   }
   equal([counts, retried.size], [["2 + 3", "2 + 1", "1 + 0"], 5]);
   match(kron(retry).stderr, /to continue, add --cursor '(acme|globex).mail:\d'/);
@@ -215,7 +215,7 @@ test("export includes every tenant's timers, and import restores them to the rig
     string,
     string,
   ];
-  const source = make({ dataDir: undefined, store: first });
+  const source = createKron({ dataDir: undefined, store: first });
   await source.start();
   const ids = ["acme\u241fdigest", "digest", "globex\u241fdigest"];
   for (const timers of [source, source.tenant("acme"), source.tenant("globex")]) {
@@ -232,8 +232,8 @@ test("export includes every tenant's timers, and import restores them to the rig
   is(kron(["store", "migrate", "--store", second]).exitCode, 0);
 
   copy(["--data-dir", directory], ["--store", second]);
-  equal(idsAt(second), ids);
-  const target = make({ dataDir: undefined, store: second });
+  equal(listTimerIds(second), ids);
+  const target = createKron({ dataDir: undefined, store: second });
   await target.start();
   is(typeof (await target.tenant("acme").status("digest"))?.options.cron, "string");
   await target.shutdown();
@@ -280,7 +280,7 @@ test("when the app is unreachable, reads use the database and writes fail with t
   const database = Database.open(server.url);
   await database.query(`update walled.head set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
   await database.close();
-  equal(idsAt(store), ["tick"]);
+  equal(listTimerIds(store), ["tick"]);
   const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);
   equal([exitCode, stdout], [4, ""]);
   match(stderr, /kron: Cannot reach the leader at 127.0.0.1:1: .*\n.*store.advertise/);

@@ -13,7 +13,7 @@ import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killApplication, startApplication } from "./applications.ts";
 import { freshLogTable } from "./log-tables.ts";
@@ -25,16 +25,20 @@ let standby: PostgresServer;
 let database: Database;
 
 /** Calls `injectFault` the first time each statement is sent after `seen` is cleared. A `commit` is identified by the statement before it. */
-function atEachStatement(relay: Relay, seen: Set<string>, injectFault: (near: Socket, far: Socket) => void): void {
+function atEachStatement(
+  relay: Relay,
+  seen: Set<string>,
+  injectFault: (client: Socket, upstream: Socket) => void,
+): void {
   const before = new WeakMap<Socket, string>();
-  relay.onRequest = (chunk, near, far) => {
+  relay.onRequest = (chunk, client, upstream) => {
     // The startup message has no type byte, and a prepared statement is sent by name only.
     const text = /^[QP]/.test(chunk.toString("latin1", 0, 1))
       ? (/[ -~\n]{6,}/.exec(chunk.toString("latin1", 5))?.[0] ?? "")
       : String(chunk[0]);
-    const statement = text === "commit" ? `commit of ${before.get(near)}` : text;
-    before.set(near, text);
-    if (!seen.has(statement)) injectFault(near, far);
+    const statement = text === "commit" ? `commit of ${before.get(client)}` : text;
+    before.set(client, text);
+    if (!seen.has(statement)) injectFault(client, upstream);
     seen.add(statement);
   };
 }
@@ -57,16 +61,16 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
     const relay = await Relay.to(server.port);
     const seen = new Set<string>();
     let faultCount = 0;
-    atEachStatement(relay, seen, (near, far) => {
+    atEachStatement(relay, seen, (client, upstream) => {
       faultCount += 1;
-      (fault === "is cut after" ? near : far).destroy();
+      (fault === "is cut after" ? client : upstream).destroy();
       if (fault === "moves to a standby at") relay.target = standby.port;
     });
     const injectFault = relay.onRequest;
     // New connections go to the primary again, but existing ones stay on the standby.
-    relay.onRequest = (chunk, near, far) => {
+    relay.onRequest = (chunk, client, upstream) => {
       if (chunk[0] === 0) relay.target = server.port;
-      injectFault?.(chunk, near, far);
+      injectFault?.(chunk, client, upstream);
     };
     const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
     // With a lease this long, the test times out if any process waits for it to expire.
@@ -74,19 +78,19 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
     const ran: string[] = [];
     const jobs: string[] = [];
     const start = async (): Promise<Kron> => {
-      const kron = make({ dataDir: undefined, store });
+      const kron = createKron({ dataDir: undefined, store });
       kron.task("note", ({ timerId }) => void ran.push(timerId));
       seen.clear();
       await kron.start();
       return kron;
     };
     const work = async (kron: Kron): Promise<void> => {
-      const named = () => ({ id: `job-${jobs.push(`job-${jobs.length + 1}`)}` });
-      await (await kron.enqueue("note", 0, named())).finished();
-      await (await kron.tenant("acme").enqueue("note", 0, named())).finished();
+      const nextJobOptions = () => ({ id: `job-${jobs.push(`job-${jobs.length + 1}`)}` });
+      await (await kron.enqueue("note", 0, nextJobOptions())).finished();
+      await (await kron.tenant("acme").enqueue("note", 0, nextJobOptions())).finished();
       await database.transaction(async (query) => {
-        await kron.within((text) => query(text)).enqueue("note", 0, named());
-        await kron.within((text) => query(text)).schedule(named().id, { task: "note", after: 0 });
+        await kron.within((text) => query(text)).enqueue("note", 0, nextJobOptions());
+        await kron.within((text) => query(text)).schedule(nextJobOptions().id, { task: "note", after: 0 });
       });
       await until(() => ran.length >= jobs.length, "the transaction's jobs have run");
       const isEmpty = async () => (await database.query(`select from ${store.schema}.outbox`)).rowCount === 0;
@@ -111,16 +115,17 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
 test("the outbox reconnects when it lands on a stale read-only server", async () => {
   const relay = await Relay.to(server.port);
   const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
-  const kron = make({ outbox: { url, schema: "stale" } });
+  const kron = createKron({ outbox: { url, schema: "stale" } });
   let hasRun = false;
   kron.task("note", () => {
     hasRun = true;
   });
   await kron.start();
-  const old = Database.open(standby.url);
-  const hasTable = async () => (await old.query("select to_regclass('stale.outbox') as name")).rows[0]?.name !== null;
+  const standbyDatabase = Database.open(standby.url);
+  const hasTable = async () =>
+    (await standbyDatabase.query("select to_regclass('stale.outbox') as name")).rows[0]?.name !== null;
   await until(hasTable, "the standby has the table");
-  await old.query("select pg_wal_replay_pause()");
+  await standbyDatabase.query("select pg_wal_replay_pause()");
   relay.target = standby.port;
   relay.link.close();
   await new Promise<void>((resolve) => {
@@ -129,14 +134,14 @@ test("the outbox reconnects when it lands on a stale read-only server", async ()
   relay.target = server.port;
   await database.query(`insert into stale.outbox (job) values ('{"task":"note"}')`);
   await until(() => hasRun, "the job");
-  await old.query("select pg_wal_replay_resume()");
-  await old.close();
+  await standbyDatabase.query("select pg_wal_replay_resume()");
+  await standbyDatabase.close();
   await kron.shutdown();
   relay.close();
 });
 
 test("a copy of the database, made from a dump or its files, is immediately an independent store", async () => {
-  const original = make({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
+  const original = createKron({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
   original.task("mail", () => undefined);
   await original.start();
   await original.schedule("mail", { task: "mail", after: "1d" });
@@ -145,7 +150,7 @@ test("a copy of the database, made from a dump or its files, is immediately an i
   for (const url of [branch.url, await server.copyDatabase("staging")]) {
     const warnings: string[] = [];
     const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
-    const copy = make({ dataDir: undefined, store: { url, schema: "copied", lease: "1h" }, logger });
+    const copy = createKron({ dataDir: undefined, store: { url, schema: "copied", lease: "1h" }, logger });
     await copy.start();
     is((await copy.cancel("mail")).changed, true);
     await copy.shutdown();
@@ -157,9 +162,9 @@ test("a copy of the database, made from a dump or its files, is immediately an i
 });
 
 test("a handler that blocks the event loop for longer than the lease succeeds on its first attempt", async () => {
-  const places = { busy_url: { url: server.url }, busy_pool: { pool: poolWith("password", server.url) } };
-  const stores = Object.entries(places).map(async ([schema, place]) => {
-    const leader = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
+  const connections = { busy_url: { url: server.url }, busy_pool: { pool: poolWith("password", server.url) } };
+  const stores = Object.entries(connections).map(async ([schema, connection]) => {
+    const leader = createKron({ dataDir: undefined, store: { ...connection, schema, lease: "3s" } });
     await leader.start();
     const table = new LogTable(database, schema, 0);
     return {
@@ -192,15 +197,15 @@ test("a leader whose pool can't be copied to a thread warns once when it blocks 
     return () => undefined;
   };
   const lease = new LeaderLease(table, { ...systemClock(), monotonicMs: () => nowMs, wakeAfter }, epoch, 0);
-  const warned: unknown[] = [];
-  const warn = ({ blockedMs }: { blockedMs?: number }): void => void warned.push(blockedMs);
+  const warnings: unknown[] = [];
+  const warn = ({ blockedMs }: { blockedMs?: number }): void => void warnings.push(blockedMs);
   const custom = Database.open(poolWith("stream", server.url));
   const stop = startLeaderHeartbeat(lease, custom.forThread(), { ...quiet, warn });
   for (const blockedMs of [1_000, 5_000, 5_001, 6_000]) {
     nowMs += blockedMs;
     check();
   }
-  equal(warned, [5_001]);
+  equal(warnings, [5_001]);
   stop();
   await lease.close();
   await Promise.all([custom.close(), table.database.close()]);
@@ -209,15 +214,15 @@ test("a leader whose pool can't be copied to a thread warns once when it blocks 
 test("the lease of a hung main thread is renewed for at most 30 lease durations", async () => {
   const table = await freshLogTable(server, 1_000);
   const { epoch = 0 } = (await table.acquire()) ?? {};
-  const isOwned = async (): Promise<boolean> => (await table.head()).hasLeader;
-  await until(async () => !(await isOwned()), "the lease expires");
+  const hasLeader = async (): Promise<boolean> => (await table.head()).hasLeader;
+  await until(async () => !(await hasLeader()), "the lease expires");
   await server.addUserWithPassword("renewer", "token");
   const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
   const renewer = Database.open(pool);
   // This clock never fires, which simulates a main thread that has been hung for 22 seconds.
   const lease = new LeaderLease(table, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000);
   const stop = startLeaderHeartbeat(lease, renewer.forThread(), quiet);
-  await until(isOwned, "the thread renews the lease");
+  await until(hasLeader, "the thread renews the lease");
   await until(async () => (await table.acquire()) !== undefined, "another process acquires the log");
   stop();
   await renewer.close();

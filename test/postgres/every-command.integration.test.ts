@@ -8,7 +8,7 @@ import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { allCommands, resolveCommand } from "../bin/command-tree.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("postgres: every command");
@@ -107,7 +107,9 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
 
 const unsupported = [
   ...["supervise app.js", "reload", "restart", "logs", "worker start tasks.js", "install-service", "cluster"],
-  ...["start", "join localhost:1", "status", "nodes", "transfer 2", "leave", "shutdown"].map((one) => `server ${one}`),
+  ...["start", "join localhost:1", "status", "nodes", "transfer 2", "leave", "shutdown"].map(
+    (subcommand) => `server ${subcommand}`,
+  ),
   ...["token create ci", "token list", "token revoke ci", "audit verify", "audit tail", "audit query"],
   ...["journal compact", "journal repair", "restore backup"],
 ];
@@ -193,11 +195,11 @@ test("run logs streams a run's output from the leader", async () => {
   const gate = join(scratch, "gate");
   const script = `echo soil is dry; until [ -e ${gate} ]; do sleep 0.05; done; echo watered`;
   run(store, "timer", "add", "probe", "--after", "0", "--", "sh", "-c", script);
-  const following = new KronProcess(["run", "logs", "probe", "-f", "--store", store]);
-  await following.waitForStdout(/(soil is dry)/);
+  const follower = new KronProcess(["run", "logs", "probe", "-f", "--store", store]);
+  await follower.waitForStdout(/(soil is dry)/);
   writeFileSync(gate, "");
-  is((await following.exited()).exitCode, OK);
-  match(following.stdout, "soil is dry\nwatered\n");
+  is((await follower.exited()).exitCode, OK);
+  match(follower.stdout, "soil is dry\nwatered\n");
   match(run(store, "run", "logs", "probe"), "soil is dry\nwatered\n");
   await stop(leader);
   match(run(store, "run", "logs", "probe"), "leader");
@@ -205,7 +207,7 @@ test("run logs streams a run's output from the leader", async () => {
 
 test("doctor, history and backup see rows from both before and after the latest snapshot", async () => {
   const store = createStore("snapshot");
-  const app = make({ dataDir: undefined, store });
+  const app = createKron({ dataDir: undefined, store });
   app.task("water", () => undefined);
   await app.start();
   await (await app.enqueue("water", null, { id: "before" })).finished();

@@ -5,7 +5,7 @@ import { Database } from "../../src/postgres/database.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkLoad } from "./load.ts";
 import { freshLogTable } from "./log-tables.ts";
@@ -52,8 +52,8 @@ class Pair {
 
   async #waitForReplication(state: "async" | "sync"): Promise<void> {
     const database = Database.open(this.primary.url);
-    const text = "select 1 from pg_stat_replication where state = 'streaming' and sync_state = $1";
-    await until(async () => (await database.query(text, [state])).rows.length === 1, `the standby is ${state}`);
+    const sql = "select 1 from pg_stat_replication where state = 'streaming' and sync_state = $1";
+    await until(async () => (await database.query(sql, [state])).rows.length === 1, `the standby is ${state}`);
     await database.close();
   }
 
@@ -89,9 +89,9 @@ test("a dump from a standby succeeds no matter how often an idle leader renews i
   const snapshot = await standby.openSnapshot();
   for (let times = 0; times < 500; times += 1) await table.renew(epoch, 0);
   // The last statement forces the primary to send all the WAL before it.
-  const end = await primary.sql("vacuum; create table last (); select pg_current_wal_flush_lsn()");
+  const lsn = await primary.sql("vacuum; create table last (); select pg_current_wal_flush_lsn()");
   await until(
-    async () => (await standby.sql(`select pg_last_wal_replay_lsn() >= '${end}'`)) === "t",
+    async () => (await standby.sql(`select pg_last_wal_replay_lsn() >= '${lsn}'`)) === "t",
     "the standby has caught up",
   );
   match(await standby.dump(table.schema, snapshot), /COPY \w+\.log /);
@@ -103,8 +103,8 @@ test("a dump from a standby succeeds no matter how often an idle leader renews i
 test("after a database crash with everysec, a new process warns that changes may be lost and issues higher tokens", async () => {
   const server = await PostgresServer.start("synchronous_commit=off", "wal_writer_delay=10s");
   const codes: unknown[] = [];
-  const tokenOfNext = async (): Promise<number> => {
-    const kron = make({ dataDir: undefined, store: server.url, durability: "everysec" });
+  const nextToken = async (): Promise<number> => {
+    const kron = createKron({ dataDir: undefined, store: server.url, durability: "everysec" });
     kron.task("charge", ({ fencingToken }) => fencingToken);
     kron.on("warning", ({ code }) => codes.push(code));
     await kron.start();
@@ -112,19 +112,19 @@ test("after a database crash with everysec, a new process warns that changes may
     await kron.shutdown();
     return Number(result);
   };
-  await tokenOfNext();
+  await nextToken();
   await server.sql("checkpoint");
-  const lost = await tokenOfNext();
+  const lostToken = await nextToken();
   await server.stop("SIGQUIT");
   await server.restart();
-  ok((await tokenOfNext()) > lost);
+  ok((await nextToken()) > lostToken);
   equal(codes, ["KRON_CHANGES_LOST"]);
   await server.remove();
 });
 
 test("an app reports lost changes after failover to a lagging standby, and continues from the standby's state", async () => {
   const pair = await Pair.start();
-  const kron = make({ dataDir: undefined, store: { url: pair.url, lease: "3s" } });
+  const kron = createKron({ dataDir: undefined, store: { url: pair.url, lease: "3s" } });
   let isReported = false;
   kron.on("warning", ({ code, details }) => {
     isReported ||= code === "KRON_CHANGES_LOST" && details?.isCertain === true;
@@ -145,7 +145,7 @@ test("an app reports lost changes after failover to a lagging standby, and conti
   await until(() => runs > after + 5, "more runs");
   is((await kron.status("tick"))?.id, "tick");
   ok(
-    tokens.every((token, at) => token > (tokens[at - 1] ?? 0)),
+    tokens.every((token, index) => token > (tokens[index - 1] ?? 0)),
     "fencing tokens increase",
   );
   await kron.shutdown();

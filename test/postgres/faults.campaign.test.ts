@@ -16,14 +16,14 @@ import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, make } from "../support/runtimes.ts";
+import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkNoDuplicateRuns, killApplication, linesAfter, startApplication } from "./applications.ts";
 import { checkLoad } from "./load.ts";
 
 const test = suite("postgres faults");
 let server: PostgresServer;
-const urlOver = ({ port }: Relay): string => server.url.replace(`:${server.port}`, `:${port}`);
+const urlThrough = ({ port }: Relay): string => server.url.replace(`:${server.port}`, `:${port}`);
 
 test.skipRest(postgresMissing);
 
@@ -65,7 +65,7 @@ test("removes a dead process's temp directory even if its PID has been reused", 
     [node.directory, stale].map((path) => existsSync(path)),
     [true, false],
   );
-  for (const one of [next, node]) await one.close();
+  for (const storeNode of [next, node]) await storeNode.close();
 });
 
 test("a suspended leader starts no runs when it resumes, and attaches to its successor", async () => {
@@ -89,8 +89,8 @@ test("a suspended leader starts no runs when it resumes, and attaches to its suc
 
 test("shutdown() settles when the network drops all traffic to the database", async () => {
   const relay = await Relay.to(server.port);
-  const url = urlOver(relay);
-  const kron = make({ dataDir: undefined, store: { url, schema: "silent", lease: "1h" } });
+  const url = urlThrough(relay);
+  const kron = createKron({ dataDir: undefined, store: { url, schema: "silent", lease: "1h" } });
   let runs = 0;
   await kron.schedule("tick", { every: "20ms" }, () => {
     runs += 1;
@@ -104,7 +104,7 @@ test("shutdown() settles when the network drops all traffic to the database", as
 
 test("a process that can't reach its database exits on SIGTERM, however long its lease is", async () => {
   const relay = await Relay.to(server.port);
-  const application = await startApplication(urlOver(relay), "terminated", "1h");
+  const application = await startApplication(urlThrough(relay), "terminated", "1h");
   await until(() => linesAfter(application, "end").length > 0, "a run has finished");
   const exited = once(application.process, "exit");
   relay.link.cut();
@@ -115,13 +115,13 @@ test("a process that can't reach its database exits on SIGTERM, however long its
 
 test("shutdown() aborts a start() that's waiting for another process's lease", async () => {
   const options = { dataDir: undefined, store: { url: server.url, schema: "held", lease: "1h" } };
-  const first = make(options);
+  const first = createKron(options);
   await first.start();
   await first.shutdown();
   const database = Database.open(server.url);
   await new LogTable(database, "held", 3_600_000).acquire();
   await database.close();
-  const second = make(options);
+  const second = createKron(options);
   const code = codeOf(() => second.start());
   await second.shutdown();
   is(await code, "KRON_STOPPED");
@@ -134,7 +134,7 @@ test("a failing start() rejects with KRON_STOPPED during shutdown, so the app do
   });
   await once(brokenServer.listen(0, "127.0.0.1"), "listening");
   const url = `postgres://postgres@127.0.0.1:${(brokenServer.address() as AddressInfo).port}/postgres`;
-  const kron = make({ dataDir: undefined, store: { url } });
+  const kron = createKron({ dataDir: undefined, store: { url } });
   is(await codeOf(() => kron.start()), "KRON_STOPPED");
   brokenServer.close();
 });
@@ -142,8 +142,8 @@ test("a failing start() rejects with KRON_STOPPED during shutdown, so the app do
 test("a leader cut off from the database emits its successor's events after reconnecting", async () => {
   const relay = await Relay.to(server.port);
   const store = { schema: "cut_off", lease: "3s" };
-  const first = make({ dataDir: undefined, store: { ...store, url: urlOver(relay) } });
-  const second = make({ dataDir: undefined, store: { ...store, url: server.url } });
+  const first = createKron({ dataDir: undefined, store: { ...store, url: urlThrough(relay) } });
+  const second = createKron({ dataDir: undefined, store: { ...store, url: server.url } });
   const eventIds = [first, second].map((kron): string[] => {
     const ids: string[] = [];
     kron.on("timer", ({ timerId }) => void ids.push(timerId));
@@ -175,17 +175,17 @@ test("a statement on a pool with no timeouts fails when the server doesn't respo
 
 test("transactions set an idle timeout, so the server frees the locks of a suspended or partitioned process", async () => {
   const database = Database.open(server.url);
-  const text = "select setting::int as ms from pg_settings where name = 'idle_in_transaction_session_timeout'";
-  const limitMs = await database.transaction(async (query) => (await query(text)).rows[0]?.ms);
+  const sql = "select setting::int as ms from pg_settings where name = 'idle_in_transaction_session_timeout'";
+  const limitMs = await database.transaction(async (query) => (await query(sql)).rows[0]?.ms);
   is(limitMs, 30_000);
-  is((await database.query(text)).rows[0]?.ms, 0, "the timeout doesn't outlast the transaction");
+  is((await database.query(sql)).rows[0]?.ms, 0, "the timeout doesn't outlast the transaction");
   await database.close();
 });
 
 test("starting a transaction takes one round trip", async () => {
   const requests: string[] = [];
-  const query = async (text: string): Promise<PgResult> => {
-    requests.push(text);
+  const query = async (sql: string): Promise<PgResult> => {
+    requests.push(sql);
     return { rows: [], rowCount: 0 };
   };
   const database = Database.open({ query, connect: async () => ({ query, release: () => undefined }) });
@@ -217,7 +217,7 @@ test("timers resume after a database outage that outlasts the lease", async () =
   const messages: string[] = [];
   const warn = (_fields: object, message: string): void => void messages.push(message);
   const store = { url: server.url, schema: "away", lease: "1s" };
-  const kron = make({ dataDir: undefined, store, logger: { ...quiet, warn } });
+  const kron = createKron({ dataDir: undefined, store, logger: { ...quiet, warn } });
   let runs = 0;
   await kron.schedule("tick", { every: "20ms" }, () => {
     runs += 1;
@@ -235,7 +235,7 @@ test("timers resume after a database outage that outlasts the lease", async () =
 
 test("no acknowledged job is lost or runs twice over a slow network", async () => {
   const relay = await Relay.to(server.port);
-  await checkLoad(urlOver(relay), async () => {
+  await checkLoad(urlThrough(relay), async () => {
     relay.link.delayMs = 150;
   });
   relay.close();

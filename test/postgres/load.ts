@@ -5,12 +5,12 @@ import { promisify } from "node:util";
 import { is } from "uvu/assert";
 import { programPath } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { isKronError } from "../support/shipped.ts";
 
 const callerCount = 16;
 const minJobs = 200;
-let schemas = 0;
+let schemaCount = 0;
 
 /**
  * Enqueues jobs before, during and after `fault`, which receives a promise that resolves on the first rejected job. Asserts that every
@@ -20,10 +20,10 @@ export async function checkLoad(
   url: string,
   fault: (rejected: Promise<void>) => Promise<void>,
 ): Promise<ReadonlySet<string>> {
-  schemas += 1;
-  const schema = `load_${schemas}`;
+  schemaCount += 1;
+  const schema = `load_${schemaCount}`;
   // If the fault outlasted the lease, runs would be interrupted and start again.
-  const kron = make({ dataDir: undefined, store: { url, schema, lease: "1h" } });
+  const kron = createKron({ dataDir: undefined, store: { url, schema, lease: "1h" } });
   const runs = new Map<unknown, number>();
   kron.task("count", ({ payload }) => {
     runs.set(payload, (runs.get(payload) ?? 0) + 1);
@@ -32,7 +32,7 @@ export async function checkLoad(
   const acknowledged: number[] = [];
   const errorCodes = new Set<string>();
   let onRejected = (): void => undefined;
-  const refused = new Promise<void>((resolve) => {
+  const firstRejection = new Promise<void>((resolve) => {
     onRejected = resolve;
   });
   let next = 0;
@@ -55,7 +55,7 @@ export async function checkLoad(
   };
   const callers = Promise.all(Array.from({ length: callerCount }, caller));
   await until(() => acknowledged.length > minJobs, "some jobs");
-  await fault(refused);
+  await fault(firstRejection);
   const before = acknowledged.length;
   await until(() => acknowledged.length > before + minJobs, "more jobs");
   isStopped = true;

@@ -7,12 +7,12 @@ import { migrate } from "../../src/postgres/tables/schema.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import type { PostgresServer } from "../support/postgres-server.ts";
 
-let schemas = 0;
+let schemaCount = 0;
 
 /** Creates an empty log in a new schema. The caller must close its database. */
 export async function freshLogTable(server: PostgresServer, leaseMs = 60_000): Promise<LogTable> {
-  schemas += 1;
-  const schema = `log_${schemas}`;
+  schemaCount += 1;
+  const schema = `log_${schemaCount}`;
   const database = Database.open(server.url);
   await migrate(database, { schema, mayShareSchema: true }, { clock: systemClock(), random: systemRandom() });
   return new LogTable(database, schema, leaseMs);
@@ -22,13 +22,13 @@ export async function freshLogTable(server: PostgresServer, leaseMs = 60_000): P
 export type Fault = "none" | "lost" | "unsent" | Error;
 
 /** Wraps `table` so that each statement fails as `faultOf` specifies. */
-export function faultyLogTable(table: LogTable, faultOf: (text: string) => Fault): LogTable {
+export function faultyLogTable(table: LogTable, faultOf: (sql: string) => Fault): LogTable {
   const reset = (): Error => Object.assign(new Error("Connection terminated unexpectedly"), { code: "ECONNRESET" });
-  const query = async (text: string, values: unknown[] = []): Promise<PgResult> => {
-    const fault = faultOf(text);
+  const query = async (sql: string, values: unknown[] = []): Promise<PgResult> => {
+    const fault = faultOf(sql);
     if (fault instanceof Error) throw fault;
     if (fault === "unsent") throw reset();
-    const result = await table.database.query(text, values);
+    const result = await table.database.query(sql, values);
     if (fault === "lost") throw reset();
     return result;
   };

@@ -19,7 +19,7 @@ import { freePort } from "../support/free-port.ts";
 import { Relay } from "../support/link.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { suite } from "../support/suite.ts";
 import { Stores } from "./stores.ts";
@@ -32,8 +32,13 @@ const dayMs = 86_400_000;
 function node(schema: string, store: StoreOptions = {}, options: KronOptions = {}): Kron & { warnings: string[] } {
   const warnings: string[] = [];
   const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
-  const place = store.pool === undefined && { url: stores.url };
-  const kron = make({ dataDir: undefined, store: { ...place, schema, lease: "1h", ...store }, logger, ...options });
+  const connection = store.pool === undefined && { url: stores.url };
+  const kron = createKron({
+    dataDir: undefined,
+    store: { ...connection, schema, lease: "1h", ...store },
+    logger,
+    ...options,
+  });
   kron.task("echo", ({ payload }) => payload);
   return Object.assign(kron, { warnings });
 }
@@ -169,13 +174,13 @@ test("a command waits a limited time for a leader that's starting", async () => 
   const leader = await StoreNode.open(settings, deps);
   const files = { directory: leader.directory, disk: nodeDisk, profile: "standard" } as const;
   await leader.lockJournal({ ...deps, ...files, durability: { kind: "always" }, report: noop });
-  let passedMs = 0;
+  let elapsedMs = 0;
   let onPause = (): void => {
-    passedMs += 3_000;
+    elapsedMs += 3_000;
   };
   const clock: Clock = {
     nowMs: deps.clock.nowMs,
-    monotonicMs: () => deps.clock.monotonicMs() + passedMs,
+    monotonicMs: () => deps.clock.monotonicMs() + elapsedMs,
     wakeAfter: (ms, wake, keepAlive) => {
       if (ms === 100) onPause();
       return deps.clock.wakeAfter(ms, wake, keepAlive);
@@ -231,16 +236,16 @@ test("a process listening on 0.0.0.0 advertises a concrete address, and can't le
 });
 
 test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if the retries can't connect", async () => {
-  const [port, closed] = [await freePort(), await freePort()];
+  const [port, closedPort] = [await freePort(), await freePort()];
   const relay = await Relay.to(port);
   const leader = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
   const caller = node("unanswered");
   for (const kron of [leader, caller]) await kron.start();
   const payload = "x".repeat(5_000);
-  relay.onRequest = (chunk, near) => {
+  relay.onRequest = (chunk, client) => {
     if (chunk.length < payload.length) return;
-    relay.target = closed;
-    near.destroy();
+    relay.target = closedPort;
+    client.destroy();
   };
   const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
   await until(() => leader.status("order"), "the job exists");
@@ -313,8 +318,8 @@ test("a declared job doesn't expire after failover to a process that also declar
 test("detects two apps sharing a schema by their names, or when one replaces the other's timer", async () => {
   const [shop, same] = [node("both", { application: "shop" }), node("both", { application: "shop" })];
   const unnamed = node("both");
-  for (const [at, kron] of [shop, same, unnamed].entries()) {
-    await kron.schedule("digest", { cron: `${at} 8 * * *` }, noop);
+  for (const [index, kron] of [shop, same, unnamed].entries()) {
+    await kron.schedule("digest", { cron: `${index} 8 * * *` }, noop);
     await kron.start();
   }
   equal([shop.warnings, same.warnings], [[], []]);

@@ -14,7 +14,7 @@ import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, make } from "../support/runtimes.ts";
+import { codeOf, createKron } from "../support/runtimes.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { suite } from "../support/suite.ts";
 
@@ -37,15 +37,15 @@ test.after(async () => {
   await server.remove();
 });
 
-let schemas = 0;
+let schemaCount = 0;
 const newSchema = (): string => {
-  schemas += 1;
-  return `outbox_${schemas}`;
+  schemaCount += 1;
+  return `outbox_${schemaCount}`;
 };
 
 /** Starts Kron with a task that records its payloads. */
 const start = async (options: object): Promise<{ kron: Kron; payloads: unknown[] }> => {
-  const kron = make(options);
+  const kron = createKron(options);
   const payloads: unknown[] = [];
   kron.task("note", ({ payload }: RunContext) => {
     payloads.push(payload);
@@ -73,15 +73,15 @@ const untilEmpty = (schema: string): Promise<unknown> =>
 
 test("a virtual clock picks up committed jobs before it advances, including jobs enqueued by handlers", async () => {
   const clock = new VirtualClock(0);
-  const kron = make({ clock, outbox: { url: server.url, schema: newSchema() } });
+  const kron = createKron({ clock, outbox: { url: server.url, schema: newSchema() } });
   const sentAtMs: number[] = [];
-  const later = () =>
+  const scheduleNext = () =>
     inTransaction("commit", (tx) => kron.within(tx).schedule(`mail-${sentAtMs.length}`, { task: "mail", after: "1m" }));
   kron.task("mail", async () => {
-    if (sentAtMs.push(clock.nowMs()) < 3) await later();
+    if (sentAtMs.push(clock.nowMs()) < 3) await scheduleNext();
   });
   await kron.start();
-  await later();
+  await scheduleNext();
   await clock.advance("1h");
   equal(sentAtMs, [60_000, 120_000, 180_000]);
   await kron.shutdown();
@@ -112,7 +112,7 @@ test("creates a job exactly once if its transaction commits, and never if it rol
 test("within() works on a new database while several processes are starting for the first time", async () => {
   for (const option of ["outbox", "store"]) {
     const options = { [option]: { url: server.url, schema: newSchema() }, ...(option === "store" && noFiles) };
-    const processes = [make(options), make(options)];
+    const processes = [createKron(options), createKron(options)];
     const started = processes.map((kron) => kron.start());
     await Promise.all(processes.map((kron) => inTransaction("commit", (tx) => kron.within(tx).enqueue("note"))));
     await Promise.all(started);
@@ -136,15 +136,15 @@ test("start() succeeds while the database is down, and the next within() creates
 test("start() fails if the outbox is unusable, and succeeds once the cause is fixed", async () => {
   const schema = newSchema();
   await pool.query(`create role ${schema} login`);
-  const kron = make({ outbox: { url: server.url.replace("postgres@", `${schema}@`), schema } });
+  const kron = createKron({ outbox: { url: server.url.replace("postgres@", `${schema}@`), schema } });
   is(await codeOf(() => kron.start()), "KRON_STORE_UNUSABLE");
   // The user can't create schemas, and doesn't need to if this one exists.
   await pool.query(`create schema ${schema} authorization ${schema}`);
   await kron.start();
   await kron.shutdown();
-  is(await codeOf(() => make({ outbox: `${server.url}-none` }).start()), "KRON_STORE_FAILED");
+  is(await codeOf(() => createKron({ outbox: `${server.url}-none` }).start()), "KRON_STORE_FAILED");
   for (const tls of ["sslmode=verify-full", "sslcert=none.pem"]) {
-    const failure = await make({ outbox: `${server.url}?${tls}` })
+    const failure = await createKron({ outbox: `${server.url}?${tls}` })
       .start()
       .catch((error) => error);
     match(failure?.hint, /sslrootcert=FILE/);
@@ -156,7 +156,7 @@ test("start() fails if pg isn't installed", async () => {
   const modules = Module as unknown as { _load(name: string, ...more: unknown[]): unknown };
   const load = modules._load;
   modules._load = (name, ...more) => load.call(modules, name === "pg" ? "not-installed" : name, ...more);
-  const failure = await make({ outbox: server.url })
+  const failure = await createKron({ outbox: server.url })
     .start()
     .catch((error) => error);
   modules._load = load;
@@ -239,13 +239,13 @@ test("status() of an unknown timer doesn't wait for an unreachable database, and
   const schema = newSchema();
   let isDown = false;
   let callCount = 0;
-  const ask = <Result>(call: () => Promise<Result>): Promise<Result> => {
+  const guard = <Result>(call: () => Promise<Result>): Promise<Result> => {
     callCount += 1;
     return isDown ? Promise.reject(new Error("Connection refused")) : call();
   };
   const flaky: PgPool = {
-    query: (text, values) => ask(() => pool.query(text, values)),
-    connect: () => ask(() => pool.connect()),
+    query: (text, values) => guard(() => pool.query(text, values)),
+    connect: () => guard(() => pool.connect()),
   };
   const { kron } = await start({ outbox: { pool: flaky, schema } });
   isDown = true;
@@ -284,9 +284,9 @@ test("a row locked by a suspended process doesn't block other jobs", async () =>
 test("finished() and status() report why a committed job can't be picked up, rather than that it's unknown", async () => {
   const schema = newSchema();
   let isFull = false;
-  const write: Disk["write"] = (...given) => {
+  const write: Disk["write"] = (...args) => {
     if (isFull) throw Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
-    return nodeDisk.write(...given);
+    return nodeDisk.write(...args);
   };
   const { kron, payloads } = await start({ outbox: { url: server.url, schema }, disk: { ...nodeDisk, write } });
   isFull = true;
@@ -399,8 +399,8 @@ test("a row can only target a task, not a command, module, HTTP request or callb
     jobs.map(() => true),
   );
   equal(await kron.list(), []);
-  const asked = () => kron.within(pool).schedule("x", { after: "1h", command: ["true"] } as never);
-  is(await codeOf(asked), "KRON_OPTION_INVALID");
+  const scheduleCommand = () => kron.within(pool).schedule("x", { after: "1h", command: ["true"] } as never);
+  is(await codeOf(scheduleCommand), "KRON_OPTION_INVALID");
   await kron.shutdown();
 });
 
@@ -409,7 +409,7 @@ test("a row can only update jobs of its own task, whichever process picks it up"
     const schema = newSchema();
     const outbox = { url: server.url, schema };
     const { kron } = await start(isAttached ? {} : { outbox });
-    const consumer = isAttached ? make({ outbox, dataDir: (await kron.runtime()).dataDir }) : kron;
+    const consumer = isAttached ? createKron({ outbox, dataDir: (await kron.runtime()).dataDir }) : kron;
     await consumer.start({ attach: true });
     await kron.schedule("callback", { after: "1h" }, () => undefined);
     await kron.schedule("command", { after: "1h", command: ["true"] });
@@ -504,7 +504,7 @@ test("after is measured from the call, regardless of clock skew between the writ
   const clock = skewedClock(-86_400_000);
   const { kron } = await start({ outbox, clock });
   const beforeMs = clock.nowMs();
-  await make({ outbox, clock: skewedClock(86_400_000) })
+  await createKron({ outbox, clock: skewedClock(86_400_000) })
     .within(pool)
     .schedule("later", { task: "note", after: "1h" });
   const calledAtMs = ((await kron.status("later"))?.nextRunAtMs ?? 0) - 3_600_000;
@@ -513,7 +513,7 @@ test("after is measured from the call, regardless of clock skew between the writ
 });
 
 test("within() rejects invalid jobs before writing a row", async () => {
-  const kron = make({ outbox: server.url });
+  const kron = createKron({ outbox: server.url });
   const statements: string[] = [];
   const within = kron.within(async (statement: string) => {
     statements.push(statement);
@@ -527,17 +527,17 @@ test("within() rejects invalid jobs before writing a row", async () => {
   match(statements[0] ?? "", /^insert into "kron"\.outbox/);
   const prisma = { $executeRawUnsafe: () => Promise.reject(new Error("Raw query failed. Code: `42P01`.")) };
   is(await codeOf(() => kron.within(prisma).enqueue("note")), "KRON_STORE_UNUSABLE");
-  is(await codeOf(() => make({}).within(pool)), "KRON_OPTION_INVALID");
+  is(await codeOf(() => createKron({}).within(pool)), "KRON_OPTION_INVALID");
   is(await codeOf(() => kron.within(5 as never)), "KRON_OPTION_INVALID");
 });
 
 test("logs a failure to read the outbox once, and picks up the jobs after recovering", async () => {
   const logged: string[] = [];
-  const note = (_details: object, message: string): void => {
+  const log = (_details: object, message: string): void => {
     logged.push(message);
   };
   const outbox = { connection: pool, schema: newSchema(), mayShareSchema: true };
-  const settings = parseKronOptions({ logger: { ...quiet, warn: note, info: note } });
+  const settings = parseKronOptions({ logger: { ...quiet, warn: log, info: log } });
   let tries = 0;
   const enqueue = async (): Promise<readonly ScheduleResult[]> => {
     tries += 1;
@@ -552,7 +552,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     finished: () => Promise.reject(new Error("Not asked for")),
     starting: () => undefined,
     isResponsible: () => true,
-    call: (question) => question({ enqueue } as unknown as Runtime),
+    call: (operation) => operation({ enqueue } as unknown as Runtime),
   });
   await consumer.open();
   consumer.start();
@@ -566,7 +566,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
 test("with a store, the outbox uses the same database and any process can enqueue", async () => {
   const store = { url: server.url, schema: newSchema(), lease: "2s" };
   const { kron, payloads } = await start({ dataDir: undefined, store });
-  const producer = make({ dataDir: undefined, store });
+  const producer = createKron({ dataDir: undefined, store });
   await inTransaction("commit", (tx) => producer.within(tx).enqueue("note", 7));
   await until(() => payloads.length === 1, "a job");
   ok(payloads[0] === 7);

@@ -8,7 +8,7 @@ import { is, match } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { findProgram, isListening, PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("postgres pooler");
@@ -61,7 +61,7 @@ else {
   test("two instances work through a pooler in transaction mode, and statement mode is rejected", async () => {
     const server = await PostgresServer.start("fsync=off");
     const pooler = await startPooler(server, "transaction");
-    const [first, second] = [make, make].map((one) => one({ dataDir: undefined, store: pooler.url }));
+    const [first, second] = [createKron, createKron].map((create) => create({ dataDir: undefined, store: pooler.url }));
     for (const kron of [first, second]) {
       kron?.task("double", ({ payload }) => Number(payload) * 2);
       await kron?.start();
@@ -79,7 +79,7 @@ else {
     await second?.shutdown();
     await pooler.stop();
     const strict = await startPooler(server, "statement");
-    const rejection = await make({ dataDir: undefined, store: strict.url })
+    const rejection = await createKron({ dataDir: undefined, store: strict.url })
       .start()
       .catch((error) => error);
     match(`${rejection?.message} ${rejection?.hint}`, /rejected a statement: .* pool_mode = transaction/);

@@ -35,16 +35,16 @@ interface Leader {
   readonly log: PostgresLog;
   readonly sink: TestSink;
   readonly lease: LeaderLease;
-  readonly faults: { next: (text: string) => Fault };
+  readonly faults: { next: (sql: string) => Fault };
 }
 
 async function createLeader(direct: LogTable): Promise<Leader> {
-  const faults = { next: (_text: string): Fault => "none" };
-  const table = faultyLogTable(direct, (text) => faults.next(text));
-  const takenMs = clock.monotonicMs();
+  const faults = { next: (_sql: string): Fault => "none" };
+  const table = faultyLogTable(direct, (sql) => faults.next(sql));
+  const acquiredAtMs = clock.monotonicMs();
   const term = await table.acquire();
   ok(term);
-  const lease = new LeaderLease(table, clock, term.epoch, takenMs);
+  const lease = new LeaderLease(table, clock, term.epoch, acquiredAtMs);
   const sink = new TestSink();
   return { table, log: new PostgresLog({ table, lease, clock, sink, lastIndex: term.seq }), sink, lease, faults };
 }
@@ -67,10 +67,10 @@ function createOfflineLeader(query: PgPool["query"]) {
 }
 
 /** Injects `fault` into the first append only. */
-function once(fault: Fault): (text: string) => Fault {
+function failOnce(fault: Fault): (sql: string) => Fault {
   let hasFired = false;
-  return (text) => {
-    if (hasFired || !text.includes("insert into")) return "none";
+  return (sql) => {
+    if (hasFired || !sql.includes("insert into")) return "none";
     hasFired = true;
     return fault;
   };
@@ -173,13 +173,13 @@ for (const fault of ["lost", "unsent"] as const) {
   test(`resolves an append that was ${fault} without duplicating its entries`, async () => {
     const table = await freshLogTable(server);
     const { log, sink, lease, faults } = await createLeader(table);
-    faults.next = once(fault);
+    faults.next = failOnce(fault);
     const entries = [entryOf(1), entryOf(2), entryOf(3)];
     for (const entry of entries) log.propose(entry);
     await log.close();
     equal(
       sink.committedEntries.map(([index, , entry]) => [index, entry]),
-      entries.map((entry, at) => [at + 1, entry]),
+      entries.map((entry, offset) => [offset + 1, entry]),
     );
     equal(await entriesOf(table), entries);
     await lease.close();
@@ -257,8 +257,8 @@ test("an append that started before a failover writes nothing", async () => {
   const first = await acquireFrom(table, 0);
   const waiting = "select from pg_locks where not granted";
   const { appended } = await table.database.transaction(async (query) => {
-    const inside = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
-    await acquireFrom(new LogTable(inside, table.schema, 60_000), first);
+    const txDatabase = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
+    await acquireFrom(new LogTable(txDatabase, table.schema, 60_000), first);
     const appended = table.append(0, 1, first, new Uint8Array(8));
     await until(async () => (await query(waiting)).rows.length > 0, "the append has read the end of the log");
     return { appended };
@@ -287,7 +287,7 @@ test("epochs are derived from the time, because a standby may not have the lates
 test("an entry written just before the lease was lost counts as committed", async () => {
   const table = await freshLogTable(server);
   const { log, sink, lease, faults } = await createLeader(table);
-  faults.next = (text) => (text.includes("insert into") ? "lost" : "none");
+  faults.next = (sql) => (sql.includes("insert into") ? "lost" : "none");
   log.propose(entryOf(1));
   await until(async () => (await table.lastSeq()) === 1, "the entry is in the database");
   await acquireFrom(table, lease.epoch);
@@ -333,7 +333,7 @@ test("detects that the database has lost committed entries before writing more",
 test("rejects entries while the disk is full, and later entries reuse their indexes", async () => {
   const table = await freshLogTable(server);
   const { log, sink, lease, faults } = await createLeader(table);
-  faults.next = once(diskFull);
+  faults.next = failOnce(diskFull);
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
   log.propose(entryOf(2));

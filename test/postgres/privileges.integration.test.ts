@@ -8,7 +8,7 @@ import { Database } from "../../src/postgres/database.ts";
 import { kron as command } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { codeOf, make } from "../support/runtimes.ts";
+import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
@@ -26,7 +26,7 @@ test("the documented privileges are enough for an app that uses tenants and tran
   const adminUrl = `${server.url}?schema=${schema}`;
   const url = adminUrl.replace("postgres@", "app@");
   await admin.query("create role app login");
-  is(await codeOf(() => make({ dataDir: undefined, store: url }).start()), "KRON_STORE_UNUSABLE");
+  is(await codeOf(() => createKron({ dataDir: undefined, store: url }).start()), "KRON_STORE_UNUSABLE");
   is(command(["store", "migrate", "--store", adminUrl]).exitCode, 0);
   match(documented, /^grant usage on schema "left"/);
   const rejected = command(["store", "check", "--store", url]);
@@ -36,7 +36,7 @@ test("the documented privileges are enough for an app that uses tenants and tran
     /hint: Check the user, password and database/,
   );
   await admin.query(documented);
-  const kron = make({ dataDir: undefined, store: url });
+  const kron = createKron({ dataDir: undefined, store: url });
   const payloads: unknown[] = [];
   kron.task("note", ({ payload }) => void payloads.push(payload));
   await kron.start();

@@ -13,7 +13,7 @@ import { blocksOf } from "../docs/shell-session.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
-import { freshDirectory, make } from "../support/runtimes.ts";
+import { createKron, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { Stores } from "./stores.ts";
@@ -23,7 +23,7 @@ const stores = new Stores(test);
 const page = readFileSync(repositoryPath("docs/guide/recipes.md"), "utf8");
 
 /** Writes the code block that contains `text` to a file, and returns its path. */
-function fileOf(text: string): string {
+function writeSample(text: string): string {
   const block = [...blocksOf(page, "ts"), ...blocksOf(page, "js")].find((code) => code.includes(text)) ?? "no block";
   const shipped = JSON.stringify(pathToFileURL(repositoryPath("dist/lib/index.js")));
   const directory = freshDirectory();
@@ -39,9 +39,9 @@ test("storing the idempotency key in the same transaction keeps a retry from rep
   const { pool } = stores;
   await pool.query(/^create table done .*;$/m.exec(page)?.[0] ?? "no statement");
   await pool.query("create table account as select 7 as id, 0 as cents");
-  const kron = make();
+  const kron = createKron();
   let attempts = 0;
-  const { defineCredit } = await import(fileOf("defineCredit"));
+  const { defineCredit } = await import(writeSample("defineCredit"));
   const credit = defineCredit(kron, async (work: (query: Query) => Promise<void>) => {
     await pool.transaction(work);
     if (++attempts === 1) throw new Error("The answer to the commit is lost");
@@ -53,12 +53,12 @@ test("storing the idempotency key in the same transaction keeps a retry from rep
 });
 
 test("an instance that's never started can enqueue jobs in a transaction", async () => {
-  const kron = make({ outbox: stores.url });
+  const kron = createKron({ outbox: stores.url });
   const payloads: unknown[] = [];
   kron.task("receipt", ({ payload }) => void payloads.push(payload));
   await kron.start();
   process.env.DATABASE_URL = stores.url;
-  const { orderReceipt } = await import(fileOf("orderReceipt"));
+  const { orderReceipt } = await import(writeSample("orderReceipt"));
   await stores.pool.transaction((query) => orderReceipt((statement: string) => query(statement), 42));
   await until(() => payloads.length > 0, "the job has run");
   equal(payloads, [{ order: 42 }]);
@@ -66,7 +66,7 @@ test("an instance that's never started can enqueue jobs in a transaction", async
 });
 
 test("a task enqueues and schedules jobs in a transaction, and they can be awaited after the commit", async () => {
-  const kron = make({ outbox: stores.url });
+  const kron = createKron({ outbox: stores.url });
   const double = kron.task("double", ({ payload }: RunContext<number>) => 2 * payload);
   await kron.start();
   const jobs = await stores.pool.transaction(async (query) => {
@@ -82,7 +82,7 @@ test("a task enqueues and schedules jobs in a transaction, and they can be await
 test("the pod becomes ready and exits on SIGTERM", async () => {
   const port = await freePort();
   const env = { ...process.env, DATABASE_URL: `${stores.url}?kron_schema=preview_42`, PORT: String(port) };
-  const pod = spawn(process.execPath, [fileOf("createServer")], { env, stdio: "ignore" });
+  const pod = spawn(process.execPath, [writeSample("createServer")], { env, stdio: "ignore" });
   const statusOf = async (path: string) =>
     (await fetch(`http://127.0.0.1:${port}${path}`).catch(() => undefined))?.status;
   try {

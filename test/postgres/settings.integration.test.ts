@@ -10,7 +10,7 @@ import { createOutbox } from "../../src/postgres/tables/schema.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
-import { codeOf, make } from "../support/runtimes.ts";
+import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Stores } from "./stores.ts";
 
@@ -26,13 +26,13 @@ async function databaseWith(name: string, ...settings: readonly string[]): Promi
 }
 
 function node(store: StoreOptions): Kron {
-  const kron = make({ dataDir: undefined, store: { lease: "1h", ...store } });
+  const kron = createKron({ dataDir: undefined, store: { lease: "1h", ...store } });
   kron.task("echo", (run) => run.payload);
   return kron;
 }
 
 /** Runs jobs, then checks that a new leader can read them back from the snapshot, the history table and the log. */
-async function useStore(store: StoreOptions, application: Database): Promise<void> {
+async function exerciseStore(store: StoreOptions, application: Database): Promise<void> {
   const [first, second] = [node(store), node(store)];
   for (const kron of [first, second]) await kron.start();
   await application.transaction((query) => second.within({ query }).enqueue("echo", payload, { id: "copied" }));
@@ -55,14 +55,14 @@ test("works with nondefault output formats, an empty search path, and a publicat
   const url = await databaseWith("formats", ...formats, "search_path = ''");
   const application = Database.open(url);
   await application.query("create publication everything for all tables");
-  await useStore({ url }, application);
+  await exerciseStore({ url }, application);
   await application.close();
 });
 
 test("works with minimal work_mem and no temp files", async () => {
   const url = await databaseWith("small", "work_mem = '64kB'", "temp_file_limit = 0");
   const application = Database.open(url);
-  await useStore({ url }, application);
+  await exerciseStore({ url }, application);
   await application.close();
 });
 
@@ -117,9 +117,9 @@ test("reads and transactions retry on a new connection if the server has just cl
   for (const read of reads) {
     await database.query("set idle_session_timeout = 20");
     // Block this thread until the server closes the connection, so the pool can't notice.
-    const ended =
+    const waitForDisconnect =
       "loop perform pg_stat_clear_snapshot(); exit when not exists (select from pg_stat_activity where datname = 'idle'); end loop";
-    stores.server.sqlSync(`do 'begin ${ended.replaceAll("'", "''")}; end'`);
+    stores.server.sqlSync(`do 'begin ${waitForDisconnect.replaceAll("'", "''")}; end'`);
     is((await read()).rowCount, 1);
   }
   await database.close();
@@ -130,25 +130,25 @@ test("works regardless of the app's pg type parsers", async () => {
   const url = await databaseWith("typed");
   const application = Database.open(url);
   const types = { getTypeParser: () => (text: string) => ({ text }) };
-  await useStore({ pool: new Pool({ connectionString: url, types, binary: true }) }, application);
+  await exerciseStore({ pool: new Pool({ connectionString: url, types, binary: true }) }, application);
   await application.close();
 });
 
 test("treats empty tables, as from a schema-only dump, as a new store", async () => {
   const url = await databaseWith("emptied");
   const application = Database.open(url);
-  await useStore({ url }, application);
+  await exerciseStore({ url }, application);
   await application.query("truncate kron.store");
   is(await codeOf(() => node({ url }).start()), "KRON_JOURNAL_CORRUPT");
   await application.query("truncate kron.head, kron.log, kron.snapshot, kron.history, kron.witness");
-  await useStore({ url }, application);
+  await exerciseStore({ url }, application);
   await application.close();
 });
 
 test("start() points to row-level security when it hides the store's rows", async () => {
   const url = await databaseWith("hidden");
   const admin = Database.open(url);
-  await useStore({ url }, admin);
+  await exerciseStore({ url }, admin);
   await admin.query("create role app login in role pg_read_all_data, pg_write_all_data");
   await admin.query("alter table kron.store enable row level security");
   const started = node({ url: url.replace("postgres@", "app@") }).start();

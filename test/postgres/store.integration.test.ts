@@ -13,7 +13,7 @@ import { startHeldJob } from "../runtime/held-job.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, make as makeLocal } from "../support/runtimes.ts";
+import { codeOf, createKron as makeLocal } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkEverySecond } from "./applications.ts";
 import { Stores } from "./stores.ts";
@@ -54,7 +54,7 @@ async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
   }
   const numbers = (await Promise.all(calls)).map(({ runId }) => parseRunId(runId) ?? 0);
   is(
-    numbers.findIndex((number, at) => number < (numbers[at - 1] ?? 0)),
+    numbers.findIndex((number, index) => number < (numbers[index - 1] ?? 0)),
     -1,
   );
 }
@@ -71,8 +71,8 @@ test("calls stay in order while their process isn't the leader", async () => {
   await leader.schedule("t", { task: "none", every: "1h", overlap: "allow" });
   const deps = { clock: systemClock(), random: systemRandom() };
   const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
-  const taken = await other.table.acquire((await other.table.head()).epoch);
-  await other.table.release(taken?.epoch ?? 0);
+  const term = await other.table.acquire((await other.table.head()).epoch);
+  await other.table.release(term?.epoch ?? 0);
   await other.close();
   await leader.schedule("refused", { task: "none", every: "1h" });
   ok(checked !== undefined);
@@ -89,7 +89,7 @@ test("calls that are waiting for a leader don't leak memory on each retry", asyn
   await leader.start();
   const deps = { clock: systemClock(), random: systemRandom() };
   const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
-  const taken = await other.table.acquire((await other.table.head()).epoch);
+  const term = await other.table.acquire((await other.table.head()).epoch);
   const first = leader.enqueue("none");
   await until(() => hasLost, "the process has lost leadership");
   const calls = Array.from({ length: 1_000 }, () => leader.enqueue("none"));
@@ -102,7 +102,7 @@ test("calls that are waiting for a leader don't leak memory on each retry", asyn
   setFlagsFromString("--expose-gc");
   runInNewContext("gc()");
   const retainedCount = created.filter((promise) => promise.deref() !== undefined).length;
-  await other.table.release(taken?.epoch ?? 0);
+  await other.table.release(term?.epoch ?? 0);
   await other.close();
   await Promise.all([first, ...calls]);
   await leader.shutdown();
@@ -121,10 +121,10 @@ test("jobs enqueued for tenants while the only process is draining run after the
   const proceed = await startHeldJob(old, async () => {
     for (const timers of [old, old.tenant("known"), old.tenant("new")]) await timers.enqueue("mail");
   });
-  const closed = old.shutdown();
+  const stopped = old.shutdown();
   const rejected = codeOf(() => old.finished("later")).then((code) => [code, old.state]);
   proceed();
-  await closed;
+  await stopped;
   equal(await rejected, ["KRON_STOPPED", "draining"]);
   await next.start();
   is((await next.finished("held")).outcome, "SUCCEEDED");
@@ -200,14 +200,18 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
   const first = make();
   first.task("add", ({ payload }) => payload);
   await first.start();
-  const table = (name: string): string => `select count(*)::int as count from ${stores.schema}.${name}`;
+  const countQuery = (name: string): string => `select count(*)::int as count from ${stores.schema}.${name}`;
   const countOf = async (name: string): Promise<number> =>
-    Number((await stores.pool.query(table(name))).rows[0]?.count);
+    Number((await stores.pool.query(countQuery(name))).rows[0]?.count);
   let jobs = 0;
   for (let round = 0; round < 4; round += 1) {
-    const more = Array.from({ length: 500 }, (_, at) => ({ task: "add", id: `job-${jobs + at}`, payload: at }));
-    jobs += more.length;
-    const created = await first.enqueue(more);
+    const batch = Array.from({ length: 500 }, (_, index) => ({
+      task: "add",
+      id: `job-${jobs + index}`,
+      payload: index,
+    }));
+    jobs += batch.length;
+    const created = await first.enqueue(batch);
     await Promise.all(created.map((job) => job.finished()));
     await first.checkpoint();
   }
@@ -290,9 +294,9 @@ test("shutdown() doesn't wait for a blocked snapshot upload", async () => {
   await stores.pool.transaction(async (query) => {
     // This blocks snapshots but not writes to the log.
     await query(`lock table ${stores.schema}.snapshot`);
-    const copied = codeOf(() => kron.checkpoint());
+    const checkpointCode = codeOf(() => kron.checkpoint());
     await kron.shutdown();
-    is(await copied, "KRON_STOPPED");
+    is(await checkpointCode, "KRON_STOPPED");
   });
 });
 

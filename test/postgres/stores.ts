@@ -1,7 +1,7 @@
 import type { Kron, KronOptions } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import type { Suite } from "../support/suite.ts";
 
 /** Starts a database server for a suite, and provides a fresh store for each test. */
@@ -44,6 +44,6 @@ export class Stores {
     this.#count += 1;
     // The default lease is long because losing it on a busy machine would interrupt runs and start them again.
     const store = { url: this.url, schema: this.schema, lease };
-    return () => make({ dataDir: undefined, store, ...options });
+    return () => createKron({ dataDir: undefined, store, ...options });
   }
 }

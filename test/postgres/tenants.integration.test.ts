@@ -47,7 +47,9 @@ test("pauseAll() applies to all tenants, including new ones", async () => {
   await second.start();
   await (await first.tenant(old).enqueue("mail")).finished();
   await second.pauseAll({ reason: "move" });
-  const jobs = await Promise.all([first, first.tenant(old), first.tenant(fresh)].map((one) => one.enqueue("mail")));
+  const jobs = await Promise.all(
+    [first, first.tenant(old), first.tenant(fresh)].map((instance) => instance.enqueue("mail")),
+  );
   match((await second.tenant(fresh).list())[0]?.delayedBy ?? "", "everything is paused");
   equal(ran, [old]);
   is((await second.resumeAll()).runCount, 3);
@@ -92,11 +94,11 @@ test("every tenant's timers continue after the leader is killed", async () => {
   const [first, ...others] = [await start(), await start(), await start()];
   await killApplication(first as Application);
   const stillRuns = (tenant: string, from: readonly number[]): boolean =>
-    others.reduce((sum, one, at) => sum + countOf(one, tenant, from[at]), 0) > 2;
+    others.reduce((sum, instance, index) => sum + countOf(instance, tenant, from[index]), 0) > 2;
   const from = others.map(({ lines }) => lines.length);
   await until(() => tenants.every((tenant) => stillRuns(tenant, from)), "every tenant's timer runs again");
   checkNoDuplicateRuns(first as Application, ...others);
-  for (const one of others) await killApplication(one);
+  for (const instance of others) await killApplication(instance);
 });
 
 /** Counts a tenant's finished runs in a process, skipping the first `from` lines of its output. */

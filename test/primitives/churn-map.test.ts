@@ -37,13 +37,13 @@ test("SortedIntMap behaves like a Map, and iterates in order when keys are added
   const step = fc.record({ isSet: fc.boolean(), rise: fc.nat(2), back: fc.constantFrom(0, 0, 1, 2, 7, 90) });
   const steps = fc.array(step, { maxLength: 1_500, size: "max" });
   fc.assert(
-    fc.property(fc.constantFrom(100, 2 ** 31 - 50, 2 ** 51), fc.boolean(), steps, (base, isRising, all) => {
+    fc.property(fc.constantFrom(100, 2 ** 31 - 50, 2 ** 51), fc.boolean(), steps, (base, isAscending, all) => {
       const map = new SortedIntMap<{ readonly key: number }>();
       const model = new Map<number, { readonly key: number }>();
       let top = base;
       for (const { isSet, rise, back } of all) {
-        top += isSet && isRising ? rise + 1 : rise;
-        const key = isSet && isRising ? top : back === 90 ? (map.first()?.key ?? top) : top - back;
+        top += isSet && isAscending ? rise + 1 : rise;
+        const key = isSet && isAscending ? top : back === 90 ? (map.first()?.key ?? top) : top - back;
         assert.is(map.get(key), model.get(key));
         const entry = { key };
         for (const target of [map, model]) {
@@ -55,7 +55,7 @@ test("SortedIntMap behaves like a Map, and iterates in order when keys are added
         assert.is(map.first(), map.values().next().value);
       }
       const sorted = (entries: Iterable<{ readonly key: number }>) => [...entries].sort((a, b) => a.key - b.key);
-      assert.equal(isRising ? [...map.values()] : sorted(map.values()), sorted(model.values()));
+      assert.equal(isAscending ? [...map.values()] : sorted(map.values()), sorted(model.values()));
     }),
   );
 });

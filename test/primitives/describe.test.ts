@@ -25,7 +25,7 @@ test("describe() shows primitives by value and everything else by type", () => {
     [{ constructor: { name: "x" } }, "an object"],
     [{ constructor: Object.defineProperty(() => 1, "name", { value: "a\u001b[2J" }) }, "an object"],
   ];
-  for (const [value, shown] of cases) assert.is(describe(value), shown);
+  for (const [value, expected] of cases) assert.is(describe(value), expected);
 });
 
 test("quote() truncates long strings and escapes control characters", () => {

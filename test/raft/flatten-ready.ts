@@ -7,27 +7,27 @@ import {
   type Ready,
 } from "../../src/raft/core/message.ts";
 
-/** A `Ready` flattened for a node with synchronous storage: write, send `messages`, apply, then step `own`. */
+/** A `Ready` flattened for a node with synchronous storage: write, send `messages`, apply, then step `selfMessages`. */
 export interface FlatReady extends Ready {
   readonly snapshot: Snapshot | undefined;
   readonly committedEntries: readonly Entry[];
   /** Messages that the node sends to itself. */
-  readonly own: readonly Message[];
+  readonly selfMessages: readonly Message[];
 }
 
 /** Flattens the append and apply requests in `ready`. */
 export function flattenReady(ready: Ready): FlatReady {
   const requests = ready.messages.filter(({ to }) => isLocalThread(to));
   const responses = requests.flatMap((request) => request.responses);
-  const isOwn = ({ to }: Message): boolean => to === requests[0]?.from;
+  const isToSelf = ({ to }: Message): boolean => to === requests[0]?.from;
   return {
     ...ready,
     snapshot: requests.find(({ to }) => to === LOCAL_APPEND_THREAD)?.snapshot,
     committedEntries: requests.find(({ to }) => to === LOCAL_APPLY_THREAD)?.entries ?? [],
     messages: [
       ...ready.messages.filter(({ to }) => !isLocalThread(to)),
-      ...responses.filter((message) => !isOwn(message)),
+      ...responses.filter((message) => !isToSelf(message)),
     ],
-    own: responses.filter(isOwn),
+    selfMessages: responses.filter(isToSelf),
   };
 }

@@ -62,10 +62,13 @@ export class MemoryStorage implements Storage {
   append(entries: readonly Entry[]): void {
     const first = entries[0];
     if (first === undefined) return;
-    const keep = first.index - this.firstIndex();
-    assert(keep >= 0 && keep <= this.#entries.length, `Entry ${first.index} does not follow ${this.lastIndex()}`);
+    const retainedCount = first.index - this.firstIndex();
+    assert(
+      retainedCount >= 0 && retainedCount <= this.#entries.length,
+      `Entry ${first.index} does not follow ${this.lastIndex()}`,
+    );
     // Setting `length` is O(n), even when it doesn't change.
-    if (keep < this.#entries.length) this.#entries.length = keep;
+    if (retainedCount < this.#entries.length) this.#entries.length = retainedCount;
     for (const entry of entries) this.#entries.push(entry);
   }
 

@@ -127,9 +127,9 @@ function run(...command: string[]): string {
   return execFileSync("sh", ["-c", '"$@" 2>&1', "sh", ...command], { cwd: project, env, encoding: "utf8" });
 }
 
-async function serve(directory: string, variables: Readonly<Record<string, string>>) {
+async function serve(directory: string, extraEnv: Readonly<Record<string, string>>) {
   const port = await freePort();
-  const env = { ...process.env, HOSTNAME: "127.0.0.1", PORT: String(port), ...variables };
+  const env = { ...process.env, HOSTNAME: "127.0.0.1", PORT: String(port), ...extraEnv };
   const server = new LiveProcess(spawn(process.execPath, [join(directory, "server.js")], { env }));
   await server.line(/Ready in/);
   const url = `http://127.0.0.1:${port}`;

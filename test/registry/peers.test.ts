@@ -39,7 +39,7 @@ const nest = ["@nestjs/schedule@12", "@nestjs/core@12", "@nestjs/common@12", "re
 const serversMissing = findProgram("redis-server") === undefined ? "redis-server is not installed" : postgresMissing;
 let redis: ChildProcess | undefined;
 let postgres: PostgresServer | undefined;
-let variables: NodeJS.ProcessEnv = process.env;
+let exampleEnv: NodeJS.ProcessEnv = process.env;
 
 test("the other schedulers install", () => {
   mkdirSync(directory);
@@ -77,9 +77,9 @@ for (const [page, times, data] of [
   test(`the ${page} example behaves the same before and after migrating`, async () => {
     for (const heading of ["Before", "After"]) {
       const code = exampleOf(page, heading);
-      const soon = times.reduce((text, [long, short]) => text.replace(long, short), code);
-      assert.is.not(soon, code, "the example must contain the times being replaced");
-      const example = runExample(page, heading, soon);
+      const shortened = times.reduce((text, [long, short]) => text.replace(long, short), code);
+      assert.is.not(shortened, code, "the example must contain the times being replaced");
+      const example = runExample(page, heading, shortened);
       assert.equal(JSON.parse(await example.line(/"data"/)).data, data, heading);
       await example.kill();
     }
@@ -100,7 +100,7 @@ if (serversMissing === undefined) {
     redis = spawn("redis-server", ["--port", String(port), ...options], { stdio: "ignore" });
     postgres = await PostgresServer.start("fsync=off");
     await until(() => isListening(port), "Redis");
-    variables = { ...process.env, REDIS_PORT: String(port), POSTGRES_URL: postgres.url };
+    exampleEnv = { ...process.env, REDIS_PORT: String(port), POSTGRES_URL: postgres.url };
   });
   for (const name of queues) {
     test(`${name} and Kron behave the same`, () => compare(name));
@@ -146,7 +146,7 @@ async function compare(scheduler: string): Promise<void> {
   const [name = ""] = scheduler.split("@");
   const { stdout } = await promisify(execFile)(process.execPath, ["peer-examples.mjs", name], {
     cwd: directory,
-    env: variables,
+    env: exampleEnv,
   });
   const { next, ...results } = JSON.parse(stdout.split("\n").at(-1) ?? "") as ExampleResults;
   const kronResults = await runInKron();
@@ -156,8 +156,8 @@ async function compare(scheduler: string): Promise<void> {
 }
 
 /** Asserts that two lists of due times agree where they overlap. Ignores times that have passed since they were computed. */
-function assertSameTimes(one: readonly number[], other: readonly number[]): void {
-  const [left = [], right = []] = [one, other].map((times) => times.filter((atMs) => atMs > Date.now()));
+function assertSameTimes(peerTimes: readonly number[], kronTimes: readonly number[]): void {
+  const [left = [], right = []] = [peerTimes, kronTimes].map((times) => times.filter((atMs) => atMs > Date.now()));
   const count = Math.min(left.length, right.length);
   assert.ok(count > 0, "both lists must have future times");
   assert.equal(left.slice(0, count), right.slice(0, count));
@@ -208,13 +208,13 @@ function exampleOf(page: string, heading: string): string {
 function runExample(page: string, part: string, code: string): LiveProcess {
   const file = `${page}-${part}.${code.includes("require(") ? "cjs" : "mjs"}`;
   writeFileSync(join(directory, file), code);
-  const env = { ...variables, KRON_HOME: join(directory, `data-${page}`) };
+  const env = { ...exampleEnv, KRON_HOME: join(directory, `data-${page}`) };
   return new LiveProcess(spawn(process.execPath, ["--import", "./migrate-app.mjs", file], { cwd: directory, env }));
 }
 
 /** The examples' 20-minute delay, however it's spelled, is shortened to this. */
 const waitMs = 12_000;
-const waits = [
+const delayReplacements = [
   ["20 * 60_000", "12_000"],
   ["20 * 60", "12"],
   ["20 minutes", "12 seconds"],
@@ -227,10 +227,10 @@ async function compareExample(scheduler: string): Promise<void> {
   const results = await Promise.all(
     ["Before", "After"].map(async (heading) => {
       const [start = "", request = ""] = exampleOf(name, heading).split("// In a request:\n");
-      const soon = waits.reduce((text, [long, short]) => text.replace(long, short), request);
-      assert.is.not(soon, request, "the example must schedule a delayed job");
+      const shortened = delayReplacements.reduce((text, [long, short]) => text.replace(long, short), request);
+      assert.is.not(shortened, request, "the example must schedule a delayed job");
       const startedAtMs = Date.now();
-      const first = runExample(name, `${heading}-first`, `${start}${soon}console.log("Answered");`);
+      const first = runExample(name, `${heading}-first`, `${start}${shortened}console.log("Answered");`);
       const ada = JSON.parse(await first.line(/"ada"/));
       await first.line(/^Answered$/); // The delayed job exists by now. The first job may have run earlier.
       await first.kill();

@@ -47,7 +47,7 @@ test("canRun() is true for a timer with a callback, but not for a later timer th
 test("start() fails the attempt if there is no callback", () => {
   const { runner } = createRunner();
   const results: AttemptResult[] = [];
-  runner.start(spec, (end) => results.push(end));
+  runner.start(spec, (result) => results.push(result));
   assert.is(results.length, 1);
   assert.is(results[0]?.kind, "failed");
 });
@@ -57,10 +57,10 @@ test("the context throws a hint when a payload field or a snake_case name is rea
   const results: AttemptResult[] = [];
   for (const name of ["a", "run_id", "b", "then", "toString", "no_such"]) {
     runner.register(3, (context) => typeof (context as unknown as Record<string, unknown>)[name]);
-    runner.start(spec, (end) => results.push(end));
+    runner.start(spec, (result) => results.push(result));
   }
-  const outcomes = results.map((end) =>
-    end.kind === "failed" ? (end.error as KronError).hint : "result" in end && end.result,
+  const outcomes = results.map((result) =>
+    result.kind === "failed" ? (result.error as KronError).hint : "result" in result && result.result,
   );
   assert.equal(outcomes, [
     ...["Use async ({ payload }) => { … payload.a … }", "Did you mean runId?"],
@@ -95,7 +95,14 @@ test("a context can be spread, extended and frozen like a plain object", () => {
     runner.register(3, (context) => seen.push(wrap(context)));
     runner.start(spec, () => undefined).abort(new Error("Stop"));
     assert.equal(
-      seen.map((one) => [one.database, one.payload, one.idempotencyKey, one.runId, one.dueAt, one.signal.aborted]),
+      seen.map((context) => [
+        context.database,
+        context.payload,
+        context.idempotencyKey,
+        context.runId,
+        context.dueAt,
+        context.signal.aborted,
+      ]),
       [["shop", { a: [1] }, "t:1", "run_1", new Date(1_001), true]],
       String(wrap),
     );
@@ -145,7 +152,7 @@ test("the context's payload is a frozen copy that's created once", () => {
     assert.is(context.log, context.log);
   });
   const results: AttemptResult[] = [];
-  runner.start(spec, (end) => results.push(end));
+  runner.start(spec, (result) => results.push(result));
   assert.is(results[0]?.kind, "succeeded");
 });
 

@@ -14,7 +14,7 @@ const maxBytes = 64 * 1024;
 const rig = createTargetRig(maxBytes);
 const { runner, reaper } = createCommandRunner(rig);
 const timedOut = new KronError("KRON_RUN_TIMEOUT", "Took too long");
-let runs = 0;
+let runCount = 0;
 
 test.after(async () => {
   await runner.close();
@@ -23,15 +23,15 @@ test.after(async () => {
 });
 
 /** Starts a shell command. Returns helpers that wait for a line of output, and parse the number printed after a label. */
-function startShell(text: string) {
-  runs += 1;
-  const runId = `run_${runs}`;
-  const started = start(runner, specOf({ command: text, shell: true }, { runId }));
+function startShell(command: string) {
+  runCount += 1;
+  const runId = `run_${runCount}`;
+  const started = start(runner, specOf({ command: command, shell: true }, { runId }));
   const lines = (): string[] => (rig.printed(runId) ?? "").split("\n");
   return {
     ...started,
     runId,
-    said: (line: string) => until(() => lines().includes(line), `the command prints ${line}`),
+    waitForLine: (line: string) => until(() => lines().includes(line), `the command prints ${line}`),
     number: (name: string) =>
       Number(
         lines()
@@ -42,7 +42,7 @@ function startShell(text: string) {
 }
 
 test("abort() sends SIGTERM, and the attempt fails with the abort reason", async () => {
-  const { handle, end, said: waitForLine } = startShell("echo up; exec sleep 300");
+  const { handle, end, waitForLine } = startShell("echo up; exec sleep 300");
   await waitForLine("up");
   handle.abort(timedOut);
   const { code, message, details, ending } = failureOf(await end);
@@ -54,11 +54,11 @@ test("abort() sends SIGTERM, and the attempt fails with the abort reason", async
 
 test("a command can clean up after SIGTERM, and then succeed or fail", async () => {
   const succeeding = startShell("trap 'echo cleaned; exit 0' TERM; echo up; while :; do sleep 0.02; done");
-  await succeeding.said("up");
+  await succeeding.waitForLine("up");
   succeeding.handle.abort(timedOut);
   assert.is(resultOf(await succeeding.end).stdout, "up\ncleaned\n");
   const failing = startShell("trap 'exit 5' TERM; echo up; while :; do sleep 0.02; done");
-  await failing.said("up");
+  await failing.waitForLine("up");
   failing.handle.abort(timedOut);
   const { details, ending } = failureOf(await failing.end);
   assert.is(details.exitCode, 5);
@@ -66,7 +66,7 @@ test("a command can clean up after SIGTERM, and then succeed or fail", async () 
 });
 
 test("terminate() kills a command that ignores SIGTERM", async () => {
-  const { handle, end, said: waitForLine } = startShell("trap '' TERM; echo up; while :; do sleep 1; done");
+  const { handle, end, waitForLine } = startShell("trap '' TERM; echo up; while :; do sleep 1; done");
   await waitForLine("up");
   handle.abort(timedOut);
   handle.terminate?.();
@@ -77,7 +77,7 @@ test("terminate() kills a command that ignores SIGTERM", async () => {
 });
 
 test("abort() also terminates grandchildren in the process group", async () => {
-  const { handle, end, said: waitForLine, number } = startShell("sleep 300 & echo grandchild $!; echo up; wait");
+  const { handle, end, waitForLine, number } = startShell("sleep 300 & echo grandchild $!; echo up; wait");
   await waitForLine("up");
   const grandchild = number("grandchild");
   assert.ok(isAlive(grandchild));
@@ -87,12 +87,9 @@ test("abort() also terminates grandchildren in the process group", async () => {
 });
 
 test("a grandchild that ignores SIGTERM doesn't outlive the command", async () => {
-  const {
-    handle,
-    end,
-    said: waitForLine,
-    number,
-  } = startShell("(trap '' TERM; exec sleep 300) & echo grandchild $!; echo up; wait");
+  const { handle, end, waitForLine, number } = startShell(
+    "(trap '' TERM; exec sleep 300) & echo grandchild $!; echo up; wait",
+  );
   await waitForLine("up");
   handle.abort(timedOut);
   await end;
@@ -149,25 +146,27 @@ test("only the owner can access log files", () => {
 });
 
 test("close() kills running commands and waits for them to exit", async () => {
-  const { runner: another, reaper: itsReaper } = createCommandRunner(rig);
-  const order = specOf({ command: "trap '' TERM; while :; do sleep 1; done", shell: true });
-  const ends = [1, 2, 3].map((run) => start(another, { ...order, target: order.target, runId: `run_c${run}` }).end);
-  await another.close();
-  for (const end of ends) assert.is(failureOf(await end).ending, "process-killed");
-  itsReaper.close();
+  const { runner: otherRunner, reaper: otherReaper } = createCommandRunner(rig);
+  const spec = specOf({ command: "trap '' TERM; while :; do sleep 1; done", shell: true });
+  const results = [1, 2, 3].map(
+    (run) => start(otherRunner, { ...spec, target: spec.target, runId: `run_c${run}` }).end,
+  );
+  await otherRunner.close();
+  for (const end of results) assert.is(failureOf(await end).ending, "process-killed");
+  otherReaper.close();
 });
 
 test.skipRest(existsSync("/dev/full") ? undefined : "this system has no /dev/full");
 
 test("a full disk loses only output, and is reported once", async () => {
-  const warned = rig.warnings.length;
+  const warningCount = rig.warnings.length;
   const full = createCommandRunner({ ...rig, output: { fileFor: () => ({ path: "/dev/full", maxBytes }) } });
   for (const attempt of [1, 2]) {
     const { end } = start(full.runner, specOf({ command: ["echo", "hello"] }, { attempt }));
     assert.is(resultOf(await end).stdout, "hello\n");
   }
   full.reaper.close();
-  assert.equal(rig.warnings.slice(warned), ["Cannot write command output, so it's being dropped"]);
+  assert.equal(rig.warnings.slice(warningCount), ["Cannot write command output, so it's being dropped"]);
 });
 
 test.run();

@@ -12,7 +12,7 @@ import { createCommandRunner, createTargetRig, failureOf, resultOf, specOf, star
 const test = suite("command runner");
 const rig = createTargetRig();
 const { runner, reaper } = createCommandRunner(rig);
-let runs = 0;
+let runCount = 0;
 
 test.after(async () => {
   await runner.close();
@@ -21,14 +21,14 @@ test.after(async () => {
 });
 
 /** Runs a command under a new run ID. `printed()` returns its log. */
-async function run(options: object, more: Partial<AttemptSpec> = {}) {
-  runs += 1;
-  const runId = `run_${runs}`;
-  const end = await start(runner, specOf(options, { runId, ...more })).end;
+async function run(options: object, overrides: Partial<AttemptSpec> = {}) {
+  runCount += 1;
+  const runId = `run_${runCount}`;
+  const end = await start(runner, specOf(options, { runId, ...overrides })).end;
   return { end, printed: () => rig.printed(runId), runId };
 }
 
-const shell = (text: string, more: object = {}) => ({ command: text, shell: true, ...more });
+const shell = (text: string, overrides: object = {}) => ({ command: text, shell: true, ...overrides });
 const reference = (name: string) => `\${env:${name}}`;
 const script = (text: string) => ({ command: [process.execPath, "-e", text] });
 
@@ -65,7 +65,7 @@ test("the failure message quotes the reason, not a stack frame or the Node.js ve
 });
 
 test("a failure names the program, but not its command line", async () => {
-  const named = async (options: object) => failureOf((await run(options)).end).message;
+  const failureMessage = async (options: object) => failureOf((await run(options)).end).message;
   const text = "PASS='a hunter2' false -phunter2";
   for (const options of [
     { command: ["false", "-c", "hunter2"] },
@@ -74,7 +74,7 @@ test("a failure names the program, but not its command line", async () => {
     shell(text, { cwd: "/nowhere" }),
     { command: [text] },
   ]) {
-    const message = await named(options);
+    const message = await failureMessage(options);
     assert.match(message, '"false"');
     assert.not.match(message, "hunter2");
   }
@@ -92,9 +92,9 @@ test("an external signal fails the attempt and is reported", async () => {
   assert.equal(killed.details, { exitCode: null, signal: "SIGKILL", stderr: "" });
   assert.match(killed.hint, /out of memory/);
   assert.is(killed.ending, undefined);
-  const ended = failureOf((await run(shell("kill -TERM $$"))).end);
-  assert.is(ended.details.signal, "SIGTERM");
-  assert.is(ended.ending, undefined);
+  const terminated = failureOf((await run(shell("kill -TERM $$"))).end);
+  assert.is(terminated.details.signal, "SIGTERM");
+  assert.is(terminated.ending, undefined);
 });
 
 test("a missing program is named in the failure", async () => {
@@ -104,8 +104,8 @@ test("a missing program is named in the failure", async () => {
   assert.match(message, /"no-such-program-anywhere"/);
   assert.is(details.cause, "ENOENT");
   assert.is(printed(), undefined);
-  const whole = failureOf((await run({ command: ["pg_dump --file x.sql"] })).end);
-  assert.match(whole.hint, /shell: true/);
+  const unsplit = failureOf((await run({ command: ["pg_dump --file x.sql"] })).end);
+  assert.match(unsplit.hint, /shell: true/);
 });
 
 test("a file that isn't executable is named in the failure", async () => {
@@ -195,13 +195,13 @@ test("a reference to an unset variable or a Kron secret fails before the command
 });
 
 test("writes string and byte payloads to stdin as is, and other payloads as a line of JSON", async () => {
-  const read = { command: ["cat"] };
-  assert.is(resultOf((await run(read)).end).stdout, "");
-  assert.is(resultOf((await run(read, { payload: "no line end" })).end).stdout, "no line end");
-  assert.is(resultOf((await run(read, { payload: Buffer.from([65, 0, 66]) })).end).stdout, "A\u0000B");
+  const cat = { command: ["cat"] };
+  assert.is(resultOf((await run(cat)).end).stdout, "");
+  assert.is(resultOf((await run(cat, { payload: "no line end" })).end).stdout, "no line end");
+  assert.is(resultOf((await run(cat, { payload: Buffer.from([65, 0, 66]) })).end).stdout, "A\u0000B");
   const payload = { a: [1, "ü"], big: 2n ** 60n, bytes: Buffer.from("hi") };
   assert.is(
-    resultOf((await run(read, { payload })).end).stdout,
+    resultOf((await run(cat, { payload })).end).stdout,
     '{"a":[1,"ü"],"big":"1152921504606846976","bytes":"aGk="}\n',
   );
 });
@@ -238,8 +238,8 @@ test("long output is truncated to its tail, with a count of the dropped bytes", 
 });
 
 test("failure details fit in the journal whatever the output", async () => {
-  for (const letter of ["x", "ä", "\\u00ff"]) {
-    const text = `process.stderr.write(Buffer.from("${letter}".repeat(9000), "latin1")); process.exitCode = 2`;
+  for (const character of ["x", "ä", "\\u00ff"]) {
+    const text = `process.stderr.write(Buffer.from("${character}".repeat(9000), "latin1")); process.exitCode = 2`;
     const { details } = failureOf((await run(script(text))).end);
     assert.is(details.exitCode, 2);
     assert.ok(String(details.stderr).length >= 512);

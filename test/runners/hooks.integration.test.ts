@@ -18,12 +18,12 @@ async function send(rule: NotifyOptions, onStart?: (handle: AttemptHandle) => vo
   const definition = decodeDefinition(parseNotify([rule])[0]?.[0]);
   const spec = { ...definition, payload: notification, idempotencyKey: "key" } as unknown as AttemptSpec;
   const runner = new HookRunner();
-  const end = await new Promise<AttemptResult>((resolve) => {
+  const result = await new Promise<AttemptResult>((resolve) => {
     const handle = runner.start(spec, resolve);
     onStart?.(handle);
   });
   await runner.close();
-  return end;
+  return result;
 }
 
 test("detects Slack, Discord and Teams from the webhook's host", () => {
@@ -104,10 +104,10 @@ test("a failure never includes the URL or the response body", async () => {
 test("sends heartbeats in order, using the healthchecks.io and Sentry Crons protocols", async () => {
   const hook = await HookServer.start();
   const heartbeats = new Heartbeats(new VirtualClock("2026-01-01T00:00:00Z"), quiet);
-  for (const [at, url] of [`${hook.url}/?create=1`, `${hook.url}/api/7/cron/import/key/`].entries()) {
+  for (const [index, url] of [`${hook.url}/?create=1`, `${hook.url}/api/7/cron/import/key/`].entries()) {
     for (const step of ["start", "success", "failure"] as const)
       heartbeats.send({ url, step, timerId: "t", runKey: "one" });
-    await hook.waitForCalls(3 * at + 3);
+    await hook.waitForCalls(3 * index + 3);
   }
   await heartbeats.close();
   const [uuid = "none"] =

@@ -14,17 +14,17 @@ const test = suite("HTTP runner");
 const variables: Record<string, string> = {};
 const runner = new HttpRunner({ environment: () => variables });
 let server: TestServer;
-let other: TestServer;
+let otherServer: TestServer;
 
 test.before(async () => {
   server = await startTestServer();
-  other = await startTestServer();
+  otherServer = await startTestServer();
 });
 
 test.after(async () => {
   await runner.close();
   await server.close();
-  await other.close();
+  await otherServer.close();
 });
 
 const reference = (name: string) => `\${env:${name}}`;
@@ -39,8 +39,8 @@ function startRequest(path: string, more: object = {}, spec: Partial<AttemptSpec
   return start(runner, specOf({ http: { url, ...more } }, spec));
 }
 
-function last(of = server) {
-  const arrived = of.received.at(-1);
+function lastRequest(source = server) {
+  const arrived = source.received.at(-1);
   if (arrived === undefined) throw new Error("The server received no request");
   return arrived;
 }
@@ -63,7 +63,7 @@ test("a GET identifies its run in headers, and the response becomes the result",
       body: "hällo",
     },
   );
-  const { method, url, headers: sent, body } = last();
+  const { method, url, headers: sent, body } = lastRequest();
   assert.equal([method, url, body], ["GET", "/plain?q=1", ""]);
   assert.is(sent["x-kron-timer"], "t%C3%A4glich%205%25");
   assert.is(sent["x-kron-run"], "run_1");
@@ -74,29 +74,29 @@ test("a GET identifies its run in headers, and the response becomes the result",
 
 test("a POST sends the target's body, or else the payload as JSON", async () => {
   await send("/post", { method: "POST" }, { payload: { a: 1n } });
-  assert.is(last().body, '{"a":"1"}');
-  assert.is(last().headers["content-type"], "application/json");
-  assert.is(last().headers["content-length"], "9");
+  assert.is(lastRequest().body, '{"a":"1"}');
+  assert.is(lastRequest().headers["content-type"], "application/json");
+  assert.is(lastRequest().headers["content-length"], "9");
   await send("/post", { body: "täxt" }, { payload: { a: 1 } });
-  assert.equal([last().method, Buffer.from(last().body, "latin1").toString()], ["POST", "täxt"]);
-  assert.is(last().headers["content-type"], "text/plain; charset=utf-8");
+  assert.equal([lastRequest().method, Buffer.from(lastRequest().body, "latin1").toString()], ["POST", "täxt"]);
+  assert.is(lastRequest().headers["content-type"], "text/plain; charset=utf-8");
   await send(
     "/post",
     { method: "PUT", headers: { "Content-Type": "application/x-own" } },
     { payload: Buffer.from([1, 2]) },
   );
-  assert.equal([last().method, last().body], ["PUT", "\u0001\u0002"]);
-  assert.is(last().headers["content-type"], "application/x-own");
+  assert.equal([lastRequest().method, lastRequest().body], ["PUT", "\u0001\u0002"]);
+  assert.is(lastRequest().headers["content-type"], "application/x-own");
   await send("/post", { method: "DELETE" });
-  assert.equal([last().method, last().body], ["DELETE", ""]);
+  assert.equal([lastRequest().method, lastRequest().body], ["DELETE", ""]);
 });
 
 test("headers can reference environment variables, which must be set", async () => {
   variables.API_TOKEN = "s3cret";
   const headers = { authorization: `Bearer ${reference("API_TOKEN")}`, "idempotency-key": "own" };
   resultOf(await send("/auth", { headers }));
-  assert.is(last().headers.authorization, "Bearer s3cret");
-  assert.is(last().headers["idempotency-key"], "own");
+  assert.is(lastRequest().headers.authorization, "Bearer s3cret");
+  assert.is(lastRequest().headers["idempotency-key"], "own");
   const before = server.received.length;
   const { code, message } = failureOf(await send("/auth", { headers: { "x-key": reference("NOT_THERE") } }));
   assert.is(code, "KRON_OPTION_INVALID");
@@ -228,8 +228,12 @@ test("follows redirects like fetch", async () => {
     server.on("/from", (_request, response) => response.writeHead(status, { location: "to?x" }).end("ignored"));
     const more = method === "HEAD" ? { method } : { method, body: "data" };
     assert.is(resultOf(await send("/from", more)).status, 200);
-    assert.equal([last().method, last().url, last().body], [nextMethod, "/to?x", nextBody], `${status} ${method}`);
-    assert.is(last().headers["content-type"], nextBody === "" ? undefined : "text/plain; charset=utf-8");
+    assert.equal(
+      [lastRequest().method, lastRequest().url, lastRequest().body],
+      [nextMethod, "/to?x", nextBody],
+      `${status} ${method}`,
+    );
+    assert.is(lastRequest().headers["content-type"], nextBody === "" ? undefined : "text/plain; charset=utf-8");
   }
 });
 
@@ -243,16 +247,16 @@ test("a redirect to another origin drops the timer's headers, except those that 
     "content-type": "text/csv",
     host: "h",
   };
-  server.on("/away", (_request, response) => response.writeHead(307, { location: `${other.url}/there` }).end());
+  server.on("/away", (_request, response) => response.writeHead(307, { location: `${otherServer.url}/there` }).end());
   resultOf(await send("/away", { headers }));
-  assert.is(last().headers["x-api-key"], "s3cret");
-  const away = last(other).headers;
-  assert.equal([away.authorization, away.cookie, away["x-api-key"]], [undefined, undefined, undefined]);
-  assert.equal([away["x-plain"], away["content-type"]], [undefined, "text/csv"]);
-  assert.is(away.host, other.url.slice("http://".length));
+  assert.is(lastRequest().headers["x-api-key"], "s3cret");
+  const forwarded = lastRequest(otherServer).headers;
+  assert.equal([forwarded.authorization, forwarded.cookie, forwarded["x-api-key"]], [undefined, undefined, undefined]);
+  assert.equal([forwarded["x-plain"], forwarded["content-type"]], [undefined, "text/csv"]);
+  assert.is(forwarded.host, otherServer.url.slice("http://".length));
   server.on("/within", (_request, response) => response.writeHead(307, { location: "/there" }).end());
   resultOf(await send("/within", { headers }));
-  assert.is(last().headers["x-api-key"], "s3cret");
+  assert.is(lastRequest().headers["x-api-key"], "s3cret");
 });
 
 test("fails on a redirect loop or an invalid location", async () => {
@@ -289,11 +293,11 @@ test("retries an idempotent request if the server resets a keep-alive connection
 test("reports the cause of a network failure", async () => {
   const gone = await startTestServer();
   await gone.close();
-  const refused = failureOf(await send(`${gone.url}/x`));
-  assert.is(refused.code, "KRON_HTTP_FAILED");
-  assert.is(refused.message, `GET ${gone.url}/x failed: ECONNREFUSED`);
-  assert.is(refused.details.cause, "ECONNREFUSED");
-  assert.match(refused.hint, /host and port/);
+  const failure = failureOf(await send(`${gone.url}/x`));
+  assert.is(failure.code, "KRON_HTTP_FAILED");
+  assert.is(failure.message, `GET ${gone.url}/x failed: ECONNREFUSED`);
+  assert.is(failure.details.cause, "ECONNREFUSED");
+  assert.match(failure.hint, /host and port/);
   assert.is(failureOf(await send(server.url.replace("http:", "https:"))).details.cause, "EPROTO");
   assert.match(failureOf(await send("http://[1]")).message, /invalid host or port/);
 });
@@ -337,11 +341,11 @@ test("terminate() and close() also cancel requests", async () => {
   await arrived;
   handle.terminate?.();
   assert.is(failureOf(await end).code, "KRON_STOPPED");
-  const another = new HttpRunner({ environment: () => ({}) });
+  const otherRunner = new HttpRunner({ environment: () => ({}) });
   const second = server.next("/silent");
-  const waiting = start(another, specOf({ http: `${server.url}/silent` }));
+  const waiting = start(otherRunner, specOf({ http: `${server.url}/silent` }));
   await second;
-  await another.close();
+  await otherRunner.close();
   assert.is(failureOf(await waiting.end).code, "KRON_STOPPED");
 });
 

@@ -12,9 +12,9 @@ const test = suite("lazy runner");
 const spec: AttemptSpec = specOf({ module: "./x.js" });
 
 /** Creates a lazy runner whose load the test settles. `handle` adds members to each attempt's handle. */
-function rig(handle: Partial<AttemptHandle> = {}) {
+function createRig(handle: Partial<AttemptHandle> = {}) {
   const clock = new VirtualClock();
-  const started: ((end: AttemptResult) => void)[] = [];
+  const started: ((result: AttemptResult) => void)[] = [];
   const results: AttemptResult[] = [];
   const runner: TargetRunner = {
     start: (_, done) => {
@@ -31,11 +31,11 @@ function rig(handle: Partial<AttemptHandle> = {}) {
       failed = reject;
     });
   const lazy = new LazyRunner(load, clock);
-  const start = (): AttemptHandle => lazy.start(spec, (end) => results.push(end));
+  const start = (): AttemptHandle => lazy.start(spec, (result) => results.push(result));
   return {
     clock,
-    begun: started,
-    ends: results,
+    started,
+    results,
     start,
     loaded: () => loaded(),
     failed: (error: Error) => failed(error),
@@ -43,7 +43,7 @@ function rig(handle: Partial<AttemptHandle> = {}) {
 }
 
 test("time spent loading the runner doesn't count as execution time", async () => {
-  const { clock, begun: started, start, loaded } = rig();
+  const { clock, started, start, loaded } = createRig();
   const handle = start();
   await clock.advance("1m");
   assert.is(handle.executingMs?.(), undefined);
@@ -57,7 +57,7 @@ test("time spent loading the runner doesn't count as execution time", async () =
 
 test("once loaded, the runner reports how long an attempt has been executing", async () => {
   let executingMs: number | undefined;
-  const { clock, start, loaded } = rig({ executingMs: () => executingMs });
+  const { clock, start, loaded } = createRig({ executingMs: () => executingMs });
   const handle = start();
   loaded();
   await clock.advance("3s");
@@ -67,7 +67,7 @@ test("once loaded, the runner reports how long an attempt has been executing", a
 });
 
 test("abort() fails a waiting attempt immediately, and it never starts", async () => {
-  const { clock, begun: started, ends: results, start, loaded } = rig();
+  const { clock, started, results, start, loaded } = createRig();
   start().abort(timeout);
   assert.equal(results.map(formatResult), ["failed KRON_RUN_TIMEOUT: Took too long"]);
   loaded();
@@ -76,7 +76,7 @@ test("abort() fails a waiting attempt immediately, and it never starts", async (
 });
 
 test("an attempt is interrupted by a transient load error, and fails on a permanent one", async () => {
-  const { clock, ends: results, start, failed } = rig();
+  const { clock, results, start, failed } = createRig();
   start();
   // This can happen while the app's packages are being reinstalled.
   failed(new Error("Cannot find module"));

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { ModuleTarget } from "../../src/core/model/definition.ts";
 import { toLoggedError } from "../../src/core/model/logged-error.ts";
-import { markByte } from "../../src/logs/run-log-format.ts";
+import { markerByte } from "../../src/logs/run-log-format.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { ModulePool, type PoolDeps } from "../../src/runners/module/module-pool.ts";
@@ -13,10 +13,10 @@ import { ModuleRunner, type RunnerDeps } from "../../src/runners/module/module-r
 import { systemClock, toDate } from "../../src/system/system.ts";
 
 /** A call to `log()`, `progress()` or the pool's logger. */
-export type LogEntry = readonly [what: string, ...fields: unknown[]];
+export type LogEntry = readonly [kind: string, ...fields: unknown[]];
 
 /** An attempt in progress. */
-export interface Started {
+export interface StartedAttempt {
   readonly end: Promise<AttemptResult>;
   readonly handle: AttemptHandle;
   readonly runId: string;
@@ -39,18 +39,18 @@ export class ModuleFiles {
   #count = 0;
 
   /** Writes a file and returns its name. */
-  write(name: string, text: string): string {
+  write(name: string, content: string): string {
     const path = join(this.directory, name);
     mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, text);
+    writeFileSync(path, content);
     return name;
   }
 
   /**
-   * Writes a module that returns "charged", then runs `afterwards` from a leftover timer. The returned function blocks this thread until
+   * Writes a module that returns "charged", then runs `crashCode` from a leftover timer. The returned function blocks this thread until
    * that's about to happen, like an app that's too busy to read the result in time. Call it once the module has logged "charging".
    */
-  writeLateCrash(name: string, afterwards: string): () => void {
+  writeLateCrash(name: string, crashCode: string): () => void {
     const [gate, mark] = [join(this.directory, `${name}.gate`), join(this.directory, `${name}.mark`)];
     this.write(
       name,
@@ -58,7 +58,7 @@ export class ModuleFiles {
        export default ({ log }) => {
          log.info("charging");
          while (!existsSync(${JSON.stringify(gate)}));
-         setTimeout(() => { writeFileSync(${JSON.stringify(mark)}, ""); ${afterwards}; }, 0);
+         setTimeout(() => { writeFileSync(${JSON.stringify(mark)}, ""); ${crashCode}; }, 0);
          for (const end = performance.now() + 2; performance.now() < end; );
          return "charged";
        };`,
@@ -75,7 +75,7 @@ export class ModuleFiles {
     if (!existsSync(path)) return "";
     // Leave out Kron's marker lines.
     const lines = readFileSync(path, "utf8").split("\n");
-    return lines.filter((line) => line.charCodeAt(0) !== markByte).join("\n");
+    return lines.filter((line) => line.charCodeAt(0) !== markerByte).join("\n");
   }
 
   deps(options: Partial<RigDeps> = {}): RigDeps {
@@ -148,19 +148,19 @@ export class ModuleFiles {
 
   record(...logged: LogEntry): void {
     this.logged.push(logged);
-    for (const listen of this.#listeners) listen();
+    for (const listener of this.#listeners) listener();
   }
 
-  /** Resolves once a logged entry contains `text`. Relies on the test's timeout. */
-  waitForLog(text: string): Promise<void> {
+  /** Resolves once a logged entry contains `content`. Relies on the test's timeout. */
+  waitForLog(content: string): Promise<void> {
     return new Promise((resolve) => {
-      const listen = (): void => {
-        if (!JSON.stringify(this.logged).includes(text)) return;
-        this.#listeners.delete(listen);
+      const listener = (): void => {
+        if (!JSON.stringify(this.logged).includes(content)) return;
+        this.#listeners.delete(listener);
         resolve();
       };
-      this.#listeners.add(listen);
-      listen();
+      this.#listeners.add(listener);
+      listener();
     });
   }
 
@@ -174,14 +174,14 @@ export class ModuleFiles {
 }
 
 /** Starts an attempt, and returns its handle and a promise for its result. */
-export function startAttempt(runner: TargetRunner, spec: AttemptSpec): Started {
+export function startAttempt(runner: TargetRunner, spec: AttemptSpec): StartedAttempt {
   let handle: AttemptHandle | undefined;
   const end = new Promise<AttemptResult>((resolve, reject) => {
     let count = 0;
-    handle = runner.start(spec, (it) => {
+    handle = runner.start(spec, (result) => {
       count += 1;
       if (count > 1) reject(new Error("The attempt finished twice"));
-      resolve(it);
+      resolve(result);
     });
   });
   return { end, handle: handle as AttemptHandle, runId: spec.runId };

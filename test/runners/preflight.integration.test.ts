@@ -11,9 +11,9 @@ const test = suite("target preflight checks");
 test("reports a missing directory or program when that can be determined in advance", () => {
   const cwd = scratchDirectory();
   writeFileSync(join(cwd, "run.sh"), "");
-  const missing = (argv: string[], more: Partial<CommandTarget> = {}, searchPath: string | undefined = cwd) =>
+  const missing = (argv: string[], overrides: Partial<CommandTarget> = {}, searchPath: string | undefined = cwd) =>
     findMissingDependency(
-      { kind: "command", command: argv, cwd, env: {}, shell: false, ...more },
+      { kind: "command", command: argv, cwd, env: {}, shell: false, ...overrides },
       { baseDir: cwd, searchPath },
     );
   const none = join(cwd, "none");

@@ -147,10 +147,10 @@ test("requests beyond the connection limit also fail when the proxy denies the t
 });
 
 test("close() drops the connection to an unresponsive proxy", async () => {
-  const end = request("https://hangs.invalid/");
+  const result = request("https://hangs.invalid/");
   await until(() => seen.length === 1, "the proxy has the request");
   await runner.close();
-  assert.is(failureOf(await end).code, "KRON_STOPPED");
+  assert.is(failureOf(await result).code, "KRON_STOPPED");
   await until(() => tunnels.at(-1)?.readableEnded, "the connection is closed");
 });
 

@@ -23,7 +23,7 @@ export interface TargetRig {
 }
 
 /** An attempt in progress, and a promise for its result. */
-export interface Started {
+export interface StartedAttempt {
   readonly handle: AttemptHandle;
   readonly end: Promise<AttemptResult>;
 }
@@ -35,13 +35,13 @@ const markerLines = /\n?\p{Cc}\{"[^\n]*\}\n/gu;
 export function createTargetRig(maxBytes = 1024 * 1024): TargetRig {
   const directory = mkdtempSync(join(tmpdir(), "kron-run-"));
   const warnings: string[] = [];
-  const silent = (): void => undefined;
+  const noop = (): void => undefined;
   const pathOf = (runId: string) => join(directory, "logs", "runs", "t", `${runId}.log`);
   return {
     directory,
     warnings,
     variables: {},
-    logger: { debug: silent, info: silent, error: silent, warn: (_fields, message) => warnings.push(message) },
+    logger: { debug: noop, info: noop, error: noop, warn: (_fields, message) => warnings.push(message) },
     output: { fileFor: (_timerId, runId) => ({ path: pathOf(runId), maxBytes }) },
     printed(runId = "run_1") {
       try {
@@ -70,7 +70,7 @@ export function createCommandRunner(rig: TargetRig): { readonly runner: CommandR
 }
 
 /** Builds an `AttemptSpec` from a timer's target options. */
-export function specOf(options: object, more: Partial<AttemptSpec> = {}): AttemptSpec {
+export function specOf(options: object, overrides: Partial<AttemptSpec> = {}): AttemptSpec {
   return {
     timerIndex: 0,
     timerId: "t",
@@ -87,12 +87,12 @@ export function specOf(options: object, more: Partial<AttemptSpec> = {}): Attemp
     idempotencyKey: "t:2026-03-29T01:00:00.000Z",
     fencingToken: 7,
     target: parseTarget({ ...options }),
-    ...more,
+    ...overrides,
   };
 }
 
 /** Starts an attempt. */
-export function start(runner: TargetRunner, spec: AttemptSpec): Started {
+export function start(runner: TargetRunner, spec: AttemptSpec): StartedAttempt {
   let settle: (end: AttemptResult) => void = () => undefined;
   const end = new Promise<AttemptResult>((resolve) => {
     settle = resolve;

@@ -8,7 +8,7 @@ import { BeforeStart } from "../../src/runtime/before-start.ts";
 import { nextTurn } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 
@@ -21,11 +21,11 @@ function registrationOf(id: string, payloadBytes: number): Registration {
   return { id, definition, key: "", atMs: undefined, payload: undefined, payloadBytes, requestedAtMs: 0 };
 }
 
-const noFiles = () => Promise.reject(new Error("no files are read"));
-const unusedMethods = { execute: noFiles, register: noFiles };
+const rejectUnexpectedCall = () => Promise.reject(new Error("no files are read"));
+const unusedMethods = { execute: rejectUnexpectedCall, register: rejectUnexpectedCall };
 
 function queue(ids: readonly string[], payloadBytes: number): BeforeStart {
-  const beforeStart = new BeforeStart(noFiles);
+  const beforeStart = new BeforeStart(rejectUnexpectedCall);
   for (const id of ids) beforeStart.schedule(registrationOf(id, payloadBytes), noop);
   return beforeStart;
 }
@@ -68,8 +68,8 @@ test("retrying a change also repeats later changes to the same timer, even if th
       return { timerId: id, action: "created" } as const;
     },
   };
-  const beforeStart = new BeforeStart(noFiles);
-  for (const [at, id] of ["t", "other", "t"].entries()) beforeStart.schedule(registrationOf(id, at), noop);
+  const beforeStart = new BeforeStart(rejectUnexpectedCall);
+  for (const [index, id] of ["t", "other", "t"].entries()) beforeStart.schedule(registrationOf(id, index), noop);
   assert.is(await codeOf(() => beforeStart.applyTo(runtime)), "KRON_OUTCOME_UNKNOWN");
   await nextTurn();
   await beforeStart.applyTo(runtime);
@@ -97,7 +97,7 @@ test("keeps the calls in flight below the connection's limit", async () => {
 });
 
 test("a timer scheduled during start() is applied after the queued changes", async () => {
-  const kron = make({ dataDir: freshDirectory() });
+  const kron = createKron({ dataDir: freshDirectory() });
   await kron.schedule("t", { every: "1h" }, noop);
   let later: Promise<unknown> | undefined;
   kron.once("timer", () => {
@@ -110,7 +110,7 @@ test("a timer scheduled during start() is applied after the queued changes", asy
 });
 
 test("a timer that's cancelled and rescheduled during start() stays scheduled", async () => {
-  const kron = make({ dataDir: freshDirectory() });
+  const kron = createKron({ dataDir: freshDirectory() });
   await kron.schedule("t", { every: "1h" }, noop);
   let later: Promise<unknown> | undefined;
   kron.once("timer", () => {
@@ -125,7 +125,7 @@ test("a timer that's cancelled and rescheduled during start() stays scheduled", 
 
 test("reads before start() come from disk and include queued changes", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   assert.equal([await first.list(), await first.status("a")], [[], undefined]);
   assert.is(await codeOf(() => first.history("a")), "KRON_TIMER_NOT_FOUND");
   for (const id of ["a", "b", "c"]) await first.schedule(id, { every: "1h", payload: id }, noop);
@@ -135,7 +135,7 @@ test("reads before start() come from disk and include queued changes", async () 
   await done;
   await first.shutdown();
 
-  const second = make({ dataDir });
+  const second = createKron({ dataDir });
   const states = async () => (await second.list()).map(({ id, state }) => `${id} ${state}`);
   assert.equal(await states(), ["a scheduled", "b scheduled", "c scheduled"]);
   assert.equal(
@@ -148,7 +148,7 @@ test("reads before start() come from disk and include queued changes", async () 
   await second.schedule("d", { every: "1h" }, noop);
   assert.equal(await states(), ["a paused", "b cancelled", "c scheduled", "d scheduled"]);
   // Nothing is written until `start()`.
-  assert.is((await make({ dataDir }).status("a"))?.state, "scheduled");
+  assert.is((await createKron({ dataDir }).status("a"))?.state, "scheduled");
   await second.start();
   assert.equal(
     (await second.list()).map(({ id, state }) => `${id} ${state}`),
@@ -159,7 +159,7 @@ test("reads before start() come from disk and include queued changes", async () 
 
 test("a read before start() doesn't duplicate warnings from queued changes", async () => {
   const warnings: string[] = [];
-  const kron = make({ logger: { ...quiet, warn: (_fields, message) => warnings.push(message) } });
+  const kron = createKron({ logger: { ...quiet, warn: (_fields, message) => warnings.push(message) } });
   await kron.schedule("t", { at: "2020-01-01T00:00:00Z" }, noop);
   await kron.status("t");
   await kron.start();
@@ -172,7 +172,7 @@ test("a read before start() doesn't duplicate warnings from queued changes", asy
 test("closes the in-memory state only after the reads in progress have finished", async () => {
   const steps: string[] = [];
   const files = {
-    execute: noFiles,
+    execute: rejectUnexpectedCall,
     schedule: async () => ({ timerId: "t", action: "created" }) as const,
     async close() {
       steps.push("closed");
@@ -195,7 +195,7 @@ test("closes the in-memory state only after the reads in progress have finished"
 });
 
 test("changes before start() are applied in call order", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.schedule("t", { every: "1h" }, noop);
   await kron.pause("t");
   await kron.cancel("t");
@@ -206,16 +206,16 @@ test("changes before start() are applied in call order", async () => {
   await kron.schedule("paused", { every: "1h" }, noop);
   await kron.pause("paused");
   await kron.start();
-  const found = await kron.list();
+  const timers = await kron.list();
   assert.equal(
-    found.map(({ id, state }) => `${id} ${state}`),
+    timers.map(({ id, state }) => `${id} ${state}`),
     ["paused paused", "t scheduled"],
   );
   await kron.shutdown();
 });
 
 test("applies every change made before start(), even if none is awaited", async () => {
-  const kron = make();
+  const kron = createKron();
   const types: string[] = [];
   kron.on("timer", ({ type }) => types.push(type.slice("TIMER_".length)));
   const every = (hours: number) => kron.schedule("t", { every: `${hours}h` }, noop);
@@ -242,7 +242,7 @@ test("applies every change made before start(), even if none is awaited", async 
 });
 
 test("a job that's due immediately doesn't run if it was paused before start()", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.schedule("t", { after: 0 }, () => assert.unreachable("the job is paused"));
   await kron.pause("t");
   await kron.schedule("last", { after: 0 }, noop);
@@ -254,10 +254,10 @@ test("a job that's due immediately doesn't run if it was paused before start()",
 
 test("an attached instance applies its queued changes in order, before any run starts", async () => {
   const dataDir = freshDirectory();
-  const leader = make({ dataDir });
+  const leader = createKron({ dataDir });
   await leader.schedule("again", { every: "1h" }, noop);
   await leader.start();
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   await attached.cancel("again");
   await attached.schedule("again", { every: "2h" }, noop);
   await attached.schedule("once", { after: 0, command: [process.execPath, "--version"] });
@@ -273,18 +273,18 @@ test("an attached instance applies its queued changes in order, before any run s
 
 test("overdue timers don't run if they were paused or cancelled before start()", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir, clock: new VirtualClock(Date.now() - 2 * 3_600_000) });
-  const old = { every: "1h", command: [process.execPath, "--eval", ""] } as const;
-  for (const id of ["cancelled", "paused", "kept"]) await first.schedule(id, old);
+  const first = createKron({ dataDir, clock: new VirtualClock(Date.now() - 2 * 3_600_000) });
+  const options = { every: "1h", command: [process.execPath, "--eval", ""] } as const;
+  for (const id of ["cancelled", "paused", "kept"]) await first.schedule(id, options);
   await first.start();
   await first.shutdown();
 
-  const second = make({ dataDir });
+  const second = createKron({ dataDir });
   await second.cancel("cancelled");
   await second.pause("paused");
-  const kept = nextRun(second, "RUN_SUCCEEDED");
+  const keptRun = nextRun(second, "RUN_SUCCEEDED");
   await second.start();
-  await kept;
+  await keptRun;
   for (const id of ["cancelled", "paused"]) {
     const ran = (await second.history(id)).filter((entry) => entry.outcome !== "MISSED");
     assert.equal([ran, await second.runs({ timerId: id })], [[], []], id);
@@ -294,10 +294,10 @@ test("overdue timers don't run if they were paused or cancelled before start()",
 
 test("a queued change that fails doesn't fail start()", async () => {
   const dataDir = freshDirectory();
-  const leader = make({ dataDir });
+  const leader = createKron({ dataDir });
   await leader.schedule("t", { every: "1h" }, noop);
   await leader.start();
-  const other = make({ dataDir });
+  const other = createKron({ dataDir });
   await other.pause("t");
   await leader.cancel("t");
   await leader.shutdown();
@@ -307,7 +307,7 @@ test("a queued change that fails doesn't fail start()", async () => {
 });
 
 test("bulk changes before start() stay in order with other changes", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.pauseAll();
   await kron.resumeAll();
   for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, noop);
@@ -323,11 +323,11 @@ test("bulk changes before start() stay in order with other changes", async () =>
 
 test("a queued bulk change still applies to its other timers if one of its IDs no longer exists", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   await first.schedule("gone", { every: "1h" }, noop);
   await first.start();
   await first.shutdown();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.schedule("kept", { every: "1h" }, noop);
   await kron.changeSelection("pause", { ids: ["gone", "kept"] });
   await kron.changeSelection("cancel", { ids: ["gone"] });
@@ -339,21 +339,21 @@ test("a queued bulk change still applies to its other timers if one of its IDs n
 
 test("a queued bulk change respects its limit when start() is retried", async () => {
   const dataDir = freshDirectory();
-  const leader = make({ dataDir });
+  const leader = createKron({ dataDir });
   for (const id of ["a", "b", "c"]) await leader.schedule(id, { every: "1h" }, noop);
   await leader.start();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.changeSelection("cancel", { all: true }, { limit: 1 });
   // Simulate a first `start()` that applied this change and then lost a response.
   await leader.cancel("a");
   await kron.start({ attach: true });
   const states = await Promise.all(["b", "c"].map(async (id) => (await kron.status(id))?.state));
   assert.equal(states, ["scheduled", "scheduled"]);
-  for (const one of [kron, leader]) await one.shutdown();
+  for (const instance of [kron, leader]) await instance.shutdown();
 });
 
 test("a queued bulk change applies only to timers after its cursor", async () => {
-  const kron = make();
+  const kron = createKron();
   const ids = ["a", "b", "c"];
   for (const id of ids) await kron.schedule(id, { every: "1h" }, noop);
   const { next } = await kron.changeSelection("pause", { ids }, { limit: 1, dryRun: true });

@@ -69,8 +69,8 @@ function required(library: string): string {
 
 /** Runs the app in `directory`, and returns the outcomes that it prints, sorted. */
 function runApp(directory: string): string[] {
-  const text = execFileSync(process.execPath, ["app.cjs"], { cwd: directory, encoding: "utf8" });
-  const lines = text.trim().split("\n");
+  const stdout = execFileSync(process.execPath, ["app.cjs"], { cwd: directory, encoding: "utf8" });
+  const lines = stdout.trim().split("\n");
   return lines.map((line) => line.trim()).sort();
 }
 

@@ -14,7 +14,7 @@ import { nextTurn } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { startHeldJob } from "./held-job.ts";
@@ -54,12 +54,12 @@ async function checkFollowUpsRun(next: Kron): Promise<void> {
   await next.shutdown();
 }
 
-for (const who of ["the leader", "an attached process"]) {
-  test(`a job can enqueue follow-up work while ${who} shuts down, and that work runs after the restart`, async () => {
+for (const subject of ["the leader", "an attached process"]) {
+  test(`a job can enqueue follow-up work while ${subject} shuts down, and that work runs after the restart`, async () => {
     const dataDir = freshDirectory();
-    const leader = make({ dataDir });
+    const leader = createKron({ dataDir });
     await leader.start();
-    const kron = who === "an attached process" ? make({ dataDir }) : leader;
+    const kron = subject === "an attached process" ? createKron({ dataDir }) : leader;
     await kron.start({ attach: true });
     const ran: string[] = [];
     await declare(kron, ran);
@@ -68,13 +68,13 @@ for (const who of ["the leader", "an attached process"]) {
     proceed();
     await Promise.all(closed);
     equal(ran, []);
-    await checkFollowUpsRun(make({ dataDir }));
+    await checkFollowUpsRun(createKron({ dataDir }));
   });
 }
 
 test("a job can enqueue follow-up work while there is no leader and its own process is shutting down", async () => {
   const dataDir = freshDirectory();
-  const [leader, standby] = [make({ dataDir }), make({ dataDir })];
+  const [leader, standby] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   is(await codeOf(() => standby.start()), "KRON_DIR_LOCKED");
   await standby.start({ attach: true });
@@ -87,7 +87,7 @@ test("a job can enqueue follow-up work while there is no leader and its own proc
   });
   await Promise.all([leader.shutdown(), closed]);
   equal(ran, []);
-  await checkFollowUpsRun(make({ dataDir }));
+  await checkFollowUpsRun(createKron({ dataDir }));
 });
 
 test("a job runs elsewhere, even without retries, if its process shuts down while its start is being committed", async () => {
@@ -97,15 +97,15 @@ test("a job runs elsewhere, even without retries, if its process shuts down whil
     ...nodeDisk,
     syncData: (file, done) => void beforeSync().then(() => nodeDisk.syncData(file, done)),
   };
-  const [leader, leaving] = [make({ dataDir, disk, ipc: true }), make({ dataDir })];
+  const [leader, leaving] = [createKron({ dataDir, disk, ipc: true }), createKron({ dataDir })];
   await leader.start();
   const job = await leader.enqueue("charge", null, { retry: false });
   await leaving.start({ attach: true });
-  const left = new Promise<void>((resolve) => {
+  const stopped = new Promise<void>((resolve) => {
     beforeSync = () => leaving.shutdown().then(resolve);
   });
   leaving.task("charge", () => "in the old release");
-  await left;
+  await stopped;
   // This write commits after the job's start.
   await leader.enqueue("other");
   leader.task("charge", ({ attempt }) => attempt);
@@ -115,7 +115,7 @@ test("a job runs elsewhere, even without retries, if its process shuts down whil
 
 test("an aborted job can still enqueue its remaining work", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.schedule("import", { every: "1h" }, async ({ signal }) => {
     await once(signal, "abort");
     await kron.enqueue("import-rest", null, { id: "rest" });
@@ -123,12 +123,12 @@ test("an aborted job can still enqueue its remaining work", async () => {
   await kron.start();
   await kron.trigger("import");
   await kron.shutdown({ drain: 0 });
-  is((await make({ dataDir }).status("rest"))?.id, "rest");
+  is((await createKron({ dataDir }).status("rest"))?.id, "rest");
 });
 
 test("an attached app's unawaited calls complete before it shuts down", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   await attached.start({ attach: true });
   const calls = [attached.enqueue("mail"), attached.schedule("t", { every: "1h" }, noop)];
@@ -142,7 +142,7 @@ test("an attached app's unawaited calls complete before it shuts down", async ()
 
 test("an attached app's listener can make several calls in response to the last run of a shutdown", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   const alert = async (timerId: string): Promise<string> => {
     for (let count = 0; count < 3; count += 1) await attached.status(timerId);
@@ -163,7 +163,10 @@ test("a draining server accepts jobs over HTTP until its runs have finished", as
   const rig = new ServerRig();
   await rig.start();
   const server = `http://${rig.address}`;
-  const [kron, client] = [make({ dataDir: join(rig.directory, "data") }), new Client(server, { token: adminToken })];
+  const [kron, client] = [
+    createKron({ dataDir: join(rig.directory, "data") }),
+    new Client(server, { token: adminToken }),
+  ];
   await kron.start({ attach: true });
   const proceed = await startHeldJob(kron, () => kron.enqueue("mail", null, { id: "of-job" }));
   const stopped = rig.stop(60_000);
@@ -195,7 +198,7 @@ async function openRequest(server: Server, accept = "*/*"): Promise<ServerRespon
 }
 
 test("shutdown() waits for open HTTP requests, but not for event streams or later requests", async () => {
-  const [kron, server] = [make(), await listen()];
+  const [kron, server] = [createKron(), await listen()];
   await kron.start();
   const [open, stream] = [await openRequest(server), await openRequest(server, "text/event-stream")];
   stream.writeHead(200, { "Content-Type": "text/event-stream" });
@@ -210,7 +213,7 @@ test("shutdown() waits for open HTTP requests, but not for event streams or late
 });
 
 test("finished() rejects for a job that can't start during the drain, so it doesn't delay the shutdown", async () => {
-  const [kron, server] = [make(), await listen()];
+  const [kron, server] = [createKron(), await listen()];
   kron.task("pdf", noop);
   await kron.start();
   const proceed = await startHeldJob(kron, nextTurn);
@@ -229,7 +232,7 @@ test("finished() rejects for a job that can't start during the drain, so it does
 test("shutdown() waits for an HTTPS request whose server is already closed", async () => {
   const read = (name: string): Buffer => readFileSync(repositoryPath(`test/data/tls/${name}.pem`));
   const server = https.createServer({ key: read("server.key"), cert: read("server") }).listen(0, "127.0.0.1");
-  const kron = make();
+  const kron = createKron();
   await Promise.all([once(server, "listening"), kron.start()]);
   const { port } = server.address() as AddressInfo;
   https.get({ host: "127.0.0.1", port, agent: false, rejectUnauthorized: false }, (response) => response.resume());
@@ -243,12 +246,15 @@ test("shutdown() waits for an HTTPS request whose server is already closed", asy
 });
 
 test("logs a request that outlasts the drain timeout, and rejects its later calls", async () => {
-  const warned: unknown[] = [];
-  const [kron, server] = [make({ logger: { ...quiet, warn: (fields) => warned.push(fields) } }), await listen()];
+  const warnings: unknown[] = [];
+  const [kron, server] = [
+    createKron({ logger: { ...quiet, warn: (fields) => warnings.push(fields) } }),
+    await listen(),
+  ];
   await kron.start();
   const response = await openRequest(server);
   await kron.shutdown({ drain: 20 });
-  equal(warned, [{ requests: 1 }]);
+  equal(warnings, [{ requests: 1 }]);
   is(await codeOf(() => kron.enqueue("mail")), "KRON_STOPPED");
   response.end();
   server.close();

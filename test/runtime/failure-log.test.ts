@@ -6,9 +6,9 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("failure logging");
 
-function failureAt(atMs: number, more: Partial<RunEvent> = {}): RunEvent {
+function failureAt(atMs: number, overrides: Partial<RunEvent> = {}): RunEvent {
   const run = { timerId: "t", runId: "run_1", attempt: 1, scheduledAtMs: 0, missedCount: 0 };
-  return { type: "RUN_FAILED", atMs, ...run, ...more };
+  return { type: "RUN_FAILED", atMs, ...run, ...overrides };
 }
 
 test("logs up to ten failures per second, then a single notice that more were suppressed", () => {

@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
-import { freshDirectory, make, nextRun, removeDirectories } from "../support/runtimes.ts";
+import { createKron, freshDirectory, nextRun, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("child processes of a killed leader");
@@ -46,7 +46,7 @@ test("killing the leader kills its commands, and the interrupted runs are retrie
   await closed;
   await until(() => !pids.some(isAlive), "the command and its child have exited");
 
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   await kron.start();
   await succeeded;
@@ -69,8 +69,10 @@ test("killing the leader kills its module hosts, even if a module never returns"
        for (;;);
      };`,
   );
-  const ownerPath = fileURLToPath(new URL("./module-owner.js", import.meta.url));
-  const leader = spawn(process.execPath, [ownerPath, dataDir, baseDir], { stdio: ["ignore", "inherit", "inherit"] });
+  const moduleLeaderPath = fileURLToPath(new URL("./module-owner.js", import.meta.url));
+  const leader = spawn(process.execPath, [moduleLeaderPath, dataDir, baseDir], {
+    stdio: ["ignore", "inherit", "inherit"],
+  });
   const closed = new Promise((resolve) => leader.once("close", resolve));
   const pidOf = (): number => (existsSync(join(baseDir, "pid")) ? Number(readFileSync(join(baseDir, "pid"))) : 0);
   await until(() => pidOf() > 0, "the module is running");
@@ -79,7 +81,7 @@ test("killing the leader kills its module hosts, even if a module never returns"
   await closed;
   await until(() => !isAlive(pidOf()), "the host has exited");
 
-  const kron = make({ dataDir, baseDir });
+  const kron = createKron({ dataDir, baseDir });
   const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   await kron.start();
   await succeeded;

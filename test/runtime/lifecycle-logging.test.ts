@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { cpSync } from "node:fs";
-import { freshDirectory, make, nextRun, removeDirectories } from "../support/runtimes.ts";
+import { createKron, freshDirectory, nextRun, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("lifecycle logging");
@@ -12,12 +12,12 @@ test.after(removeDirectories);
 
 type Line = Record<string, unknown>;
 
-function createWithLog(dataDir: string, options: Parameters<typeof make>[0] = {}) {
+function createWithLog(dataDir: string, options: Parameters<typeof createKron>[0] = {}) {
   const lines: Line[] = [];
-  const at = (level: string) => (fields: object, message: string) => void lines.push({ level, message, ...fields });
-  const logger = { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") };
+  const logAt = (level: string) => (fields: object, message: string) => void lines.push({ level, message, ...fields });
+  const logger = { debug: logAt("debug"), info: logAt("info"), warn: logAt("warn"), error: logAt("error") };
   const matching = (pattern: RegExp): Line[] => lines.filter(({ message }) => pattern.test(String(message)));
-  return { kron: make({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, all: matching };
+  return { kron: createKron({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, all: matching };
 }
 
 test("logs the replayed entries and interrupted runs after a crash, and the remaining work at shutdown", async () => {
@@ -42,8 +42,8 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   const second = createWithLog(crashed);
   await second.kron.start();
   await second.kron.shutdown();
-  const [start, stop, ...more] = second.lines.filter(({ level }) => level === "info");
-  assert.deepEqual(more, []);
+  const [start, stop, ...rest] = second.lines.filter(({ level }) => level === "info");
+  assert.deepEqual(rest, []);
   assert.equal(typeof start?.tookMs, "number");
   assert.deepEqual(
     { ...start, tookMs: 0 },
@@ -85,9 +85,9 @@ test("logs when a segment is rotated and when it's deleted", async () => {
   }
   await kron.checkpoint();
   await kron.shutdown();
-  const [[full], [removed]] = [matching(/Rotated .* segment/), matching(/Deleted .* segment/)];
-  assert.deepEqual([full?.level, full?.firstIndex], ["debug", 1]);
-  assert.deepEqual([removed?.level, removed?.segment], ["debug", full?.segment]);
+  const [[rotated], [removed]] = [matching(/Rotated .* segment/), matching(/Deleted .* segment/)];
+  assert.deepEqual([rotated?.level, rotated?.firstIndex], ["debug", 1]);
+  assert.deepEqual([removed?.level, removed?.segment], ["debug", rotated?.segment]);
 });
 
 test.run();

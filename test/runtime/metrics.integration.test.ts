@@ -9,7 +9,7 @@ import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { openIdleSockets } from "../support/idle-sockets.ts";
-import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runtime metrics");
@@ -20,8 +20,8 @@ function fail(): never {
 }
 
 /** Returns the value of a series, or undefined if it's absent. */
-function seriesValue(text: string, series: string): number | undefined {
-  const line = text.split("\n").find((one) => one.startsWith(`${series} `));
+function seriesValue(exposition: string, series: string): number | undefined {
+  const line = exposition.split("\n").find((entry) => entry.startsWith(`${series} `));
   return line === undefined ? undefined : Number(line.slice(series.length));
 }
 
@@ -29,12 +29,12 @@ test("the last success time of a timer or task survives failures and a restart",
   const clock = new VirtualClock(startMs);
   const dataDir = freshDirectory();
   const earlyOnly = () => clock.nowMs() < startMs + 7_200_000 || fail();
-  const secondsOf = (text: string) =>
+  const secondsOf = (exposition: string) =>
     ['timer_last_success_timestamp_seconds{timer="own"}', 'task_last_success_timestamp_seconds{task="mail"}'].map(
-      (series) => (seriesValue(text, `kron_${series}`) ?? 0) - startMs / 1_000,
+      (series) => (seriesValue(exposition, `kron_${series}`) ?? 0) - startMs / 1_000,
     );
   for (const hours of ["3h", "1h"]) {
-    await using kron = make({ dataDir, clock });
+    await using kron = createKron({ dataDir, clock });
     kron.task("mail", earlyOnly);
     await kron.schedule("own", { cron: "0 * * * *", retry: false }, earlyOnly);
     await kron.schedule("named", { cron: "30 * * * *", task: "mail", retry: false });
@@ -46,13 +46,13 @@ test("the last success time of a timer or task survives failures and a restart",
 
 test("counts each task's outcomes since the first scrape, and reports waiting jobs", async () => {
   const clock = new VirtualClock(startMs);
-  await using kron = make({ clock });
+  await using kron = createKron({ clock });
   kron.task("mail", { retry: false }, ({ payload }) => payload === "fine" || fail());
   await kron.start();
   is(seriesValue(await kron.metrics(), 'kron_task_finished_total{task="mail",outcome="dead"}'), 0);
   await kron.enqueue([...["fine", "fine", "bad"].map((payload) => ({ task: "mail", payload })), { task: "missing" }]);
   await clock.advance("90s");
-  const text = await kron.metrics();
+  const exposition = await kron.metrics();
   const series = [
     'kron_task_finished_total{task="mail",outcome="succeeded"}',
     'kron_task_finished_total{task="mail",outcome="dead"}',
@@ -61,16 +61,16 @@ test("counts each task's outcomes since the first scrape, and reports waiting jo
     'kron_events_total{type="RUN_SUCCEEDED"}',
   ];
   equal(
-    series.map((one) => seriesValue(text, one)),
+    series.map((entry) => seriesValue(exposition, entry)),
     [2, 1, 1, 90, 2],
   );
-  not.match(text, /timer="|^process_/m);
+  not.match(exposition, /timer="|^process_/m);
 });
 
 test("a failing timer stays failing through missed occurrences, and a dead job is still reported after a restart", async () => {
   const clock = new VirtualClock(startMs);
   const dataDir = freshDirectory();
-  const first = make({ clock, dataDir });
+  const first = createKron({ clock, dataDir });
   first.task("mail", { retry: false }, fail);
   let count = 0;
   await first.schedule("broken", { cron: "0 * * * *", retry: false }, fail);
@@ -80,24 +80,24 @@ test("a failing timer stays failing through missed occurrences, and a dead job i
   await first.enqueue("mail");
   await clock.advance("150m");
   await first.shutdown();
-  await using second = make({ clock, dataDir });
+  await using second = createKron({ clock, dataDir });
   await second.start();
   await clock.advance("2h");
-  const text = await second.metrics();
+  const exposition = await second.metrics();
   const series = [
     'kron_timer_failing{timer="broken"}',
     'kron_timer_failing{timer="fixed"}',
     'kron_task_last_dead_timestamp_seconds{task="mail"}',
   ];
   equal(
-    series.map((one) => seriesValue(text, one)),
+    series.map((entry) => seriesValue(exposition, entry)),
     [1, 0, startMs / 1_000],
   );
 });
 
 test("a broken channel is reported until a delivery succeeds, even after its notification is dropped", async () => {
   const clock = new VirtualClock(startMs);
-  await using kron = make({ clock, notify: [{ on: ["dead"], task: "page" }] });
+  await using kron = createKron({ clock, notify: [{ on: ["dead"], task: "page" }] });
   let isBroken = true;
   kron.task("page", () => {
     if (isBroken) throw Object.assign(new Error("No"), { name: "NonRetriableError" });
@@ -116,7 +116,7 @@ test("a broken channel is reported until a delivery succeeds, even after its not
 });
 
 test("exports at most maxTimers timers, preferring tagged ones and then failing ones", async () => {
-  await using kron = make();
+  await using kron = createKron();
   await kron.start();
   for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, noop);
   await kron.schedule("failing", { every: "1h", retry: false }, fail);
@@ -127,35 +127,39 @@ test("exports at most maxTimers timers, preferring tagged ones and then failing 
     [1, ["tagged"]],
     [3, ["tagged", "failing", "a"]],
   ] as const) {
-    const text = await kron.metrics({ maxTimers });
+    const exposition = await kron.metrics({ maxTimers });
     equal(
-      [...text.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
+      [...exposition.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
       expected,
     );
-    equal([seriesValue(text, "kron_timers_omitted"), seriesValue(text, "kron_timers_failing")], [4 - maxTimers, 1]);
+    equal(
+      [seriesValue(exposition, "kron_timers_omitted"), seriesValue(exposition, "kron_timers_failing")],
+      [4 - maxTimers, 1],
+    );
   }
   is(await codeOf(() => kron.metrics({ maxTimers: -1 })), "KRON_OPTION_INVALID");
 });
 
 test("one tenant can't crowd out the series of the others", async () => {
-  await using kron = make();
+  await using kron = createKron();
   await kron.start();
   const [noisy, quiet] = [kron.tenant("noisy"), kron.tenant("quiet")];
   await noisy.enqueue(Array.from({ length: 1_000 }, (_, index) => ({ task: `task${index}` })));
   for (const id of ["a", "b", "c"]) await noisy.schedule(id, { every: "1h", task: "task0", tags: ["metrics"] });
   await quiet.schedule("d", { every: "1h", task: "mail" });
   await kron.schedule("e", { every: "1h", task: "report" });
-  const text = await kron.metrics({ maxTimers: 3 });
+  const exposition = await kron.metrics({ maxTimers: 3 });
   equal(
-    [...text.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
+    [...exposition.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
     ["e", "a", "d"],
   );
-  for (const task of ["mail", "report"]) is(seriesValue(text, `kron_task_runs{task="${task}",state="waiting"}`), 0);
+  for (const task of ["mail", "report"])
+    is(seriesValue(exposition, `kron_task_runs{task="${task}",state="waiting"}`), 0);
 });
 
 test("the metrics port rejects host names that a website could rebind, and isn't blocked by idle connections", async () => {
   const port = await freePort();
-  await using kron = make({ metrics: `127.0.0.1:${port}` });
+  await using kron = createKron({ metrics: `127.0.0.1:${port}` });
   await kron.start();
   using idle = await openIdleSockets({ host: "127.0.0.1", port }, 100);
   const statusFor = async (host: string) => (await send(port, "GET", "/metrics", { headers: { host } })).status;
@@ -168,25 +172,25 @@ test("the metrics port rejects host names that a website could rebind, and isn't
 test("an attached app serves the leader's metrics, and nothing else, until it shuts down", async () => {
   const dataDir = freshDirectory();
   const metrics = `127.0.0.1:${await freePort()}`;
-  await using leader = make({ dataDir });
+  await using leader = createKron({ dataDir });
   await leader.schedule("t", { every: "1h" }, noop);
   await leader.start();
-  const attached = make({ dataDir, metrics });
+  const attached = createKron({ dataDir, metrics });
   await attached.start({ attach: true });
-  const text = await (await fetch(`http://${metrics}/metrics`)).text();
+  const exposition = await (await fetch(`http://${metrics}/metrics`)).text();
   equal(
-    ["kron_ready", "kron_leader", 'kron_timer_failing{timer="t"}'].map((one) => seriesValue(text, one)),
+    ["kron_ready", "kron_leader", 'kron_timer_failing{timer="t"}'].map((entry) => seriesValue(exposition, entry)),
     [1, 0, 0],
   );
-  match(text, /^process_cpu_seconds_total /m);
+  match(exposition, /^process_cpu_seconds_total /m);
   const statusOf = async (path: string) => (await fetch(`http://${metrics}${path}`)).status;
   equal([await statusOf("/v1/timers"), await statusOf("/metrics?max_timers=x")], [404, 400]);
-  const second = make({ metrics });
+  const second = createKron({ metrics });
   is(await codeOf(() => second.start()), "KRON_LISTEN_FAILED");
   await attached.shutdown();
   await second.start();
   await second.shutdown();
-  is(await codeOf(async () => make({ metrics: 9464 as never })), "KRON_OPTION_INVALID");
+  is(await codeOf(async () => createKron({ metrics: 9464 as never })), "KRON_OPTION_INVALID");
 });
 
 for (const args of [
@@ -199,9 +203,13 @@ for (const args of [
     const program = new KronProcess([...args, "--data-dir", freshDirectory(), "--metrics", "127.0.0.1:0"], { cwd });
     await program.waitForStderr(/ready/);
     const [url = ""] = /http:\/\/[\d.:]+\/metrics/.exec(program.stderr) ?? [];
-    const text = await (await fetch(url)).text();
+    const exposition = await (await fetch(url)).text();
     equal(
-      [seriesValue(text, "kron_ready"), seriesValue(text, "kron_leader"), seriesValue(text, "kron_timers")],
+      [
+        seriesValue(exposition, "kron_ready"),
+        seriesValue(exposition, "kron_leader"),
+        seriesValue(exposition, "kron_timers"),
+      ],
       [1, 1, 0],
     );
     program.child.kill("SIGTERM");

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import * as assert from "uvu/assert";
 import type { Middleware } from "../../src/index.ts";
-import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("middleware");
@@ -15,7 +15,7 @@ test("middleware wraps every attempt of tasks and callbacks, first one outermost
     ({ task, attempt }, next) => scope.run(`${task} ${attempt}`, async () => `inner(${await next()})`),
   ];
   const dataDir = freshDirectory();
-  const runtimes = { embedded: make({ dataDir, middleware }), attached: make({ dataDir, middleware }) };
+  const runtimes = { embedded: createKron({ dataDir, middleware }), attached: createKron({ dataDir, middleware }) };
   const retry = { maxAttempts: 2, base: 1 };
   const handler = ({ attempt }: { readonly attempt: number }): unknown => {
     if (attempt === 1) throw new Error("Try again");
@@ -44,7 +44,7 @@ test("middleware sees the handler's own error, and retry.when sees the one that 
     seen.push(error);
     return false;
   };
-  const kron = make({ middleware: [translate] });
+  const kron = createKron({ middleware: [translate] });
   await kron.start();
   await kron.schedule("job", { after: 0, retry: { when } }, () => {
     throw original;
@@ -56,7 +56,7 @@ test("middleware sees the handler's own error, and retry.when sees the one that 
 
 test("middleware must be an array of functions", async () => {
   for (const middleware of [() => undefined, [undefined]])
-    assert.is(await codeOf(() => make({ middleware: middleware as never })), "KRON_OPTION_INVALID");
+    assert.is(await codeOf(() => createKron({ middleware: middleware as never })), "KRON_OPTION_INVALID");
 });
 
 test.run();

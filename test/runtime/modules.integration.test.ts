@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
-import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { outcomeOf, withKron } from "./target-runs.ts";
@@ -17,8 +17,8 @@ const baseDir = freshDirectory();
 mkdirSync(baseDir, { recursive: true });
 test.after(removeDirectories);
 
-function write(name: string, text: string): string {
-  writeFileSync(join(baseDir, name), text);
+function write(name: string, source: string): string {
+  writeFileSync(join(baseDir, name), source);
   return name;
 }
 
@@ -94,16 +94,16 @@ for (const isolate of ["thread", "process"] as const) {
     await withKron({ baseDir, threads: 1 }, async (kron) => {
       const gate = join(baseDir, `gate-${isolate}`);
       const options = { after: 0, module: "gate.mjs", isolate, retry: false } as const;
-      const isHeld = new Promise((resolve) => kron.on("log", resolve));
+      const threadHeld = new Promise((resolve) => kron.on("log", resolve));
       const allFinished = new Promise<void>((resolve) => {
-        let left = 8;
+        let remaining = 8;
         kron.on("run", ({ type }) => {
-          if (type === "RUN_SUCCEEDED" || type === "RUN_DEAD") left -= 1;
-          if (left === 0) resolve();
+          if (type === "RUN_SUCCEEDED" || type === "RUN_DEAD") remaining -= 1;
+          if (remaining === 0) resolve();
         });
       });
       await kron.schedule("holds", { ...options, payload: gate });
-      await isHeld;
+      await threadHeld;
       const clock = systemClock();
       const ids = Array.from({ length: 7 }, (_, n) => `waits-${n}`);
       // The timeout is long enough for a no-op attempt on a busy machine.
@@ -151,7 +151,7 @@ test("shutdown() stops modules in threads and hosts, and leaves no processes beh
     "stuck.mjs",
     "import { writeFileSync } from 'node:fs'; export default ({ timerId }) => { writeFileSync(new URL(timerId + '.pid', import.meta.url), String(process.pid)); for (;;); };",
   );
-  const kron = make({ baseDir, threads: 2 });
+  const kron = createKron({ baseDir, threads: 2 });
   await kron.start();
   await kron.schedule("in-thread", { after: 0, module: "stuck.mjs" });
   await kron.schedule("in-host", { after: 0, module: "stuck.mjs", isolate: "process" });

@@ -9,7 +9,7 @@ import { Stores } from "../postgres/stores.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
@@ -53,14 +53,14 @@ for (const args of [
     const dataDir = join(cwd, ".kron");
     writeFileSync(join(cwd, "app.mjs"), "setInterval(() => undefined, 1000)");
     const first = await start(args, hook, cwd);
-    const client = make({ dataDir });
+    const client = createKron({ dataDir });
     await client.start({ attach: true });
     await client.schedule("t", fails);
     await client.finished("t");
     await client.shutdown();
     await kill(first);
     const second = await start(args, hook, cwd);
-    const next = make({ dataDir });
+    const next = createKron({ dataDir });
     await next.start({ attach: true });
     await checkSingleNotification(next, hook);
     await kill(second);

@@ -8,7 +8,7 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
-import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { NonRetriableError } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
@@ -25,12 +25,15 @@ async function notificationsOf(kron: Kron) {
 test("two replicas report a dead job once, using the attached replica's rules", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
-  const replicas = [make({ dataDir }), make({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] })] as const;
+  const replicas = [
+    createKron({ dataDir }),
+    createKron({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] }),
+  ] as const;
   const deadJobs: DeadJob[] = [];
-  for (const [at, kron] of replicas.entries()) {
+  for (const [index, kron] of replicas.entries()) {
     kron.task("charge", { maxAttempts: 1, onDead: "tell" }, failCharge);
     kron.task<DeadJob>("tell", ({ payload }) => void deadJobs.push(payload));
-    await kron.start({ attach: at === 1 });
+    await kron.start({ attach: index === 1 });
   }
   await (await replicas[0].enqueue("charge", { order: 42 }, { id: "charge:42" })).finished();
   const jobs = await replicas[1].list({ prefix: "kron:" });
@@ -49,7 +52,7 @@ test("a rule whose variable isn't set causes a warning at every start", async ()
   const warn = (fields: { variable?: string }): void => void (fields.variable && variables.push(fields.variable));
   for (let n = 0; n < 2; n++) {
     const logger = { debug: noop, info: noop, error: noop, warn };
-    const kron = make({ dataDir, logger, notify: [{ http: ["$", "{env:UNSET_HOOK}"].join("") }] });
+    const kron = createKron({ dataDir, logger, notify: [{ http: ["$", "{env:UNSET_HOOK}"].join("") }] });
     await kron.start();
     await kron.shutdown();
   }
@@ -59,14 +62,14 @@ test("a rule whose variable isn't set causes a warning at every start", async ()
 test("notification rules and failing state survive a snapshot", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
-  const first = make({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] });
+  const first = createKron({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] });
   await first.schedule("t", { every: "1h", retry: false }, failCharge);
   await first.start();
   await (await first.trigger("t")).finished();
   await hook.waitForCalls(1);
   await first.checkpoint();
   await first.shutdown();
-  const second = make({ dataDir });
+  const second = createKron({ dataDir });
   await second.schedule("t", { every: "1h", retry: false }, noop);
   await second.start();
   await second.trigger("t");
@@ -84,7 +87,7 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
   const seen: unknown[] = [];
   const log = (...line: unknown[]): void => void seen.push(line);
   const dataDir = freshDirectory();
-  const kron = make({
+  const kron = createKron({
     dataDir,
     notify: [
       { http: hook.url, batchWindow: 0 },
@@ -105,20 +108,20 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
   }
   hook.respond = (response) => void response.end();
   await kron.shutdown();
-  const all = JSON.stringify(seen);
+  const output = JSON.stringify(seen);
   for (const part of [
     "RULES_DECLARED",
     "; heartbeat",
     "failed: The webhook request",
     '"exitCode":1,"stdout":"rule 1, webhook: The webhook request failed with status',
   ]) {
-    assert.match(all, part);
+    assert.match(output, part);
   }
-  assert.not.match(all, /s3cret|127\.0\.0\.1/);
+  assert.not.match(output, /s3cret|127\.0\.0\.1/);
 });
 
 test("a dead notification keeps its text when it's retried", async () => {
-  const kron = make({ notify: [{ task: "page", batchWindow: 0 }] });
+  const kron = createKron({ notify: [{ task: "page", batchWindow: 0 }] });
   const texts: string[] = [];
   kron.task<Notification>("page", ({ payload }) => {
     if (texts.push(payload.text) === 1) throw new NonRetriableError("The pager is away");
@@ -140,8 +143,8 @@ test("kron notify test uses the config file's rules when Kron isn't running", as
   const hook = await HookServer.start();
   const directory = scratchDirectory();
   const config = join(directory, "kron.config.json");
-  const keep = [process.execPath, "-e", "process.stdin.pipe(fs.createWriteStream('got.json'))"];
-  const notify = [{ http: hook.url, format: "discord", name: "shop" }, { command: keep }, { task: "page" }];
+  const saveStdin = [process.execPath, "-e", "process.stdin.pipe(fs.createWriteStream('got.json'))"];
+  const notify = [{ http: hook.url, format: "discord", name: "shop" }, { command: saveStdin }, { task: "page" }];
   writeFileSync(config, JSON.stringify({ dataDir: ".kron", notify }));
   const { exitCode, stdout } = await kronAsync(["notify", "test", "--config", config]);
   assert.equal(

@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import type { KronError } from "../../src/index.ts";
-import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("retry.when");
@@ -24,9 +24,9 @@ class HttpError extends Error {
 
 test("retry.when can give up, set the delay, or follow the policy, for callbacks and tasks in any process", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   await attached.start({ attach: true });
   const seen: unknown[] = [];
   const retry = {
@@ -70,7 +70,7 @@ test("retry.when can give up, set the delay, or follow the policy, for callbacks
 });
 
 test("retry.when is called for a timeout but not for a cancellation", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.start();
   const errorsSeen: unknown[] = [];
   const when = (error: unknown): boolean => {
@@ -92,7 +92,7 @@ test("retry.when is called for a timeout but not for a cancellation", async () =
 });
 
 test("retry.when may be async, and a faulty one doesn't hide the handler's error", async () => {
-  const kron = make();
+  const kron = createKron();
   const warned = new Set<string>();
   kron.on("log", ({ timerId, level }) => level === "warn" && warned.add(timerId));
   await kron.start();
@@ -115,7 +115,7 @@ test("retry.when may be async, and a faulty one doesn't hide the handler's error
 });
 
 test("rejects retry.when unless it's a function passed along with a handler", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.start();
   const retry = { when: () => false };
   const options = { after: 0, task: "mail", retry } as const;

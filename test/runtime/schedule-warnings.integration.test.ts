@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
-import { make, noop, removeDirectories } from "../support/runtimes.ts";
+import { createKron, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("schedule warnings");
@@ -15,7 +15,7 @@ test("warns once about a job whose callback may be due after the process has exi
     messages.push(message);
   };
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
-  const kron = make({ clock, ipc: false, logger: { debug: noop, info: noop, warn, error: noop } });
+  const kron = createKron({ clock, ipc: false, logger: { debug: noop, info: noop, warn, error: noop } });
   await kron.schedule("declared", { after: "1d" }, noop);
   await kron.start();
   await kron.schedule("soon", { after: "5s" }, noop);
@@ -32,7 +32,7 @@ test("warns once about a job whose callback may be due after the process has exi
 test("warns once about each missing module or program when its timer is scheduled", async () => {
   const messages: string[] = [];
   const warn = (_fields: object, message: string): void => void messages.push(message);
-  const kron = make({ baseDir: "/srv", logger: { debug: noop, info: noop, warn, error: noop } });
+  const kron = createKron({ baseDir: "/srv", logger: { debug: noop, info: noop, warn, error: noop } });
   const every = "1h";
   await kron.schedule("report", { every, module: "./jobs/none.js" });
   await kron.schedule("report:2", { every, module: "./jobs/none.js" });

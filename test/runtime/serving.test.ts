@@ -78,15 +78,15 @@ test("task.list shows the connected processes that handle each task", async () =
   attached.task("print", () => undefined);
   await attached.start({ attach: true });
   const client = await connect(dataDir);
-  const holders = async () =>
+  const handlerPids = async () =>
     ((await client.call("task.list")) as { task: string; pids: number[] }[]).map(({ task, pids }) => [task, pids]);
   const { pid } = process;
-  equal(await holders(), [
+  equal(await handlerPids(), [
     ["mail", [pid, pid]],
     ["print", [pid]],
   ]);
   await attached.shutdown();
-  equal(await holders(), [["mail", [pid]]]);
+  equal(await handlerPids(), [["mail", [pid]]]);
   await client.close();
 });
 
@@ -147,11 +147,11 @@ test("client deadlines use real time even under a virtual clock", async () => {
   });
   const client = await connect(dataDir);
   const { runId } = await kron.trigger("endless");
-  const late: unknown = await client.call("run.wait", { id: "endless", runId }, { deadlineMs: 20 }).then(
+  const deadlineError: unknown = await client.call("run.wait", { id: "endless", runId }, { deadlineMs: 20 }).then(
     () => undefined,
     (error: unknown) => error,
   );
-  ok(isKronError(late, "KRON_DEADLINE"), String(late));
+  ok(isKronError(deadlineError, "KRON_DEADLINE"), String(deadlineError));
   await client.close();
   finish();
   await kron.shutdown();

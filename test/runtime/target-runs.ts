@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import type { DeclaredTimerOptions, HistoryEntry, Kron, KronOptions } from "../../src/index.ts";
 import { kron as commandLine } from "../bin/command-line.ts";
-import { freshDirectory, make, nextRun } from "../support/runtimes.ts";
+import { createKron, freshDirectory, nextRun } from "../support/runtimes.ts";
 
 /** Runs `body` with a started instance, then asserts that `kron doctor` finds no problems. */
 export async function withKron(
@@ -11,7 +11,7 @@ export async function withKron(
   body: (kron: Kron, dataDir: string) => Promise<void>,
 ): Promise<void> {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir, ...options });
+  const kron = createKron({ dataDir, ...options });
   await kron.start();
   try {
     await body(kron, dataDir);

@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import { startTestServer, type TestServer } from "../runners/http-server.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
-import { codeOf, freshDirectory, make, nextRun, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, nextRun, removeDirectories } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { outcomeOf, withKron } from "./target-runs.ts";
@@ -64,11 +64,19 @@ test("a missing program uses up its attempts and is marked dead", async () => {
 
 test("a timeout terminates a command, and kills one that ignores the signal", async () => {
   await withKron({}, async (kron) => {
-    const polite = await outcomeOf(kron, "polite", { command: ["sleep", "300"], timeout: 300 });
-    assert.equal([polite.failures[0]?.outcome, polite.failures[0]?.ending], ["TIMED_OUT", "process-terminated"]);
-    assert.is(polite.failures[0]?.error.details?.signal, "SIGTERM");
-    const rude = { command: "trap '' TERM; while :; do sleep 1; done", shell: true, timeout: "2s", grace: 100 };
-    const killed = await outcomeOf(kron, "rude", rude);
+    const terminated = await outcomeOf(kron, "polite", { command: ["sleep", "300"], timeout: 300 });
+    assert.equal(
+      [terminated.failures[0]?.outcome, terminated.failures[0]?.ending],
+      ["TIMED_OUT", "process-terminated"],
+    );
+    assert.is(terminated.failures[0]?.error.details?.signal, "SIGTERM");
+    const ignoresSigterm = {
+      command: "trap '' TERM; while :; do sleep 1; done",
+      shell: true,
+      timeout: "2s",
+      grace: 100,
+    };
+    const killed = await outcomeOf(kron, "rude", ignoresSigterm);
     assert.equal([killed.failures[0]?.outcome, killed.failures[0]?.ending], ["TIMED_OUT", "process-killed"]);
     assert.is(killed.failures[0]?.error.code, "KRON_RUN_TIMEOUT");
   });
@@ -80,7 +88,7 @@ test("cancelling a timer with abort or shutting down stops its command", async (
     const path = join(dataDir, "..", name);
     return existsSync(path) ? Number(readFileSync(path, "utf8")) : 0;
   };
-  const kron = make({ dataDir, baseDir: join(dataDir, "..") });
+  const kron = createKron({ dataDir, baseDir: join(dataDir, "..") });
   await kron.start();
   for (const id of ["cancelled", "stopped"]) {
     await kron.schedule(id, { after: 0, command: `echo $$ > ${id}.pid; exec sleep 300`, shell: true });

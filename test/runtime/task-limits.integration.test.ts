@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { equal, is, ok, throws } from "uvu/assert";
 import type { Callback } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
-import { freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
+import { createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("task limits across processes");
@@ -26,7 +26,7 @@ test("a rate limit survives a crash and restart", async () => {
   child.kill("SIGKILL");
   await closed;
 
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   const started: string[] = [];
   kron.task("call", { rate: "3/1h" }, () => void started.push("call"));
   kron.task("mail", () => void started.push("mail"));
@@ -36,34 +36,34 @@ test("a rate limit survives a crash and restart", async () => {
   await kron.shutdown();
 });
 
-for (const where of ["holder", "attached"] as const) {
-  test(`a rate limit counts from the handler call, even if the ${where} process is blocked just before it`, async () => {
+for (const role of ["holder", "attached"] as const) {
+  test(`a rate limit counts from the handler call, even if the ${role} process is blocked just before it`, async () => {
     const dataDir = freshDirectory();
-    const krons = { holder: make({ dataDir }), attached: make({ dataDir }) };
+    const instances = { holder: createKron({ dataDir }), attached: createKron({ dataDir }) };
     const calledMs: number[] = [];
-    krons[where].task("call", { rate: "2/300ms" }, () => void calledMs.push(performance.now()));
-    await krons.holder.start();
-    await krons.attached.start({ attach: true });
+    instances[role].task("call", { rate: "2/300ms" }, () => void calledMs.push(performance.now()));
+    await instances.holder.start();
+    await instances.attached.start({ attach: true });
     const block = (): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
-    krons.holder.on("run", ({ type, timerId }) => {
+    instances.holder.on("run", ({ type, timerId }) => {
       if (type !== "RUN_STARTED" || timerId !== "job0") return;
       // A microtask blocks after the leader has sent the attempt, but before the attached app reads it.
-      if (where === "holder") block();
+      if (role === "holder") block();
       else queueMicrotask(block);
     });
-    await krons.holder.enqueue([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
+    await instances.holder.enqueue([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
     await until(() => calledMs.length === 4, "all jobs have run");
     const [first = 0, , third = 0] = calledMs;
     // A busy machine only widens the gap, unless it stalls between counting an attempt and calling its handler.
     ok(third - first > 200, `${third - first} ms between the first call and the third`);
-    await krons.attached.shutdown();
-    await krons.holder.shutdown();
+    await instances.attached.shutdown();
+    await instances.holder.shutdown();
   });
 }
 
 test("concurrency limits apply per process, and rate limits across processes", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
+  const [holder, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   const finishers: (() => void)[] = [];
   const counts = { holder: 0, attached: 0 };
   const countIn = (name: keyof typeof counts): Callback => {
@@ -79,8 +79,8 @@ test("concurrency limits apply per process, and rate limits across processes", a
   await holder.enqueue(Array.from({ length: 9 }, () => ({ task: "encode" })));
   await until(() => finishers.length === 3, "three runs have started");
   for (const kron of [holder, attached]) {
-    const waits = (await kron.list()).filter(({ state }) => state === "waiting");
-    is((await kron.status(waits[0]?.id ?? ""))?.delayedBy, "concurrency");
+    const waitingJobs = (await kron.list()).filter(({ state }) => state === "waiting");
+    is((await kron.status(waitingJobs[0]?.id ?? ""))?.delayedBy, "concurrency");
   }
   // A task with no limits still gets a slot.
   holder.task("mail", () => "sent");
@@ -100,7 +100,7 @@ test("concurrency limits apply per process, and rate limits across processes", a
 
 test("each process adds its slots, and they fill evenly", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 2 })];
+  const [holder, attached] = [createKron({ dataDir, concurrency: 2 }), createKron({ dataDir, concurrency: 2 })];
   const finishers: (() => void)[] = [];
   const counts = [0, 0];
   for (const [index, kron] of [holder, attached].entries()) {
@@ -123,7 +123,7 @@ test("each process adds its slots, and they fill evenly", async () => {
 
 test("a process never gets more runs than it has slots, even if another process has free ones", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 1 })];
+  const [holder, attached] = [createKron({ dataDir, concurrency: 8 }), createKron({ dataDir, concurrency: 1 })];
   const finishers: (() => void)[] = [];
   attached.task("encode", () => new Promise<void>((resolve) => void finishers.push(resolve)));
   holder.task("mail", () => "sent");
@@ -143,7 +143,7 @@ test("a process never gets more runs than it has slots, even if another process 
 
 test("jobs of several tasks that start together aren't interrupted for lack of slots", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir }), make({ dataDir, concurrency: 2 })];
+  const [holder, attached] = [createKron({ dataDir }), createKron({ dataDir, concurrency: 2 })];
   for (const name of ["resize", "sharpen"]) attached.task(name, { retry: false }, () => "done");
   await holder.start();
   await attached.start({ attach: true });
@@ -155,7 +155,7 @@ test("jobs of several tasks that start together aren't interrupted for lack of s
 });
 
 test("task() rejects invalid limits", () => {
-  const kron = make();
+  const kron = createKron();
   const define = (options: object) => () => kron.task("mail", options, () => undefined);
   throws(define({ concurrency: 0 }), /concurrency to be an integer from 1 to 10000, got 0/);
   throws(define({ rate: 10 }), /rate to be a string such as "10\/1m", got 10/);

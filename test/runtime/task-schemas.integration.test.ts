@@ -6,7 +6,7 @@ import * as v from "valibot";
 import { z } from "zod";
 import type { Kron, KronError, RunResult } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
-import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("task schemas");
@@ -34,7 +34,7 @@ const libraries = {
 
 for (const [name, define] of Object.entries(libraries)) {
   test(`${name}: validates payloads when they're submitted, and infers their types`, async () => {
-    const kron = make();
+    const kron = createKron();
     const remind = define(kron);
     assert.is(remind.name, "remind");
     await kron.start();
@@ -76,12 +76,12 @@ for (const [name, define] of Object.entries(libraries)) {
 
 test("a payload that no longer matches after a deploy is marked dead immediately, with the invalid path", async () => {
   const dataDir = freshDirectory();
-  const before = make({ dataDir });
+  const before = createKron({ dataDir });
   await before.start();
   await before.enqueue([1, 2].map((n) => ({ task: "remind", id: `remind:${n}`, payload: { to: n } })));
   await before.shutdown();
 
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   const calls: unknown[] = [];
   // Async validation behaves the same way.
   const payload = z.object({ to: z.string().refine(async () => true) });
@@ -103,7 +103,7 @@ test("a payload that no longer matches after a deploy is marked dead immediately
 });
 
 test("a task without a schema infers its types from the handler", async () => {
-  const kron = make();
+  const kron = createKron();
   const double = kron.task("double", async ({ payload }: { payload: number }) => payload * 2);
   const report = kron.task("report", () => "done");
   const half = kron.task<number, { half: number }>("half", async ({ payload }) => ({ half: payload / 2 }));

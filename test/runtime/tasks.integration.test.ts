@@ -10,7 +10,7 @@ import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readDirectory } from "../../src/runtime/storage/read-directory.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
-import { codeOf, freshDirectory, make, noop, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { type Kron, KronError, type RunContext, type RunResult } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
@@ -25,7 +25,7 @@ async function storedDefinition(kron: Pick<Kron, "runtime">, id: string): Promis
 }
 
 test("an explicit ID still deduplicates after its job is evicted, even in a batch with new IDs", async () => {
-  const kron = make({ dataDir: freshDirectory() });
+  const kron = createKron({ dataDir: freshDirectory() });
   kron.task("mail", () => undefined);
   await kron.start();
   await (await kron.enqueue("mail", 1, { id: "ada" })).finished();
@@ -52,7 +52,7 @@ test("a killed process's jobs run with the next process's handler", async () => 
   child.kill("SIGKILL");
   await closed;
 
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   const received: string[] = [];
   kron.task<{ to: string }>("remind", ({ payload, timerId }) => void received.push(`${timerId} ${payload.to}`));
   await kron.start();
@@ -63,7 +63,7 @@ test("a killed process's jobs run with the next process's handler", async () => 
 });
 
 test("enqueue() generates an ID or deduplicates by the given one, and accepts batches", async () => {
-  const kron = make();
+  const kron = createKron();
   assert.is(await codeOf(() => kron.enqueue("mail")), "KRON_NOT_STARTED");
   const received: unknown[] = [];
   await kron.start();
@@ -73,9 +73,12 @@ test("enqueue() generates an ID or deduplicates by the given one, and accepts ba
     { task: "mail", payload: 2, id: "x" },
     { task: "mail", id: "x" },
   ];
-  const [one, two, again] = await kron.enqueue(jobs);
-  assert.match(one?.timerId ?? "", /^mail:[\w-]{12}$/);
-  assert.equal([one?.action, two, again?.action], ["created", { timerId: "x", action: "created" }, "unchanged"]);
+  const [instance, two, repeated] = await kron.enqueue(jobs);
+  assert.match(instance?.timerId ?? "", /^mail:[\w-]{12}$/);
+  assert.equal(
+    [instance?.action, two, repeated?.action],
+    ["created", { timerId: "x", action: "created" }, "unchanged"],
+  );
   assert.is((await kron.enqueue("mail", 3)).action, "created");
   await until(() => received.length === 3, "all jobs have run");
   await kron.shutdown();
@@ -85,14 +88,14 @@ test("enqueue() generates an ID or deduplicates by the given one, and accepts ba
 test("schedule() reruns a job after start() but not before it, on the leader and in an attached app", async () => {
   const dataDir = freshDirectory();
   const options = { task: "index", after: 0 } as const;
-  const leader = make({ dataDir });
+  const leader = createKron({ dataDir });
   const keys = new Set<string>();
   leader.task("index", ({ idempotencyKey }) => void keys.add(idempotencyKey));
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   await first.schedule("page", options);
   await first.start();
   await first.shutdown();
-  for (const kron of [leader, make({ dataDir })]) {
+  for (const kron of [leader, createKron({ dataDir })]) {
     await kron.schedule("page", options);
     await kron.start({ attach: kron !== leader });
     await kron.finished("page");
@@ -110,14 +113,14 @@ test("schedule() reruns a job after start() but not before it, on the leader and
 test("any JSON payload round-trips, distinct from undefined, through attached apps and restarts", async () => {
   const dataDir = freshDirectory();
   const payloads = [null, false, 0, "", [], {}, [null]];
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   await first.start();
   for (const [i, payload] of payloads.entries()) await first.enqueue("echo", payload, { id: `j${i}` });
   await first.enqueue("echo", undefined, { id: "none" });
   await first.shutdown();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   const seen = new Map<string, unknown[]>();
   attached.task("echo", ({ timerId, payload }) => {
     seen.set(timerId, [...(seen.get(timerId) ?? []), payload]);
@@ -144,23 +147,23 @@ test("any JSON payload round-trips, distinct from undefined, through attached ap
 
 test("null and undefined results stay distinct through attached apps and restarts", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   await first.start();
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   await attached.start({ attach: true });
   const ids: string[] = [];
-  for (const [index, one] of [first, attached].entries()) {
+  for (const [index, instance] of [first, attached].entries()) {
     const results: unknown[] = [];
-    one.on("run", ({ type, timerId, result }) => {
+    instance.on("run", ({ type, timerId, result }) => {
       if (type === "RUN_SUCCEEDED" && timerId.startsWith(`${index}`)) results.push(result);
     });
-    one.task(`echo${index}`, ({ payload }) => payload);
+    instance.task(`echo${index}`, ({ payload }) => payload);
     for (const payload of [null, undefined]) {
       const id = `${index} ${payload}`;
       ids.push(id);
-      assert.is((await (await one.enqueue(`echo${index}`, payload, { id })).finished()).result, payload, id);
-      assert.is((await one.history(id))[0]?.result, payload, id);
-      assert.is((await one.status(id))?.payload, payload, id);
+      assert.is((await (await instance.enqueue(`echo${index}`, payload, { id })).finished()).result, payload, id);
+      assert.is((await instance.history(id))[0]?.result, payload, id);
+      assert.is((await instance.status(id))?.payload, payload, id);
     }
     await until(() => results.length === 2, "both events");
     assert.equal(results, [null, undefined]);
@@ -168,7 +171,7 @@ test("null and undefined results stay distinct through attached apps and restart
   await attached.shutdown();
   await first.checkpoint();
   await first.shutdown();
-  const next = make({ dataDir });
+  const next = createKron({ dataDir });
   await next.start();
   const results = await Promise.all(ids.map(async (id) => (await next.finished(id)).result));
   assert.equal(results, [null, undefined, null, undefined]);
@@ -177,7 +180,7 @@ test("null and undefined results stay distinct through attached apps and restart
 
 test("finished() returns a run's outcome during the run, afterward, and after a restart", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   kron.task("double", ({ payload }) => Number(payload) * 2);
   kron.task("fail", { retry: false }, () => {
     throw new TypeError("boom");
@@ -204,22 +207,22 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   await kron.shutdown();
   assert.is(await stopped, "KRON_STOPPED");
 
-  const next = make({ dataDir });
+  const next = createKron({ dataDir });
   await next.start();
   assert.is((await next.finished("answer")).result, 42);
   assert.is((await next.finished("held", { runId: run.runId })).outcome, "SUCCEEDED");
   assert.is((await next.finished(run.runId)).outcome, "SUCCEEDED");
   assert.is(await codeOf(() => next.finished("run_00000000zz")), "KRON_RUN_NOT_FOUND");
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   await attached.start({ attach: true });
   assert.is((await attached.finished("answer")).result, 42);
   assert.is((await attached.finished(run.runId)).outcome, "SUCCEEDED");
   const cancelled = attached.finished("later");
   for (const waiting of [next, attached]) {
-    const left = new AbortController();
-    const end = waiting.finished("later", { signal: left.signal }).catch((error: unknown) => error);
-    left.abort(new Error("No longer wanted"));
-    assert.is(await end, left.signal.reason);
+    const aborter = new AbortController();
+    const settled = waiting.finished("later", { signal: aborter.signal }).catch((error: unknown) => error);
+    aborter.abort(new Error("No longer wanted"));
+    assert.is(await settled, aborter.signal.reason);
   }
   await next.cancel("later");
   assert.is((await cancelled).outcome, "CANCELLED");
@@ -232,7 +235,7 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
 });
 
 test("drops undefined properties, and finished() explains a result that couldn't be stored", async () => {
-  const kron = make();
+  const kron = createKron();
   kron.task<object>("echo", ({ payload }) => ({ ...payload, note: undefined }));
   kron.task("row", () => ({ createdAt: new Date(0) }));
   await kron.start();
@@ -246,12 +249,12 @@ test("drops undefined properties, and finished() explains a result that couldn't
 
 test("many concurrent finished() calls don't trigger a Node.js warning", async () => {
   const warnings: Error[] = [];
-  const note = (warning: Error): void => void warnings.push(warning);
-  process.on("warning", note);
+  const record = (warning: Error): void => void warnings.push(warning);
+  process.on("warning", record);
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   await attached.start({ attach: true });
   const job = await kron.enqueue("mail");
   const { signal } = new AbortController();
@@ -263,12 +266,12 @@ test("many concurrent finished() calls don't trigger a Node.js warning", async (
   await Promise.all(waits.flat());
   await attached.shutdown();
   await kron.shutdown();
-  process.off("warning", note);
+  process.off("warning", record);
   assert.equal(warnings, []);
 });
 
 test("a task's options are the defaults for its jobs", async () => {
-  const kron = make();
+  const kron = createKron();
   const contexts: RunContext[] = [];
   kron.task("mail", { timeout: "5s", retry: { maxAttempts: 7, base: "1s" } }, (context) => void contexts.push(context));
   await kron.start();
@@ -288,7 +291,7 @@ test("a task's options are the defaults for its jobs", async () => {
 });
 
 test("jobs with similar options don't get each other's settings", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.start();
   const cases = [
     [{ maxAttempts: 5 }, 5, 0],
@@ -317,10 +320,10 @@ test("jobs with similar options don't get each other's settings", async () => {
 
 test("each attempt uses its task's current options unless the job overrides them", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
   const seen: Record<string, number> = {};
-  const note = ({ timerId, maxAttempts }: RunContext): void => {
+  const record = ({ timerId, maxAttempts }: RunContext): void => {
     seen[timerId] = maxAttempts;
   };
   await kron.enqueue([
@@ -329,8 +332,8 @@ test("each attempt uses its task's current options unless the job overrides them
     { task: "mail", id: "own timeout", timeout: 0 },
   ]);
   await kron.schedule("hourly", { task: "mail", every: "1h" });
-  const attached = make({ dataDir });
-  attached.task("mail", { timeout: "5s", retry: { maxAttempts: 7, base: "1s" } }, note);
+  const attached = createKron({ dataDir });
+  attached.task("mail", { timeout: "5s", retry: { maxAttempts: 7, base: "1s" } }, record);
   await attached.start({ attach: true });
   await kron.enqueue("mail", undefined, { id: "late" });
   for (const id of ["early", "own", "own timeout", "late"]) await kron.finished(id);
@@ -355,17 +358,17 @@ test("a job with retry: false doesn't run again after its process is killed", as
   await once(child.stdout, "data");
   child.kill("SIGKILL");
   await closed;
-  const kron = make({ dataDir });
-  const again: unknown[] = [];
-  kron.task("once", { retry: false }, ({ timerId }) => void again.push(timerId));
+  const kron = createKron({ dataDir });
+  const repeated: unknown[] = [];
+  kron.task("once", { retry: false }, ({ timerId }) => void repeated.push(timerId));
   await kron.start();
   assert.is((await kron.finished("charge")).outcome, "DEAD");
   await kron.shutdown();
-  assert.equal(again, []);
+  assert.equal(repeated, []);
 });
 
 test("rejects invalid tasks and jobs up front", async () => {
-  const kron = make();
+  const kron = createKron();
   kron.task("mail", noop);
   for (const [call, message] of [
     [() => kron.task("mail", noop), /Task "mail" already has a handler/],
@@ -394,16 +397,16 @@ test("rejects invalid tasks and jobs up front", async () => {
   }
   await kron.start();
   const payload = "x".repeat(250_000);
-  const tooMuch = Array.from({ length: 40 }, () => ({ task: "mail", payload }));
-  assert.is(await codeOf(() => kron.enqueue(tooMuch)), "KRON_PAYLOAD_INVALID");
+  const oversizedBatch = Array.from({ length: 40 }, () => ({ task: "mail", payload }));
+  assert.is(await codeOf(() => kron.enqueue(oversizedBatch)), "KRON_PAYLOAD_INVALID");
   await kron.shutdown();
 });
 
 test("a process stays within its concurrency when jobs of several tasks start together", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
-  const attached = make({ dataDir, concurrency: 2 });
+  const attached = createKron({ dataDir, concurrency: 2 });
   const tasks = ["a", "b", "c", "d"];
   let running = 0;
   let peak = 0;
@@ -425,10 +428,10 @@ test("a process stays within its concurrency when jobs of several tasks start to
 
 test("an attached app can define tasks, which are removed when it shuts down", async () => {
   const dataDir = freshDirectory();
-  const leader = make({ dataDir });
+  const leader = createKron({ dataDir });
   await leader.start();
   const received: string[] = [];
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   attached.task("mail", ({ payload }) => void received.push(`mail ${payload}`));
   await attached.start({ attach: true });
   attached.task("print", ({ payload }) => void received.push(`print ${payload}`));

@@ -3,22 +3,22 @@
 import * as assert from "uvu/assert";
 import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
-import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("tenant isolation");
 
 test.after(removeDirectories);
 
-const namesOf = async (timers: Pick<Kron, "list">): Promise<string[]> => (await timers.list()).map(({ id }) => id);
+const idsOf = async (timers: Pick<Kron, "list">): Promise<string[]> => (await timers.list()).map(({ id }) => id);
 
 /** Exercises the tenant API, and asserts that other tenants' timers with the same IDs are unaffected. */
 async function checkCalls(kron: Kron, acme: TenantTimers): Promise<void> {
   const other = kron.tenant("other");
   for (const timers of [kron, acme, other]) await timers.schedule("digest", { cron: "0 3 1 1 *" }, noop);
   assert.equal(await acme.schedule("late", { after: "1h" }, noop), { timerId: "late", action: "created" });
-  assert.equal([await namesOf(acme), await namesOf(other)], [["digest", "late"], ["digest"]]);
-  assert.equal(await namesOf(kron), ["digest"]);
+  assert.equal([await idsOf(acme), await idsOf(other)], [["digest", "late"], ["digest"]]);
+  assert.equal(await idsOf(kron), ["digest"]);
   assert.equal(await acme.pause("digest"), { timerId: "digest", changed: true });
   const stateIn = async (timers: Pick<Kron, "status">) => (await timers.status("digest"))?.state;
   assert.equal([await stateIn(acme), await stateIn(other), await stateIn(kron)], ["paused", "scheduled", "scheduled"]);
@@ -42,7 +42,7 @@ async function checkCalls(kron: Kron, acme: TenantTimers): Promise<void> {
 }
 
 test("a tenant's calls affect only its own timers", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.start();
   await checkCalls(kron, kron.tenant("acme"));
   await kron.shutdown();
@@ -50,7 +50,7 @@ test("a tenant's calls affect only its own timers", async () => {
 
 test("a tenant's calls affect only its own timers in an attached app", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   await attached.start({ attach: true });
   await checkCalls(attached, attached.tenant("acme"));
@@ -59,7 +59,7 @@ test("a tenant's calls affect only its own timers in an attached app", async () 
 });
 
 test("a task serves all tenants, and the context identifies the run's tenant", async () => {
-  const kron = make();
+  const kron = createKron();
   const received: string[] = [];
   const record = ({ tenant, timerId, payload }: RunContext): void =>
     void received.push(`${tenant} ${timerId} ${payload}`);
@@ -76,7 +76,7 @@ test("a task serves all tenants, and the context identifies the run's tenant", a
 });
 
 test("only a run's tenant can cancel it", async () => {
-  const kron = make();
+  const kron = createKron();
   kron.task("wait", ({ signal }) => new Promise((_, reject) => signal.addEventListener("abort", reject)));
   await kron.start();
   const [acme, other] = [kron.tenant("acme"), kron.tenant("other")];
@@ -93,7 +93,7 @@ test("only a run's tenant can cancel it", async () => {
 });
 
 test("events include the tenant along with the timer ID", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.start();
   const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   await kron.tenant("acme").schedule("once", { after: 0 }, noop);
@@ -103,10 +103,10 @@ test("events include the tenant along with the timer ID", async () => {
 });
 
 test("a tenant's changes before start() are queued like any others", async () => {
-  const kron = make();
+  const kron = createKron();
   const acme = kron.tenant("acme");
   assert.equal(await acme.schedule("a", { every: "1h" }, noop), { timerId: "a", action: "queued" });
-  assert.equal([await namesOf(acme), await namesOf(kron)], [["a"], []]);
+  assert.equal([await idsOf(acme), await idsOf(kron)], [["a"], []]);
   assert.is((await acme.pause("a")).changed, true);
   await kron.start();
   assert.is((await acme.status("a"))?.state, "paused");

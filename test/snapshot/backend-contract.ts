@@ -46,7 +46,7 @@ export function put(store: SnapshotBackend, pairs: Readonly<Record<string, strin
 }
 
 /** Waits for the next event loop iteration. */
-export function turn(): Promise<void> {
+export function nextTurn(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
@@ -76,9 +76,9 @@ export function testBackendContract(test: Suite, createRig: () => BackendRig): v
   addLargeContents(add);
 }
 
-type Add = (name: string, body: (store: SnapshotBackend, rig: BackendRig) => Promise<void>) => void;
+type AddTest = (name: string, body: (store: SnapshotBackend, rig: BackendRig) => Promise<void>) => void;
 
-function addReads(add: Add): void {
+function addReads(add: AddTest): void {
   add("starts out empty", async (store) => {
     equal(store.bytes, 0);
     equal(store.get(bytesOf("a")), undefined);
@@ -118,7 +118,7 @@ function addReads(add: Add): void {
   });
 }
 
-function addOwnership(add: Add): void {
+function addOwnership(add: AddTest): void {
   add("visit() propagates callback errors and allows nested reads", async (store) => {
     await put(store, { a: "1", b: "2" });
     const range = { from: bytesOf("a"), to: bytesOf("z") };
@@ -129,12 +129,12 @@ function addOwnership(add: Add): void {
         }),
       /^Error: mine$/,
     );
-    const within: unknown[] = [];
+    const nestedReads: unknown[] = [];
     store.visit(range, (key, value) => {
-      within.push(store.get(bytesOf("b"))?.[0], pairsOf(store).length, key[0], value[0]);
+      nestedReads.push(store.get(bytesOf("b"))?.[0], pairsOf(store).length, key[0], value[0]);
       return true;
     });
-    deepEqual(within, [50, 2, 97, 49, 50, 2, 98, 50]);
+    deepEqual(nestedReads, [50, 2, 97, 49, 50, 2, 98, 50]);
   });
 
   add("copies bytes on both write and read", async (store) => {
@@ -145,14 +145,14 @@ function addOwnership(add: Add): void {
       key.fill(0);
       value.fill(0);
     });
-    const got = store.get(bytesOf("key"));
-    equal(Buffer.from(got ?? []).toString(), "value");
-    got?.fill(0);
+    const stored = store.get(bytesOf("key"));
+    equal(Buffer.from(stored ?? []).toString(), "value");
+    stored?.fill(0);
     equal(Buffer.from(store.get(bytesOf("key")) ?? []).toString(), "value");
   });
 }
 
-function addWrites(add: Add): void {
+function addWrites(add: AddTest): void {
   add("a write can add, update, and remove keys, and the last change to a key wins", async (store) => {
     await put(store, { a: "1", b: "2", c: "3" });
     await put(store, { b: undefined, c: "4", d: "5", nothing: undefined });
@@ -182,7 +182,7 @@ function addWrites(add: Add): void {
     await put(store, { a: "1" });
     const failing = store.write(async (batch) => {
       batch.put(bytesOf("a"), bytesOf("2"));
-      await turn();
+      await nextTurn();
       batch.put(bytesOf("b"), bytesOf("2"));
       throw new Error("mine");
     });
@@ -196,13 +196,13 @@ function addWrites(add: Add): void {
   });
 }
 
-function addLongWrites(add: Add): void {
+function addLongWrites(add: AddTest): void {
   add("reads see the last committed state during a long write", async (store) => {
     await put(store, { a: "1" });
     await store.write(async (batch) => {
       for (let step = 0; step < 100; step += 1) {
         batch.put(bytesOf(`k${step}`), bytesOf("x".repeat(1000)));
-        await turn();
+        await nextTurn();
         deepEqual(pairsOf(store), [["a", "1"]]);
       }
     });
@@ -210,14 +210,14 @@ function addLongWrites(add: Add): void {
   });
 
   add("rejects another write or a copy while a write is in progress", async (store, rig) => {
-    const during: unknown[] = [];
+    const errorCodes: unknown[] = [];
     await store.write(async (batch) => {
       batch.put(bytesOf("a"), bytesOf("1"));
-      for (const other of [() => put(store, { a: "2" }), () => store.copyTo(rig.path("copy"))]) {
-        await other().catch((error: unknown) => during.push(isKronError(error) && error.code));
+      for (const operation of [() => put(store, { a: "2" }), () => store.copyTo(rig.path("copy"))]) {
+        await operation().catch((error: unknown) => errorCodes.push(isKronError(error) && error.code));
       }
     });
-    deepEqual(during, ["KRON_SNAPSHOT_FAILED", "KRON_SNAPSHOT_FAILED"]);
+    deepEqual(errorCodes, ["KRON_SNAPSHOT_FAILED", "KRON_SNAPSHOT_FAILED"]);
     deepEqual(pairsOf(store), [["a", "1"]]);
   });
 
@@ -243,7 +243,7 @@ function addLongWrites(add: Add): void {
     const writing = store.write(async (batch) => {
       batch.put(bytesOf("a"), bytesOf("2"));
       closing = store.close();
-      await turn();
+      await nextTurn();
       throws(() => batch.put(bytesOf("b"), bytesOf("2")), hasCode("KRON_STOPPED"));
       throws(() => batch.remove(bytesOf("a")), hasCode("KRON_STOPPED"));
     });
@@ -258,7 +258,7 @@ function addLongWrites(add: Add): void {
   });
 }
 
-function addFiles(add: Add): void {
+function addFiles(add: AddTest): void {
   add("persists writes across reopening", async (store, rig) => {
     await put(store, { a: "1", b: "2".repeat(9000) });
     await store.close();
@@ -291,10 +291,10 @@ function addFiles(add: Add): void {
   });
 }
 
-function addLargeContents(add: Add): void {
+function addLargeContents(add: AddTest): void {
   add("stores multi-megabyte values alongside small ones", async (store, rig) => {
     const big = Buffer.alloc(5_000_000);
-    for (let at = 0; at < big.length; at += 1) big[at] = (at * 31) >>> 3;
+    for (let offset = 0; offset < big.length; offset += 1) big[offset] = (offset * 31) >>> 3;
     await store.write(async (batch) => {
       batch.put(bytesOf("big"), big);
       batch.put(bytesOf("small"), bytesOf("1"));
@@ -315,7 +315,7 @@ function addLargeContents(add: Add): void {
     await store.write(async (batch) => {
       for (let number = 0; number < 50_000; number += 1) {
         batch.put(keyOf((number * 7919) % 50_000), bytesOf(`${number}`.repeat(10)));
-        if (number % 5_000 === 0) await turn();
+        if (number % 5_000 === 0) await nextTurn();
       }
     });
     await store.write(async (batch) => {

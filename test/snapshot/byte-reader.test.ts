@@ -10,7 +10,7 @@ const edges = Array.from({ length: 54 }, (_, power) => [2 ** power - 1, 2 ** pow
   .slice(0, -1);
 const numbers = fc.array(fc.oneof(fc.constantFrom(...edges), fc.nat(300), fc.maxSafeNat()), { maxLength: 20 });
 
-function written(values: readonly number[]): Uint8Array {
+function encode(values: readonly number[]): Uint8Array {
   const writer = new ByteWriter();
   for (const value of values) writer.number(value);
   return Uint8Array.from(writer.bytes());
@@ -19,7 +19,7 @@ function written(values: readonly number[]): Uint8Array {
 test("round-trips integers", () => {
   fc.assert(
     fc.property(numbers, (values) => {
-      const reader = new ByteReader(written(values), "numbers");
+      const reader = new ByteReader(encode(values), "numbers");
       assert.equal(
         Array.from(values, () => reader.number()),
         values,
@@ -33,13 +33,16 @@ test("round-trips integers", () => {
 test("deltas() writes the same bytes as calling signed() for each delta", () => {
   const value = fc.oneof(fc.integer({ min: -130, max: 130 }), fc.integer({ min: -(2 ** 50), max: 2 ** 50 }));
   // The last example outgrows the writer's initial buffer.
-  const examples = [[0, 63, 127, 63, -2], Array.from({ length: 3_000 }, (_, at) => (at % 2) * 2 ** 50 + (at % 3))];
+  const examples = [
+    [0, 63, 127, 63, -2],
+    Array.from({ length: 3_000 }, (_, index) => (index % 2) * 2 ** 50 + (index % 3)),
+  ];
   fc.assert(
     fc.property(fc.array(value), (values) => {
-      const [together, apart] = [new ByteWriter(), new ByteWriter()];
-      together.deltas(Float64Array.of(7, ...values, 7), 1, 1 + values.length);
-      for (const [at, later] of values.slice(1).entries()) apart.signed(later - (values[at] as number));
-      assert.equal([...together.bytes()], [...apart.bytes()]);
+      const [batched, individual] = [new ByteWriter(), new ByteWriter()];
+      batched.deltas(Float64Array.of(7, ...values, 7), 1, 1 + values.length);
+      for (const [index, later] of values.slice(1).entries()) individual.signed(later - (values[index] as number));
+      assert.equal([...batched.bytes()], [...individual.bytes()]);
     }),
     { examples: examples.map((values): [number[]] => [values]) },
   );
@@ -47,7 +50,7 @@ test("deltas() writes the same bytes as calling signed() for each delta", () => 
 
 test("rejects truncated and oversized integers", () => {
   for (const value of edges) {
-    const bytes = written([value]);
+    const bytes = encode([value]);
     for (let length = 0; length < bytes.length; length++) {
       assert.throws(() => new ByteReader(bytes.subarray(0, length), "a number").number(), /truncated/);
     }

@@ -40,7 +40,7 @@ class Fixture extends StateLab {
     this.checkpointer = new Checkpointer(
       {
         state: this.state,
-        store: this.store,
+        backend: this.store,
         journal: this.journal,
         history,
         clock: this.clock,
@@ -80,169 +80,169 @@ function failure(): KronError {
 }
 
 test("checkpoints once the record threshold is reached", async () => {
-  const lab = new Fixture();
-  lab.change(9);
-  assert.not.ok(lab.checkpointer.isBusy);
-  lab.change(1);
-  assert.ok(lab.checkpointer.isBusy);
-  await lab.idle();
-  assert.equal([lab.written, lab.checkpointer.snapshotIndex], [10, 10]);
-  lab.checkpointer.onApplied();
-  assert.not.ok(lab.checkpointer.isBusy);
+  const fixture = new Fixture();
+  fixture.change(9);
+  assert.not.ok(fixture.checkpointer.isBusy);
+  fixture.change(1);
+  assert.ok(fixture.checkpointer.isBusy);
+  await fixture.idle();
+  assert.equal([fixture.written, fixture.checkpointer.snapshotIndex], [10, 10]);
+  fixture.checkpointer.onApplied();
+  assert.not.ok(fixture.checkpointer.isBusy);
 });
 
 test("checkpoints once the journal byte threshold is reached", async () => {
-  const lab = new Fixture();
-  lab.journal.writtenBytes = 999;
-  lab.change(1);
-  assert.not.ok(lab.checkpointer.isBusy);
-  lab.journal.writtenBytes = 1_000;
-  lab.change(1);
-  await lab.idle();
-  assert.is(lab.written, 2);
-  lab.journal.writtenBytes = 1_999;
-  lab.change(1);
-  assert.not.ok(lab.checkpointer.isBusy);
+  const fixture = new Fixture();
+  fixture.journal.writtenBytes = 999;
+  fixture.change(1);
+  assert.not.ok(fixture.checkpointer.isBusy);
+  fixture.journal.writtenBytes = 1_000;
+  fixture.change(1);
+  await fixture.idle();
+  assert.is(fixture.written, 2);
+  fixture.journal.writtenBytes = 1_999;
+  fixture.change(1);
+  assert.not.ok(fixture.checkpointer.isBusy);
 });
 
 test("reclaimSpace() compacts regardless of size, and retries after a failure", async () => {
-  const lab = new Fixture();
-  lab.change(3);
-  lab.journal.syncing = Promise.reject(failure());
-  lab.journal.syncing.catch(() => undefined);
-  lab.checkpointer.reclaimSpace();
-  lab.checkpointer.reclaimSpace();
-  await lab.idle();
-  assert.equal([lab.dropped, lab.notices.length], [[], 1]);
-  lab.journal.syncing = undefined;
-  await lab.clock.advance(5_000);
-  await lab.idle();
-  assert.equal([lab.dropped, lab.store.copies], [[4], ["file.1"]]);
-  await lab.clock.advance(600_000);
-  assert.is(lab.dropped.length, 1);
-  await lab.checkpointer.close();
-  lab.checkpointer.reclaimSpace();
-  await lab.idle();
-  assert.is(lab.dropped.length, 1);
+  const fixture = new Fixture();
+  fixture.change(3);
+  fixture.journal.syncing = Promise.reject(failure());
+  fixture.journal.syncing.catch(() => undefined);
+  fixture.checkpointer.reclaimSpace();
+  fixture.checkpointer.reclaimSpace();
+  await fixture.idle();
+  assert.equal([fixture.dropped, fixture.notices.length], [[], 1]);
+  fixture.journal.syncing = undefined;
+  await fixture.clock.advance(5_000);
+  await fixture.idle();
+  assert.equal([fixture.dropped, fixture.store.copies], [[4], ["file.1"]]);
+  await fixture.clock.advance(600_000);
+  assert.is(fixture.dropped.length, 1);
+  await fixture.checkpointer.close();
+  fixture.checkpointer.reclaimSpace();
+  await fixture.idle();
+  assert.is(fixture.dropped.length, 1);
 });
 
 test("checkpoints an interval after the first change, and never when idle", async () => {
-  const lab = new Fixture();
-  lab.change(1);
-  await lab.clock.advance(59_999);
-  assert.is(lab.written, 0);
-  await lab.clock.advance(1);
-  await lab.idle();
-  assert.is(lab.written, 1);
-  const { puts } = lab.store;
-  await lab.clock.advance(600_000);
-  assert.is(lab.store.puts, puts);
+  const fixture = new Fixture();
+  fixture.change(1);
+  await fixture.clock.advance(59_999);
+  assert.is(fixture.written, 0);
+  await fixture.clock.advance(1);
+  await fixture.idle();
+  assert.is(fixture.written, 1);
+  const { puts } = fixture.store;
+  await fixture.clock.advance(600_000);
+  assert.is(fixture.store.puts, puts);
 });
 
 test("checkpoint() includes everything applied so far, even with another checkpoint in progress", async () => {
-  const lab = new Fixture();
+  const fixture = new Fixture();
   let release: () => void = () => undefined;
-  lab.journal.syncing = new Promise((resolve) => {
+  fixture.journal.syncing = new Promise((resolve) => {
     release = resolve;
   });
-  lab.change(10);
+  fixture.change(10);
   await new Promise<void>((resolve) => setImmediate(resolve));
-  lab.do([Kind.CLOCK_STEPPED, 0]);
-  const both = Promise.all([lab.checkpointer.checkpoint(), lab.checkpointer.checkpoint()]);
+  fixture.do([Kind.CLOCK_STEPPED, 0]);
+  const both = Promise.all([fixture.checkpointer.checkpoint(), fixture.checkpointer.checkpoint()]);
   release();
   await both;
-  assert.is(lab.written, 11);
-  const { puts } = lab.store;
-  await lab.checkpointer.checkpoint();
-  assert.is(lab.store.puts, puts);
+  assert.is(fixture.written, 11);
+  const { puts } = fixture.store;
+  await fixture.checkpointer.checkpoint();
+  assert.is(fixture.store.puts, puts);
 });
 
 test("a failed checkpoint is reported once, rejects its callers, and is retried with backoff", async () => {
-  const lab = new Fixture();
-  lab.store.failCommit = true;
-  lab.change(10);
-  await lab.idle();
+  const fixture = new Fixture();
+  fixture.store.failCommit = true;
+  fixture.change(10);
+  await fixture.idle();
   assert.equal(
-    lab.notices.map(({ kind }) => kind),
+    fixture.notices.map(({ kind }) => kind),
     ["checkpoint-failed"],
   );
-  lab.change(10);
-  assert.not.ok(lab.checkpointer.isBusy);
-  await lab.clock.advance(5_000);
-  lab.change(1);
-  await lab.idle();
-  assert.is(lab.notices.length, 1);
-  await lab.clock.advance(9_999);
-  lab.change(1);
-  assert.not.ok(lab.checkpointer.isBusy);
+  fixture.change(10);
+  assert.not.ok(fixture.checkpointer.isBusy);
+  await fixture.clock.advance(5_000);
+  fixture.change(1);
+  await fixture.idle();
+  assert.is(fixture.notices.length, 1);
+  await fixture.clock.advance(9_999);
+  fixture.change(1);
+  assert.not.ok(fixture.checkpointer.isBusy);
   try {
-    await lab.checkpointer.checkpoint();
+    await fixture.checkpointer.checkpoint();
     assert.unreachable();
   } catch (error) {
     assert.is((error as KronError).code, "KRON_DISK_FULL");
   }
-  lab.store.failCommit = false;
-  await lab.checkpointer.checkpoint();
-  assert.is(lab.written, 22);
-  lab.store.failCommit = true;
-  lab.change(10);
-  await lab.idle();
-  assert.is(lab.notices.length, 2);
+  fixture.store.failCommit = false;
+  await fixture.checkpointer.checkpoint();
+  assert.is(fixture.written, 22);
+  fixture.store.failCommit = true;
+  fixture.change(10);
+  await fixture.idle();
+  assert.is(fixture.notices.length, 2);
 });
 
 test("the interval timer retries a failed checkpoint after the backoff", async () => {
-  const lab = new Fixture();
-  lab.store.failCommit = true;
-  lab.change(1);
-  await lab.clock.advance(60_000);
-  await lab.idle();
-  assert.is(lab.notices.length, 1);
-  lab.store.failCommit = false;
-  lab.change(1);
-  await lab.clock.advance(60_000);
-  await lab.idle();
-  assert.is(lab.written, 2);
+  const fixture = new Fixture();
+  fixture.store.failCommit = true;
+  fixture.change(1);
+  await fixture.clock.advance(60_000);
+  await fixture.idle();
+  assert.is(fixture.notices.length, 1);
+  fixture.store.failCommit = false;
+  fixture.change(1);
+  await fixture.clock.advance(60_000);
+  await fixture.idle();
+  assert.is(fixture.written, 2);
 });
 
 test("copies the snapshot and drops old segments once enough bytes are sealed", async () => {
-  const lab = new Fixture();
-  lab.journal.sealedBytes = 999;
-  lab.change(10);
-  await lab.idle();
-  assert.equal(lab.store.copies, []);
-  lab.journal.sealedBytes = 1_000;
-  lab.change(10);
-  await lab.idle();
-  assert.equal([lab.store.copies, lab.dropped], [["file.1"], [21]]);
+  const fixture = new Fixture();
+  fixture.journal.sealedBytes = 999;
+  fixture.change(10);
+  await fixture.idle();
+  assert.equal(fixture.store.copies, []);
+  fixture.journal.sealedBytes = 1_000;
+  fixture.change(10);
+  await fixture.idle();
+  assert.equal([fixture.store.copies, fixture.dropped], [["file.1"], [21]]);
 });
 
 test("compact() copies and drops regardless of size", async () => {
-  const lab = new Fixture();
-  lab.change(1);
-  await lab.checkpointer.compact();
-  assert.equal([lab.written, lab.store.copies, lab.dropped], [1, ["file.1"], [2]]);
+  const fixture = new Fixture();
+  fixture.change(1);
+  await fixture.checkpointer.compact();
+  assert.equal([fixture.written, fixture.store.copies, fixture.dropped], [1, ["file.1"], [2]]);
 });
 
 test("clamps the interval to the maximum timeout", async () => {
-  const lab = new Fixture({ records: 10, bytes: 1_000, everyMs: 2 ** 40 });
-  lab.change(1);
-  await lab.clock.advance(2 ** 31 - 2);
-  assert.is(lab.written, 0);
-  await lab.clock.advance(1);
-  await lab.idle();
-  assert.is(lab.written, 1);
+  const fixture = new Fixture({ records: 10, bytes: 1_000, everyMs: 2 ** 40 });
+  fixture.change(1);
+  await fixture.clock.advance(2 ** 31 - 2);
+  assert.is(fixture.written, 0);
+  await fixture.clock.advance(1);
+  await fixture.idle();
+  assert.is(fixture.written, 1);
 });
 
 test("close() writes a final checkpoint and rejects later ones", async () => {
-  const lab = new Fixture();
-  lab.change(1);
-  await lab.checkpointer.close();
-  assert.is(lab.written, 1);
-  lab.change(20);
-  await lab.clock.advance(120_000);
-  assert.is(lab.written, 1);
+  const fixture = new Fixture();
+  fixture.change(1);
+  await fixture.checkpointer.close();
+  assert.is(fixture.written, 1);
+  fixture.change(20);
+  await fixture.clock.advance(120_000);
+  assert.is(fixture.written, 1);
   try {
-    await lab.checkpointer.checkpoint();
+    await fixture.checkpointer.checkpoint();
     assert.unreachable();
   } catch (error) {
     assert.is((error as KronError).code, "KRON_STOPPED");
@@ -250,25 +250,25 @@ test("close() writes a final checkpoint and rejects later ones", async () => {
 });
 
 test("close() reports a failed final checkpoint without throwing", async () => {
-  const lab = new Fixture();
-  lab.change(1);
-  lab.store.failCommit = true;
-  await lab.checkpointer.close();
-  assert.is(lab.notices.length, 1);
+  const fixture = new Fixture();
+  fixture.change(1);
+  fixture.store.failCommit = true;
+  await fixture.checkpointer.close();
+  assert.is(fixture.notices.length, 1);
 });
 
 test("abandon() waits for a checkpoint that fails along with the journal", async () => {
-  const lab = new Fixture();
+  const fixture = new Fixture();
   let fail: (error: KronError) => void = () => undefined;
-  lab.journal.syncing = new Promise((_resolve, reject) => {
+  fixture.journal.syncing = new Promise((_resolve, reject) => {
     fail = reject;
   });
-  lab.change(10);
+  fixture.change(10);
   await new Promise<void>((resolve) => setImmediate(resolve));
-  const abandoned = lab.checkpointer.abandon();
+  const abandoned = fixture.checkpointer.abandon();
   fail(failure());
   await abandoned;
-  assert.equal([lab.written, lab.checkpointer.isBusy], [0, false]);
+  assert.equal([fixture.written, fixture.checkpointer.isBusy], [0, false]);
 });
 
 test("prunes history when it expires, even if nothing is written for weeks", async () => {
@@ -276,7 +276,7 @@ test("prunes history when it expires, even if nothing is written for weeks", asy
   const done = (): Promise<void> => Promise.resolve();
   const prune = async (nowMs: number) =>
     prunedAt.push(nowMs) === 1 ? nowMs + 20 * 86_400_000 : Number.POSITIVE_INFINITY;
-  const lab = new Fixture(undefined, {
+  const fixture = new Fixture(undefined, {
     cut: done,
     flush: done,
     writeOffMissing: done,
@@ -284,11 +284,11 @@ test("prunes history when it expires, even if nothing is written for weeks", asy
     onFull: done,
     prune,
   });
-  const startMs = lab.clock.nowMs();
-  lab.state.atMs = startMs;
-  lab.state.clockHistory.recordStep(0, startMs);
-  lab.checkpointer.pruneHistory();
-  await lab.clock.advance("60d");
+  const startMs = fixture.clock.nowMs();
+  fixture.state.atMs = startMs;
+  fixture.state.clockHistory.recordStep(0, startMs);
+  fixture.checkpointer.pruneHistory();
+  await fixture.clock.advance("60d");
   assert.equal(prunedAt, [startMs, startMs + 20 * 86_400_000 + 1]);
 });
 

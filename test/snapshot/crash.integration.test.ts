@@ -63,7 +63,7 @@ async function scenario(machine: Machine, expectedLog: ExpectedLog): Promise<voi
 }
 
 /** Recovers from `disk` and checks the result against the acknowledged entries. */
-async function checkAfter(disk: SimDisk, expectedLog: ExpectedLog, what: string): Promise<void> {
+async function checkRecovery(disk: SimDisk, expectedLog: ExpectedLog, what: string): Promise<void> {
   const machine = await open(disk).catch((error: unknown) => {
     throw new Error(`${what}: ${String(error)}`, { cause: error });
   });
@@ -79,7 +79,7 @@ async function checkAfter(disk: SimDisk, expectedLog: ExpectedLog, what: string)
   const numbers = (await readAll(machine.history)).map(({ n }) => n).reverse();
   assert.equal(
     numbers,
-    Array.from({ length: expected.historyCount }, (_, at) => at + 1),
+    Array.from({ length: expected.historyCount }, (_, index) => index + 1),
     `${what}: each history row appears once`,
   );
   await machine.close();
@@ -117,7 +117,7 @@ test("power loss before any disk operation loses no acknowledged changes", async
   assert.ok(machine.journal.firstIndex > 5, "segments were dropped");
   assert.is(expectedLog.acknowledged, 20);
   await machine.close();
-  for (const image of casesOf(images)) await checkAfter(image.disk, image.expectedLog, image.what);
+  for (const image of casesOf(images)) await checkRecovery(image.disk, image.expectedLog, image.what);
 });
 
 for (const code of ["EIO", "ENOSPC"]) {
@@ -129,7 +129,7 @@ for (const code of ["EIO", "ENOSPC"]) {
     await counted.close();
     const last = counting.calls;
     assert.ok(last - first > 200, `${last - first} calls`);
-    for (const call of casesOf(Array.from({ length: last - first }, (_, at) => first + 1 + at))) {
+    for (const call of casesOf(Array.from({ length: last - first }, (_, index) => first + 1 + index))) {
       const disk = new SimDisk();
       const expectedLog: ExpectedLog = { acknowledged: 0, committed: new Map() };
       const machine = await open(disk);
@@ -137,8 +137,8 @@ for (const code of ["EIO", "ENOSPC"]) {
       await scenario(machine, expectedLog);
       const what = `${code} at call ${call} (${disk.trace[call - 1]})`;
       // Check a process crash first, then power loss.
-      await checkAfter(disk.copy(), expectedLog, what);
-      await checkAfter(disk.crash(losesAll), expectedLog, `${what}, power loss`);
+      await checkRecovery(disk.copy(), expectedLog, what);
+      await checkRecovery(disk.crash(losesAll), expectedLog, `${what}, power loss`);
       await machine.close().catch(() => undefined);
     }
   });
@@ -154,7 +154,7 @@ test("a full disk blocks checkpoints but loses no changes", async () => {
   assert.is(machine.journal.firstIndex, 1);
   disk.failIf = undefined;
   await machine.checkpointer.checkpoint();
-  await checkAfter(disk.copy(), expectedLog, "full");
+  await checkRecovery(disk.copy(), expectedLog, "full");
   await machine.close();
 });
 
@@ -177,7 +177,7 @@ async function createClosedDirectory(): Promise<{ disk: SimDisk; expectedLog: Ex
 const newest = `${directory}/kron.snapshot.pages`;
 const older = `${newest}.1`;
 
-for (const [damage, damaged] of [
+for (const [damage, applyDamage] of [
   ["missing", (disk: SimDisk, path: string) => disk.drop(path)],
   ["truncated", (disk: SimDisk, path: string) => disk.put(path, disk.contents(path).subarray(0, 500))],
   ["empty", (disk: SimDisk, path: string) => disk.put(path, new Uint8Array())],
@@ -192,7 +192,7 @@ for (const [damage, damaged] of [
 ] as const) {
   test(`falls back to the older snapshot when the newest is ${damage}`, async () => {
     const { disk, expectedLog } = await createClosedDirectory();
-    damaged(disk, newest);
+    applyDamage(disk, newest);
     const machine = await open(disk);
     if (damage !== "missing") {
       assert.equal(
@@ -202,13 +202,13 @@ for (const [damage, damaged] of [
       assert.ok(disk.paths().some((path) => path.startsWith(`${newest}.damaged-`)));
     }
     await machine.close();
-    await checkAfter(disk, expectedLog, damage);
+    await checkRecovery(disk, expectedLog, damage);
   });
 
   test(`fails without changing anything when both snapshots are ${damage} and segments were dropped`, async () => {
     const { disk } = await createClosedDirectory();
-    damaged(disk, newest);
-    damaged(disk, older);
+    applyDamage(disk, newest);
+    applyDamage(disk, older);
     const before = disk.paths();
     try {
       await open(disk);
@@ -228,13 +228,13 @@ for (const [damage, damaged] of [
     await machine.checkpointer.checkpoint();
     const expectedLog: ExpectedLog = { acknowledged: 6, committed: new Map(machine.committedEntries) };
     await machine.close();
-    damaged(disk, newest);
-    await checkAfter(disk, expectedLog, damage);
+    applyDamage(disk, newest);
+    await checkRecovery(disk, expectedLog, damage);
     // The next checkpoint writes the full state again.
     const reopened = await open(disk);
     await reopened.checkpointer.compact();
     await reopened.close();
-    await checkAfter(disk, expectedLog, damage);
+    await checkRecovery(disk, expectedLog, damage);
   });
 }
 
@@ -263,7 +263,7 @@ test("a read error during a checkpoint loses nothing", async () => {
   await machine.checkpointer.checkpoint().catch(() => undefined);
   disk.failIf = undefined;
   await machine.close();
-  await checkAfter(disk, expectedLog, "unreadable");
+  await checkRecovery(disk, expectedLog, "unreadable");
 });
 
 test.run();

@@ -7,8 +7,8 @@ import { fileURLToPath } from "node:url";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { verifyLmdb } from "../../src/snapshot/backends/lmdb-verify.ts";
-import { bytesAt, type Content, createFile, damage, seededRoll } from "./damage.ts";
-import { temporaryDirectory } from "./rigs.ts";
+import { type Content, createFile, damage, readBytes, seededRoll } from "./damage.ts";
+import { createTempDirectory } from "./rigs.ts";
 
 /** The results of a trial. */
 export interface TrialReport {
@@ -20,12 +20,12 @@ export interface TrialReport {
 
 /** Generates a file from `seed` and verifies up to `tries` damaged copies, stopping once `maxAccepted` have been accepted. */
 export async function runDamageTrial(seed: number, tries: number, maxAccepted: number): Promise<TrialReport> {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   try {
     const roll = seededRoll(seed);
     const path = join(directory, "base");
     const content = await createFile(path, seed, 2 + roll(8));
-    const bytes = bytesAt(path);
+    const bytes = readBytes(path);
     const job: Record<string, [string, number][]> = {};
     let rejected = 0;
     for (let index = 0; index < tries && Object.keys(job).length < maxAccepted; index += 1) {

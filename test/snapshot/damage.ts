@@ -20,7 +20,7 @@ export function valueFor(key: string, round: number): Buffer {
   const roll = seededRoll(crc32(Buffer.from(`${key}/${round}`), 0, key.length + 1 + `${round}`.length));
   const bytes = [0, roll(100), roll(2000), roll(4000), roll(20_000)][roll(5)] ?? 0;
   const value = Buffer.alloc(bytes);
-  for (let at = 0; at < bytes; at += 1) value[at] = roll(256);
+  for (let offset = 0; offset < bytes; offset += 1) value[offset] = roll(256);
   return value;
 }
 
@@ -34,7 +34,7 @@ export async function createFile(path: string, seed: number, rounds: number): Pr
   const store = await openLmdbBackend(path, { disk: nodeDisk });
   for (let round = 1; round <= rounds; round += 1) {
     await store.write(async (batch) => {
-      for (let left = 1 + roll(round === 1 ? 400 : 60); left > 0; left -= 1) {
+      for (let remaining = 1 + roll(round === 1 ? 400 : 60); remaining > 0; remaining -= 1) {
         const key = `k${roll(500)}${"x".repeat(roll(3) === 0 ? roll(50) : 0)}`;
         if (roll(4) === 0) {
           batch.remove(Buffer.from(key));
@@ -58,16 +58,16 @@ export function damage(bytes: Buffer, roll: (below: number) => number): Buffer {
   const pages = bytes.length / pageBytes;
   for (let times = 1 + roll(2); times > 0; times -= 1) {
     const page = pickPage(bytes, pages, roll) * pageBytes;
-    const at = page + pickOffset(bytes, page, roll);
-    const sector = at - (at % 512);
-    const other = roll(pages) * pageBytes;
+    const offset = page + pickOffset(bytes, page, roll);
+    const sector = offset - (offset % 512);
+    const otherPage = roll(pages) * pageBytes;
     const mutations: (() => void)[] = [
-      () => damaged.writeUInt8((bytes[at] ?? 0) ^ (1 << roll(8)), at),
-      () => damaged.writeUInt8(roll(256), at),
-      () => damaged.fill([0, 0xff, 7][roll(3)] ?? 0, at, Math.min(at + 1 + roll(8), bytes.length)),
+      () => damaged.writeUInt8((bytes[offset] ?? 0) ^ (1 << roll(8)), offset),
+      () => damaged.writeUInt8(roll(256), offset),
+      () => damaged.fill([0, 0xff, 7][roll(3)] ?? 0, offset, Math.min(offset + 1 + roll(8), bytes.length)),
       () => damaged.fill(0, sector, sector + 512),
-      () => bytes.copy(damaged, page, other, other + pageBytes),
-      () => bytes.copy(damaged, sector, other, other + 512),
+      () => bytes.copy(damaged, page, otherPage, otherPage + pageBytes),
+      () => bytes.copy(damaged, sector, otherPage, otherPage + 512),
     ];
     mutations[[0, 0, 0, 1, 1, 2, 2, 3, 4, 5][roll(10)] ?? 0]?.();
   }
@@ -108,6 +108,6 @@ export function copyInto(path: string, name: string): string {
 }
 
 /** Reads a whole file. */
-export function bytesAt(path: string): Buffer {
+export function readBytes(path: string): Buffer {
   return readFileSync(path);
 }

@@ -27,7 +27,7 @@ function nested(depth: number): unknown {
 }
 
 /** Builds a state with running and retrying runs, small and large payloads, and finished and evicted timers. */
-function busyLab(): StateLab {
+function createBusyLab(): StateLab {
   const lab = new StateLab({ maxRetired: 1 });
   lab.create("plain", definitionOf(), 11_000);
   lab.create("many", definitionOf({ overlap: "allow", concurrency: 5 }), 11_000, { small: [1, 2, 3] });
@@ -69,7 +69,7 @@ function load(store: MemorySnapshots): State {
 }
 
 test("round-trips a state with every kind of data, including the next free timer index", async () => {
-  const lab = busyLab();
+  const lab = createBusyLab();
   const store = await storeOf(lab.state);
   const loaded = load(store);
   assert.is(digest(loaded), digest(lab.state));
@@ -123,7 +123,7 @@ test("an empty backend has no snapshot", () => {
 });
 
 test("detects any missing value", async () => {
-  const intact = await storeOf(busyLab().state);
+  const intact = await storeOf(createBusyLab().state);
   for (const key of intact.values.keys()) {
     if (key === "01") continue;
     const store = new MemorySnapshots();
@@ -139,7 +139,7 @@ test("detects any missing value", async () => {
 test("corrupted bytes either load or throw a KronError", async () => {
   const random = new Seeded(seedFromEnvironment());
   console.log(`seed ${random.seed}`);
-  const intact = await storeOf(busyLab().state);
+  const intact = await storeOf(createBusyLab().state);
   const keys = [...intact.values.keys()];
   for (let round = 0; round < 3_000; round++) {
     const store = new MemorySnapshots();
@@ -159,7 +159,7 @@ test("corrupted bytes either load or throw a KronError", async () => {
 });
 
 test("distinguishes an unsupported format from corrupt metadata", async () => {
-  const store = await storeOf(busyLab().state);
+  const store = await storeOf(createBusyLab().state);
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
   const assertRejected = (value: Uint8Array, code: "KRON_DATA_VERSION" | "KRON_SNAPSHOT_CORRUPT"): void => {

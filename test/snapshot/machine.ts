@@ -80,7 +80,7 @@ export class Machine implements LogSink {
     this.checkpointer = new Checkpointer(
       {
         state: snapshot.state,
-        store: snapshot.store,
+        backend: snapshot.backend,
         journal,
         clock: options.clock,
         history: new HistoryWriter(this.history, () => undefined),
@@ -115,7 +115,7 @@ export class Machine implements LogSink {
     try {
       snapshot = await openSnapshot(
         { directory, disk, clock, preference, limits: { maxRetired: 3 }, report },
-        locked.found,
+        locked.info,
       );
       const { state, base } = snapshot;
       RecentBlocks.of(state);
@@ -126,7 +126,7 @@ export class Machine implements LogSink {
       return new Machine(options, journal, snapshot, replayed, notices);
     } catch (error) {
       locked.abandon();
-      await snapshot?.store.close();
+      await snapshot?.backend.close();
       throw toOpenError(error, directory);
     }
   }
@@ -160,7 +160,7 @@ export class Machine implements LogSink {
 
   async close(): Promise<void> {
     await this.checkpointer.abandon();
-    await this.snapshot.store.close();
+    await this.snapshot.backend.close();
     await this.#tickUntil(this.journal.close());
   }
 

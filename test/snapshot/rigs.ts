@@ -11,18 +11,18 @@ import { SimDisk } from "../support/sim-disk.ts";
 import type { BackendRig } from "./backend-contract.ts";
 
 /** Creates a temporary directory. Call `dispose` to remove it. */
-export function temporaryDirectory(): { readonly directory: string; dispose(): void } {
+export function createTempDirectory(): { readonly directory: string; dispose(): void } {
   const directory = mkdtempSync(join(tmpdir(), "kron-snapshot-"));
   return { directory, dispose: () => rmSync(directory, { recursive: true, force: true }) };
 }
 
 /** An LMDB backend in a temporary directory. */
 export function lmdbRig(): BackendRig {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot");
   return {
     open: () => openLmdbBackend(path, { disk: nodeDisk }),
-    openAt: (at) => openLmdbBackend(at, { disk: nodeDisk }),
+    openAt: (copyPath) => openLmdbBackend(copyPath, { disk: nodeDisk }),
     path: (name) => join(directory, name),
     readFile: () => readFileSync(path),
     writeFile: (bytes) => writeFileSync(path, bytes),
@@ -32,12 +32,12 @@ export function lmdbRig(): BackendRig {
 
 /** A file backend in a temporary directory. */
 export function fileRig(): BackendRig {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot.pages");
   const options = { disk: nodeDisk, clock: systemClock() };
   return {
     open: () => openFileBackend(path, options),
-    openAt: (at) => openFileBackend(at, options),
+    openAt: (copyPath) => openFileBackend(copyPath, options),
     path: (name) => join(directory, name),
     readFile: () => readFileSync(path),
     writeFile: (bytes) => writeFileSync(path, bytes),
@@ -54,7 +54,7 @@ export function simRig(): BackendRig {
   const options = { disk, clock: systemClock() };
   return {
     open: () => openFileBackend(path, options),
-    openAt: (at) => openFileBackend(at, options),
+    openAt: (copyPath) => openFileBackend(copyPath, options),
     path: (name) => join("/data", name),
     readFile: () => disk.contents(path),
     writeFile: (bytes) => disk.put(path, bytes),

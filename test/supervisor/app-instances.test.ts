@@ -129,7 +129,7 @@ test("restarts an instance over its memory limit if the reload is blocked or it'
 });
 
 test("a reload falls back to a restart only if that's allowed and the old process blocks the new one", async () => {
-  const after = async (mayRestart: boolean, isBlocked: boolean): Promise<string> => {
+  const outcomeOf = async (mayRestart: boolean, isBlocked: boolean): Promise<string> => {
     const rig = await Rig.ready(1);
     const [old = []] = rig.signals();
     let hint = "";
@@ -139,9 +139,9 @@ test("a reload falls back to a restart only if that's allowed and the old proces
     await rig.exit(0, { code: 1, signal: undefined, isFailure: true, isBlocked });
     return `${old}${hint}`;
   };
-  assert.is(await after(true, true), "term");
-  assert.is(await after(true, false), "see the log");
-  assert.is(await after(false, true), "restart it");
+  assert.is(await outcomeOf(true, true), "term");
+  assert.is(await outcomeOf(true, false), "see the log");
+  assert.is(await outcomeOf(false, true), "restart it");
 });
 
 test("formats each kind of report", () => {
@@ -185,7 +185,7 @@ class FakeProcesses implements ChildProcesses {
   spawn(listener: ChildProcessListener): ChildProcessHandle {
     const signals: string[] = [];
     this.started.push({ listener, signals });
-    return { pid: 100 + this.#instance, signal: (how) => signals.push(how) };
+    return { pid: 100 + this.#instance, signal: (signal) => signals.push(signal) };
   }
 
   drain(): Promise<void> {

@@ -75,10 +75,10 @@ async function job(context: RunContext): Promise<unknown> {
       setImmediate(() => process.kill(process.pid, "SIGKILL"));
       return "ended";
     case "grow": {
-      const kept: Buffer[] = [];
-      for (let i = 0; i < 20; i++) kept.push(Buffer.alloc(10 * 1024 * 1024, i));
+      const retained: Buffer[] = [];
+      for (let i = 0; i < 20; i++) retained.push(Buffer.alloc(10 * 1024 * 1024, i));
       await new Promise((resolve) => signal.addEventListener("abort", resolve));
-      return kept.length;
+      return retained.length;
     }
     default:
       return process.pid;

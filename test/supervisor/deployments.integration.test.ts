@@ -21,17 +21,17 @@ const startKron = `import { Kron } from ${JSON.stringify(libraryPath)}; const kr
 
 test("a release that fails between kron.start() and listen() doesn't replace the working one", async () => {
   const port = await freePort();
-  const folder = createDirectoryWith({ "app.mjs": `${startKron} ${serve(port, '"good"')}` });
-  const supervised = start(folder, "app.mjs");
+  const directory = createDirectoryWith({ "app.mjs": `${startKron} ${serve(port, '"good"')}` });
+  const supervised = start(directory, "app.mjs");
   await supervised.line(/listens/);
   await supervised.line(/is ready/);
-  writeFileSync(join(folder, "app.mjs"), `${startKron} await kron.list(); throw new Error("no database");`);
+  writeFileSync(join(directory, "app.mjs"), `${startKron} await kron.list(); throw new Error("no database");`);
   assert.is((await kronAsync(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
   assert.is(await fetchText(port), "good");
-  const other = await freePort();
-  writeFileSync(join(folder, "app.mjs"), `${startKron} ${serve(other, '"moved"')}`);
+  const otherPort = await freePort();
+  writeFileSync(join(directory, "app.mjs"), `${startKron} ${serve(otherPort, '"moved"')}`);
   assert.is((await kronAsync(["reload", "--data-dir", supervised.dataDir])).exitCode, 0);
-  assert.is(await fetchText(other), "moved");
+  assert.is(await fetchText(otherPort), "moved");
   await supervised.stop();
 });
 
@@ -89,11 +89,11 @@ test("doesn't restart an app while the server from its previous command is still
 });
 
 test("an app's child processes, including detached ones, get time to exit before they're killed", async () => {
-  const folder = createAppWithChildren();
-  const supervised = start(folder, "app.mjs", ["--drain", "3s"]);
+  const directory = createAppWithChildren();
+  const supervised = start(directory, "app.mjs", ["--drain", "3s"]);
   await until(() => supervised.appPids.length === 3, "the children are running");
   await supervised.stop();
-  assert.equal(readFileSync(join(folder, "saved"), "utf8").trim().split("\n").sort(), ["detached", "plain"]);
+  assert.equal(readFileSync(join(directory, "saved"), "utf8").trim().split("\n").sort(), ["detached", "plain"]);
   await supervised.line(/child processes of app-0 that didn't exit in time/);
 });
 
@@ -228,9 +228,9 @@ test.after(killAllSupervisors);
 test.run();
 
 function createDirectoryWith(files: Readonly<Record<string, string>>): string {
-  const folder = scratchDirectory();
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
-  return folder;
+  const directory = scratchDirectory();
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(directory, name), content);
+  return directory;
 }
 
 /** Two of the children need time to save their work, and the third ignores SIGTERM. */

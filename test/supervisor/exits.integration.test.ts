@@ -5,7 +5,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { isAlive } from "../support/processes.ts";
-import { make } from "../support/runtimes.ts";
+import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, Supervised } from "./supervised.ts";
 
@@ -23,8 +23,8 @@ test("when the app won't be restarted, the supervisor exits with 1 for a failure
   // The app's own code (3) isn't passed through, because it could be mistaken for one of Kron's.
   const failed = Supervised.start("crash", ["--restart", "never"]);
   assert.is((await failed.exited).code, 1);
-  const ended = Supervised.start("end");
-  assert.is((await ended.exited).code, 0);
+  const exitedCleanly = Supervised.start("end");
+  assert.is((await exitedCleanly.exited).code, 0);
 });
 
 test("with --wait-ready, restarts an app that doesn't report ready in time", async () => {
@@ -62,7 +62,7 @@ test("a job can enqueue follow-up work while the supervisor is draining", async 
   await supervised.line(/for 1 running attempt to finish/);
   process.kill(supervised.appPid, "SIGUSR2");
   assert.equal(await supervised.exited, { code: 0, signal: null });
-  assert.is((await make({ dataDir: supervised.dataDir }).status("next"))?.succeededCount, 0);
+  assert.is((await createKron({ dataDir: supervised.dataDir }).status("next"))?.succeededCount, 0);
 });
 
 test("a second SIGINT kills everything, interrupts running attempts, and exits with code 130", async () => {
@@ -101,14 +101,14 @@ test("a shutdown that interrupts a run names it and exits with code 7", async ()
 
 test("the app and its timers survive a deploy that deletes the data directory", async () => {
   const supervised = await Supervised.ready();
-  const at = ["--data-dir", supervised.dataDir];
+  const dataDirArgs = ["--data-dir", supervised.dataDir];
   rmSync(supervised.dataDir, { recursive: true });
-  assert.is(kron(["reload", ...at]).exitCode, 0);
-  assert.is(kron(["timer", "trigger", "job", "--wait", ...at]).exitCode, 0);
+  assert.is(kron(["reload", ...dataDirArgs]).exitCode, 0);
+  assert.is(kron(["timer", "trigger", "job", "--wait", ...dataDirArgs]).exitCode, 0);
   await supervised.line(/recreated/);
   await supervised.stop();
   supervised.assertHealthy();
-  assert.match(kron(["logs", ...at]).stdout, "attempt 1");
+  assert.match(kron(["logs", ...dataDirArgs]).stdout, "attempt 1");
 });
 
 test("the app keeps running after the scheduler fails, and gets SIGTERM when the supervisor stops", async () => {

@@ -51,11 +51,11 @@ test("restarts a killed app, and immediately retries its interrupted runs", asyn
   const attached = await supervised.kron();
   await supervised.startRun("wait");
   const lost = nextEvent(attached, "RUN_LOST");
-  const again = nextEvent(attached, "RUN_SUCCEEDED");
+  const retried = nextEvent(attached, "RUN_SUCCEEDED");
   process.kill(supervised.appPid, "SIGKILL");
   const { error } = await lost;
   assert.match(error?.message ?? "", /The app.* exited before the attempt finished/);
-  assert.is((await again).attempt, 2);
+  assert.is((await retried).attempt, 2);
   assert.is(supervised.appPids.length, 2);
   await supervised.stop();
   supervised.assertHealthy();
@@ -90,10 +90,10 @@ test("kron runtime shutdown stops the supervisor like SIGTERM", async () => {
 
 test("rejects a missing app or an invalid option before opening the data directory", async () => {
   const dataDir = join(scratchDirectory(), "data");
-  const none = kron(["supervise", "none.js", "--data-dir", dataDir]);
-  assert.equal([none.exitCode, /App not found: .*none\.js/.test(none.stderr)], [2, true]);
-  const wrong = kron(["supervise", "-i", "x", "none.js", "--data-dir", dataDir]);
-  assert.equal([wrong.exitCode, /--instances/.test(wrong.stderr)], [2, true]);
+  const missing = kron(["supervise", "none.js", "--data-dir", dataDir]);
+  assert.equal([missing.exitCode, /App not found: .*none\.js/.test(missing.stderr)], [2, true]);
+  const invalid = kron(["supervise", "-i", "x", "none.js", "--data-dir", dataDir]);
+  assert.equal([invalid.exitCode, /--instances/.test(invalid.stderr)], [2, true]);
 });
 
 test("a second supervisor on the same directory reports which process holds it", async () => {
@@ -118,8 +118,8 @@ test("an app with its own data directory runs an independent scheduler there", a
     process.once("SIGTERM", () => kron.shutdown());`;
   writeFileSync(script, body);
   const supervised = Supervised.start("x", [], { directory, script });
-  const [, own, home] = await supervised.line(/\| own (\S+) (\S+)/);
-  assert.equal([own, home], [join(directory, "own"), supervised.dataDir]);
+  const [, ownDataDir, home] = await supervised.line(/\| own (\S+) (\S+)/);
+  assert.equal([ownDataDir, home], [join(directory, "own"), supervised.dataDir]);
   await supervised.line(/is ready/);
   await supervised.stop();
 });

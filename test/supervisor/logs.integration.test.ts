@@ -16,9 +16,11 @@ test("ps lists the supervisor and its instances, and logs follows their output a
   const script = join(directory, "talker.mjs");
   writeFileSync(script, `for (let i = 0; i < 30; i++) console.log("line", i);\nsetInterval(() => {}, 1_000);\n`);
   const supervised = Supervised.start("x", [], { directory, script });
-  const here = ["--data-dir", supervised.dataDir];
+  const dataDirArgs = ["--data-dir", supervised.dataDir];
   await supervised.line(/line 29/);
-  const { processes } = kronJson(["ps", ...here]) as { processes: { name: string; pid: number; rssBytes: number }[] };
+  const { processes } = kronJson(["ps", ...dataDirArgs]) as {
+    processes: { name: string; pid: number; rssBytes: number }[];
+  };
   assert.equal(
     processes.map(({ name, rssBytes }) => [name, rssBytes > 0]),
     [
@@ -26,10 +28,10 @@ test("ps lists the supervisor and its instances, and logs follows their output a
       ["app-0", true],
     ],
   );
-  assert.match(kron(["ps", ...here]).stdout, /^NAME +PID +STATE .*\nsupervisor +\d+ +running .*\napp-0 +\d+ /);
-  assert.is(kron(["logs", "-n", "2", ...here]).stdout, "line 28\nline 29\n");
+  assert.match(kron(["ps", ...dataDirArgs]).stdout, /^NAME +PID +STATE .*\nsupervisor +\d+ +running .*\napp-0 +\d+ /);
+  assert.is(kron(["logs", "-n", "2", ...dataDirArgs]).stdout, "line 28\nline 29\n");
   const path = join(supervised.dataDir, "logs", "app.log");
-  const follower = new KronProcess(["logs", "-f", "-n", "1", ...here]);
+  const follower = new KronProcess(["logs", "-f", "-n", "1", ...dataDirArgs]);
   await follower.waitForStdout(/line 29/);
   writeFileSync(path, "after\n", { flag: "a" });
   renameSync(path, `${path}.1`);

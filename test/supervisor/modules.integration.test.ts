@@ -15,10 +15,10 @@ const test = suite("supervised modules");
 /** Writes the test modules, and returns a function that resolves a file name in their directory. */
 function writeModules({ directory }: Supervised): (name: string) => string {
   mkdirSync(join(directory, "jobs"), { recursive: true });
-  const at = (name: string): string => join(directory, "jobs", name);
-  writeFileSync(at("pid.mjs"), "export default () => process.pid;");
+  const pathOf = (name: string): string => join(directory, "jobs", name);
+  writeFileSync(pathOf("pid.mjs"), "export default () => process.pid;");
   writeFileSync(
-    at("waits.mjs"),
+    pathOf("waits.mjs"),
     `import { writeFileSync } from "node:fs";
      export default async ({ attempt }) => {
        writeFileSync(new URL("pid-" + attempt, import.meta.url), String(process.pid));
@@ -26,7 +26,7 @@ function writeModules({ directory }: Supervised): (name: string) => string {
        return "again";
      };`,
   );
-  return at;
+  return pathOf;
 }
 
 function pidIn(path: string): number {
@@ -35,10 +35,10 @@ function pidIn(path: string): number {
 
 test("a module runs in a host process, which appears in the status", async () => {
   const supervised = await Supervised.ready();
-  const at = writeModules(supervised);
+  const pathOf = writeModules(supervised);
   const attached = await supervised.kron();
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED", "module");
-  await attached.schedule("module", { after: 0, module: pathToFileURL(at("pid.mjs")) });
+  await attached.schedule("module", { after: 0, module: pathToFileURL(pathOf("pid.mjs")) });
   const { result } = await succeeded;
   assert.ok(![supervised.pid, supervised.appPid, process.pid].includes(result as number));
   const { runtime } = kronJson(["runtime", "status", "--data-dir", supervised.dataDir]) as {
@@ -55,31 +55,31 @@ test("a module runs in a host process, which appears in the status", async () =>
 
 test("killing a host interrupts its attempts immediately, and they're retried in a new host", async () => {
   const supervised = await Supervised.ready();
-  const at = writeModules(supervised);
+  const pathOf = writeModules(supervised);
   const attached = await supervised.kron();
   const retry = { maxAttempts: 2, base: 1 };
   // Subscribe before the run starts, so no event is missed.
   const lost = nextEvent(attached, "RUN_LOST", "module");
-  const again = nextEvent(attached, "RUN_SUCCEEDED", "module");
-  await attached.schedule("module", { after: 0, module: at("waits.mjs"), retry });
-  await until(() => pidIn(at("pid-1")) > 0, "the module is running");
-  process.kill(pidIn(at("pid-1")), "SIGKILL");
+  const retried = nextEvent(attached, "RUN_SUCCEEDED", "module");
+  await attached.schedule("module", { after: 0, module: pathOf("waits.mjs"), retry });
+  await until(() => pidIn(pathOf("pid-1")) > 0, "the module is running");
+  process.kill(pidIn(pathOf("pid-1")), "SIGKILL");
   const { error } = await lost;
   assert.is(error?.code, "KRON_RUNNER_LOST");
-  assert.is((await again).result, "again");
-  assert.is.not(pidIn(at("pid-1")), pidIn(at("pid-2")));
+  assert.is((await retried).result, "again");
+  assert.is.not(pidIn(pathOf("pid-1")), pidIn(pathOf("pid-2")));
   await supervised.stop();
   supervised.assertHealthy();
 });
 
 test("killing the supervisor kills its hosts", async () => {
   const supervised = await Supervised.ready();
-  const at = writeModules(supervised);
+  const pathOf = writeModules(supervised);
   const attached = await supervised.kron();
-  await attached.schedule("module", { after: 0, module: at("waits.mjs") });
-  await until(() => pidIn(at("pid-1")) > 0, "the module is running");
+  await attached.schedule("module", { after: 0, module: pathOf("waits.mjs") });
+  await until(() => pidIn(pathOf("pid-1")) > 0, "the module is running");
   await supervised.kill();
-  await until(() => !isAlive(pidIn(at("pid-1"))), "the host has exited");
+  await until(() => !isAlive(pidIn(pathOf("pid-1"))), "the host has exited");
 });
 
 test.run();

@@ -36,22 +36,22 @@ test("prints whole lines with an instance prefix, and logs the raw bytes", async
   await flush();
   out.end();
   await flush();
-  assert.equal(rig.shown, "app-0 | one\napp-3 ! \u001b[31mbad\napp-0 | two\napp-0 | \napp-0 | rest\n");
-  assert.is(rig.kept, "one\ntw\u001b[31mbad\no\n\nrest");
+  assert.equal(rig.printed, "app-0 | one\napp-3 ! \u001b[31mbad\napp-0 | two\napp-0 | \napp-0 | rest\n");
+  assert.is(rig.logged, "one\ntw\u001b[31mbad\no\n\nrest");
 });
 
 test("puts a line's priority before the prefix under journald", async () => {
   const rig = new OutputRig({ isJournal: true });
   rig.stream(0, "stderr").write("<4>bad\nplain <4>\n");
   await flush();
-  assert.is(rig.shown, "<4>app-0 ! bad\napp-0 ! plain <4>\n");
+  assert.is(rig.printed, "<4>app-0 ! bad\napp-0 ! plain <4>\n");
 });
 
 test("flushes an overlong line early, and colors the prefix if color is enabled", async () => {
   const rig = new OutputRig({ useColor: true });
   rig.stream(1, "stdout").write("x".repeat(70_000));
   await flush();
-  assert.match(rig.shown, "mapp-1 | \u001b[0mxxx");
+  assert.match(rig.printed, "mapp-1 | \u001b[0mxxx");
 });
 
 test("strips terminal colors from the log file", async () => {
@@ -61,8 +61,8 @@ test("strips terminal colors from the log file", async () => {
   await flush();
   out.write("2mgrün\u001b[0m\n");
   await flush();
-  assert.match(rig.shown, "\u001b[1;32mgrün");
-  assert.is(rig.kept, "grün\n");
+  assert.match(rig.printed, "\u001b[1;32mgrün");
+  assert.is(rig.logged, "grün\n");
 });
 
 test("close() waits for remaining output, but not for a stream that stays open", async () => {
@@ -75,7 +75,7 @@ test("close() waits for remaining output, but not for a stream that stays open",
   await flush();
   await rig.clock.advance("2s");
   await closed;
-  assert.is(rig.shown, "app-0 | last\napp-1 | unfinished\n");
+  assert.is(rig.printed, "app-0 | last\napp-1 | unfinished\n");
 });
 
 test("forces color in the app, except in production or if the user has already chosen", () => {
@@ -133,7 +133,7 @@ test("reconnects with growing delays until it succeeds", async () => {
   await rig.clock.advance("5s");
   const count = rig.triedAtMs.length;
   await rig.clock.advance("1h");
-  assert.equal([rig.triedAtMs.length, rig.ended], [count, 0]);
+  assert.equal([rig.triedAtMs.length, rig.exitCount], [count, 0]);
 });
 
 test("an urgent reconnect speeds up only the first try", async () => {
@@ -145,13 +145,13 @@ test("an urgent reconnect speeds up only the first try", async () => {
 test("stops a supervised app whose supervisor doesn't come back", async () => {
   const rig = new ReconnectingRig({ isSupervised: true });
   await rig.clock.advance("3999ms");
-  assert.is(rig.ended, 0);
+  assert.is(rig.exitCount, 0);
   await rig.clock.advance("1ms");
-  assert.is(rig.ended, 1);
-  const back = new ReconnectingRig({ isSupervised: true });
-  back.mayConnect = true;
-  await back.clock.advance("1m");
-  assert.equal([back.triedAtMs.length, back.ended], [1, 0]);
+  assert.is(rig.exitCount, 1);
+  const reconnected = new ReconnectingRig({ isSupervised: true });
+  reconnected.mayConnect = true;
+  await reconnected.clock.advance("1m");
+  assert.equal([reconnected.triedAtMs.length, reconnected.exitCount], [1, 0]);
 });
 
 test.run();
@@ -159,18 +159,18 @@ test.run();
 class OutputRig {
   readonly clock = new VirtualClock();
   readonly output: AppOutput;
-  shown = "";
-  kept = "";
+  printed = "";
+  logged = "";
 
   constructor(options: Partial<AppOutputOptions> = {}) {
     const sink = new Writable({
       write: (chunk: Buffer, _encoding, done) => {
-        this.shown += chunk.toString();
+        this.printed += chunk.toString();
         done();
       },
     });
     const writeToLog = (bytes: Uint8Array): void => {
-      this.kept += Buffer.from(bytes).toString();
+      this.logged += Buffer.from(bytes).toString();
     };
     this.output = new AppOutput({
       stdout: sink,
@@ -193,7 +193,7 @@ class ReconnectingRig {
   readonly clock = new VirtualClock();
   readonly triedAtMs: number[] = [];
   mayConnect = false;
-  ended = 0;
+  exitCount = 0;
 
   constructor(options: Pick<ReconnectorOptions, "isSupervised" | "isUrgent">) {
     new Reconnector({
@@ -206,7 +206,7 @@ class ReconnectingRig {
         if (!this.mayConnect) throw new Error("nobody is there");
       },
       exit: () => {
-        this.ended += 1;
+        this.exitCount += 1;
       },
     });
   }

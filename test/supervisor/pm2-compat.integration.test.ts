@@ -121,7 +121,7 @@ test("warns about socket.io with multiple instances, in-memory schedulers, and a
   const script = join(directory, "src/a.js");
   const subjects = (instances: number, ...args: string[]): unknown[] =>
     compatibilityWarnings({ script, args, instances }, [script, "--watch", ...args]).map(
-      (note) => note.split(/:? /)[0],
+      (warning) => warning.split(/:? /)[0],
     );
   assert.equal(subjects(2), ["socket.io", "node-cron"]);
   assert.equal(subjects(1, "other"), ["node-cron"]);
@@ -132,9 +132,9 @@ test.run();
 
 function createDirectoryWith(files: Readonly<Record<string, string>>): string {
   const directory = scratchDirectory();
-  for (const [name, text] of Object.entries(files)) {
+  for (const [name, content] of Object.entries(files)) {
     mkdirSync(dirname(join(directory, name)), { recursive: true });
-    writeFileSync(join(directory, name), text, { mode: 0o644 });
+    writeFileSync(join(directory, name), content, { mode: 0o644 });
   }
   return directory;
 }

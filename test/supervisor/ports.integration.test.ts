@@ -97,9 +97,9 @@ test("instances share a Unix socket even if each unlinks it first, and each gets
 });
 
 test("listen() fails and succeeds as it does without a supervisor", async () => {
-  const other = createServer();
-  await new Promise<void>((resolve) => other.listen(0, resolve));
-  const taken = (other.address() as AddressInfo).port;
+  const blocker = createServer();
+  await new Promise<void>((resolve) => blocker.listen(0, resolve));
+  const takenPort = (blocker.address() as AddressInfo).port;
   const port = await freePort();
   const supervised = startApp(`
     const listen = (server, ...args) => new Promise((resolve) => {
@@ -112,7 +112,7 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
     const first = http.createServer();
     console.log("first", await listen(first, ${port}, "127.0.0.1"));
     console.log("second", await listen(http.createServer(), ${port}, "127.0.0.1"));
-    console.log("taken", await listen(http.createServer(), ${taken}));
+    console.log("taken", await listen(http.createServer(), ${takenPort}));
     await new Promise((resolve) => first.close(resolve));
     console.log("again", await listen(first, ${port}, "0.0.0.0"));
     console.log("any", await listen(http.createServer(), 0, "127.0.0.1"));
@@ -120,17 +120,17 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
     console.log("at once", first.listen(${port}).address().port, first.listening);
     first.close((error) => console.log("closed", error, first.address()));
     console.log("abstract", await listen(http.createServer(), "\\0kron-test-${port}"));`);
-  const outputOf = async (what: string): Promise<string> =>
-    (await supervised.line(new RegExp(`\\| ${what} (.*)`)))[1] ?? "";
+  const outputOf = async (label: string): Promise<string> =>
+    (await supervised.line(new RegExp(`\\| ${label} (.*)`)))[1] ?? "";
   assert.is(await outputOf("first"), "127.0.0.1");
   assert.is(await outputOf("second"), `EADDRINUSE ${port}`);
-  assert.is(await outputOf("taken"), `EADDRINUSE ${taken}`);
+  assert.is(await outputOf("taken"), `EADDRINUSE ${takenPort}`);
   assert.is(await outputOf("again"), "0.0.0.0");
   assert.is(await outputOf("any"), "127.0.0.1");
   assert.is(await outputOf("at once"), `${port} true`);
   assert.is(await outputOf("closed"), "undefined null");
   assert.is(await outputOf("abstract"), "undefined");
-  other.close();
+  blocker.close();
   await supervised.stop();
 });
 
@@ -194,8 +194,8 @@ function fetchText(address: { readonly port: number } | { readonly socketPath: s
   return new Promise((resolve, reject) => {
     get({ ...address, host: "127.0.0.1", agent: false }, (response) => {
       let text = "";
-      response.setEncoding("utf8").on("data", (part: string) => {
-        text += part;
+      response.setEncoding("utf8").on("data", (chunk: string) => {
+        text += chunk;
       });
       response.on("end", () => resolve(text)).on("error", reject);
     }).on("error", reject);

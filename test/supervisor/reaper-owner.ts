@@ -20,11 +20,11 @@ import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
 const [phase = "", graceMs = "", command = ""] = process.argv.slice(2);
-const silent = (): void => undefined;
+const noop = (): void => undefined;
 const logger: Logger = {
-  debug: silent,
-  info: silent,
-  error: silent,
+  debug: noop,
+  info: noop,
+  error: noop,
   warn: (_fields, message) => print(`warned ${message}`),
 };
 const reaper = new Reaper({ clock: systemClock(), random: systemRandom(), logger, graceMs: Number(graceMs) });

@@ -22,10 +22,10 @@ test("a reload under load neither loses nor duplicates runs", async () => {
   const before = supervised.recordedAttempts().length;
   await until(() => supervised.recordedAttempts().length > before + 20, "the new process is running jobs");
   await supervised.stop();
-  const noted = supervised.recordedAttempts().map((line) => line.split(" "));
-  const runIds = noted.map(([, runId]) => runId);
+  const recorded = supervised.recordedAttempts().map((line) => line.split(" "));
+  const runIds = recorded.map(([, runId]) => runId);
   assert.is(new Set(runIds).size, runIds.length, "no run started twice");
-  assert.ok(noted.every(([, , attempt]) => attempt === "1"));
+  assert.ok(recorded.every(([, , attempt]) => attempt === "1"));
   const args = ["timer", "history", "busy", "--limit", "100000", "--data-dir", supervised.dataDir];
   const { entries } = kronJson(args) as { entries: { outcome: string; runId?: string; attempts: number }[] };
   const ran = entries.filter(({ outcome }) => outcome === "SUCCEEDED").map(({ runId }) => runId);
@@ -34,7 +34,7 @@ test("a reload under load neither loses nor duplicates runs", async () => {
     entries.filter(({ outcome, attempts }) => outcome !== "SUCCEEDED" || attempts !== 1),
     [],
   );
-  assert.is(new Set(noted.map(([, , , pid]) => pid)).size, 3, "three processes ran them");
+  assert.is(new Set(recorded.map(([, , , pid]) => pid)).size, 3, "three processes ran them");
   supervised.assertHealthy();
 });
 

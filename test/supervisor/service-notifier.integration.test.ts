@@ -20,16 +20,16 @@ interface Rig {
   readonly notifier: ServiceNotifier;
 }
 
-function rig(variables: Record<string, string>, more: Partial<NotifierDeps> = {}): Rig {
+function createRig(variables: Record<string, string>, overrides: Partial<NotifierDeps> = {}): Rig {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const environment = { ...variables };
   const [sent, warnings]: [string[], string[]] = [[], []];
-  const ignore = (): void => undefined;
-  const logger: Logger = { debug: ignore, info: ignore, error: ignore, warn: (_f, message) => warnings.push(message) };
+  const noop = (): void => undefined;
+  const logger: Logger = { debug: noop, info: noop, error: noop, warn: (_f, message) => warnings.push(message) };
   const send = async (_address: string, lines: readonly string[]): Promise<void> => {
     sent.push(lines.join("|"));
   };
-  const notifier = new ServiceNotifier({ environment, pid: 42, clock, logger, send, ...more });
+  const notifier = new ServiceNotifier({ environment, pid: 42, clock, logger, send, ...overrides });
   return { clock, sent, warnings, environment, notifier };
 }
 
@@ -42,7 +42,7 @@ test("watchdog pings never push a state change out of the queue when systemd is 
     sent.push(first);
     return new Promise((resolve) => resolvers.push(resolve));
   };
-  const { notifier, clock } = rig({ ...address, WATCHDOG_USEC: "200000" }, { send });
+  const { notifier, clock } = createRig({ ...address, WATCHDOG_USEC: "200000" }, { send });
   notifier.watch(() => true);
   notifier.ready("Running");
   await clock.advance(2_000);
@@ -52,7 +52,7 @@ test("watchdog pings never push a state change out of the queue when systemd is 
 });
 
 test("reports ready, reloading, stopping and status, and removes systemd's environment variables", async () => {
-  const { notifier, sent, environment, clock } = rig({
+  const { notifier, sent, environment, clock } = createRig({
     ...address,
     WATCHDOG_USEC: "10",
     WATCHDOG_PID: "1",
@@ -71,7 +71,7 @@ test("reports ready, reloading, stopping and status, and removes systemd's envir
 });
 
 test("does nothing without a socket", async () => {
-  const { notifier, sent, clock } = rig({ WATCHDOG_USEC: "1000000" });
+  const { notifier, sent, clock } = createRig({ WATCHDOG_USEC: "1000000" });
   notifier.ready("x");
   notifier.watch(() => true);
   await clock.advance("10s");
@@ -80,7 +80,7 @@ test("does nothing without a socket", async () => {
 });
 
 test("pings the watchdog at half its interval, only while healthy and only if the PID matches", async () => {
-  const { notifier, sent, clock } = rig({ ...address, WATCHDOG_USEC: "10000000", WATCHDOG_PID: "42" });
+  const { notifier, sent, clock } = createRig({ ...address, WATCHDOG_USEC: "10000000", WATCHDOG_PID: "42" });
   let isAlive = true;
   notifier.watch(() => isAlive);
   notifier.watch(() => isAlive);
@@ -96,11 +96,11 @@ test("pings the watchdog at half its interval, only while healthy and only if th
   await clock.advance("60s");
   assert.is(sent.length, 6);
 
-  const other = rig({ ...address, WATCHDOG_USEC: "10000000", WATCHDOG_PID: "43" });
+  const other = createRig({ ...address, WATCHDOG_USEC: "10000000", WATCHDOG_PID: "43" });
   other.notifier.watch(() => true);
   await other.clock.advance("60s");
   assert.equal(other.sent, []);
-  const none = rig({ ...address, WATCHDOG_USEC: "-5" });
+  const none = createRig({ ...address, WATCHDOG_USEC: "-5" });
   none.notifier.watch(() => true);
   assert.equal(none.sent, []);
 });
@@ -108,7 +108,7 @@ test("pings the watchdog at half its interval, only while healthy and only if th
 test("sends messages one at a time, queues the newest 16, and warns once per outage", async () => {
   const sent: string[] = [];
   let settle: { resolve(): void; reject(error: Error): void } | undefined;
-  const { notifier, clock, warnings } = rig(address, {
+  const { notifier, clock, warnings } = createRig(address, {
     send: (_address, [line = ""]) => {
       sent.push(line);
       return new Promise((resolve, reject) => {

@@ -31,15 +31,15 @@ test("applies the defaults", () => {
 });
 
 test("refers to the working directory by the symlink that points to it", () => {
-  const top = realpathSync(scratchDirectory());
-  const cwd = join(top, "releases", "1");
+  const root = realpathSync(scratchDirectory());
+  const cwd = join(root, "releases", "1");
   mkdirSync(cwd, { recursive: true });
-  symlinkSync(cwd, join(top, "live"));
+  symlinkSync(cwd, join(root, "live"));
   assert.is(linkedDirectory("app.js", cwd, "/"), cwd);
-  assert.is(linkedDirectory("app.js", cwd, join(top, "live")), join(top, "live"));
-  assert.is(linkedDirectory(join(top, "live", "dist", "app.js"), cwd, "/"), join(top, "live"));
-  symlinkSync(cwd, join(top, "current"));
-  assert.is(linkedDirectory("app.js", cwd, "/"), join(top, "current"));
+  assert.is(linkedDirectory("app.js", cwd, join(root, "live")), join(root, "live"));
+  assert.is(linkedDirectory(join(root, "live", "dist", "app.js"), cwd, "/"), join(root, "live"));
+  symlinkSync(cwd, join(root, "current"));
+  assert.is(linkedDirectory("app.js", cwd, "/"), join(root, "current"));
   assert.is(linkedDirectory("app.js", cwd, cwd), cwd, "the user chose this release explicitly");
 });
 
@@ -66,11 +66,11 @@ test("parses each option", () => {
 });
 
 test("accepts pm2's syntax for instances and sizes", () => {
-  const all = availableParallelism();
+  const cpuCount = availableParallelism();
   const counts = ["max", "0", "-1", "-99"].map((instances) => parse({ instances }).instances);
   assert.equal(
     counts,
-    [all, all, all - 1, all - 99].map((count) => Math.min(64, Math.max(1, count))),
+    [cpuCount, cpuCount, cpuCount - 1, cpuCount - 99].map((count) => Math.min(64, Math.max(1, count))),
   );
   const sizes = ["32768K", "300M", "1g"].map((maxMemory) => parse({ maxMemory }).maxMemoryBytes);
   assert.equal(sizes, [32 * 1024 ** 2, 300 * 1024 ** 2, 1024 ** 3]);
@@ -82,7 +82,7 @@ test("--watch watches the app's directory, and --watch-path watches the given pa
 });
 
 test("rejects an invalid option by name", () => {
-  const cases: readonly (readonly [options: SuperviseOptions, what: string])[] = [
+  const cases: readonly (readonly [options: SuperviseOptions, flag: string])[] = [
     [{ instances: "-0" }, "--instances"],
     [{ instances: "65" }, "--instances"],
     [{ instances: "x" }, "--instances"],
@@ -95,10 +95,10 @@ test("rejects an invalid option by name", () => {
     [{ watch: true, watchIgnore: [""] }, "--watch-ignore"],
     [{ watchPath: [""] }, "--watch-path"],
   ];
-  for (const [options, what] of cases) {
+  for (const [options, flag] of cases) {
     const error = thrownBy(() => parse(options));
-    assert.ok(isKronError(error) && /^KRON_(OPTION|DURATION)_INVALID$/.test(error.code), what);
-    assert.match(error.message, what);
+    assert.ok(isKronError(error) && /^KRON_(OPTION|DURATION)_INVALID$/.test(error.code), flag);
+    assert.match(error.message, flag);
   }
   assert.match(String(thrownBy(() => parse({}, ""))), /the app/);
 });

@@ -43,7 +43,7 @@ export class Supervised {
     mode: string,
     options: readonly string[],
     script: string,
-    more: Readonly<Record<string, string>>,
+    overrides: Readonly<Record<string, string>>,
     cwd: string | undefined,
     program: string,
   ) {
@@ -53,7 +53,7 @@ export class Supervised {
     this.child = spawn(
       process.execPath,
       [program, "--data-dir", this.dataDir, "supervise", ...options, script, mode, this.file],
-      { cwd, stdio: ["ignore", "pipe", "pipe"], env: { ...environment, TZ: "UTC", ...more } },
+      { cwd, stdio: ["ignore", "pipe", "pipe"], env: { ...environment, TZ: "UTC", ...overrides } },
     );
     supervisors.add(this.child);
     for (const stream of [this.child.stdout, this.child.stderr]) this.#read(stream);
@@ -72,7 +72,7 @@ export class Supervised {
   static start(
     mode: string,
     options: readonly string[] = [],
-    more: {
+    overrides: {
       readonly directory?: string;
       readonly script?: string;
       readonly cwd?: string;
@@ -80,8 +80,16 @@ export class Supervised {
       readonly environment?: Readonly<Record<string, string>>;
     } = {},
   ): Supervised {
-    const { directory = scratchDirectory(), script = appPath, environment = {} } = more;
-    return new Supervised(directory, mode, options, script, environment, more.cwd, more.program ?? programPath);
+    const { directory = scratchDirectory(), script = appPath, environment = {} } = overrides;
+    return new Supervised(
+      directory,
+      mode,
+      options,
+      script,
+      environment,
+      overrides.cwd,
+      overrides.program ?? programPath,
+    );
   }
 
   /** Starts a supervisor and waits until the app is ready. */

@@ -52,12 +52,12 @@ test("killed while runs are finishing: no attempt is repeated after the restart"
   // A 30 ms run starts every 20 ms, so some run is always about to finish.
   await supervised.kill();
   supervised.assertHealthy();
-  const again = await Supervised.ready("busy", [], supervised.directory);
-  await again.line(/started/);
-  await again.stop();
-  again.assertHealthy();
-  const noted = again.recordedAttempts().map((line) => line.split(" "));
-  const attempts = noted.map(([, runId, attempt]) => `${runId} ${attempt}`);
+  const restarted = await Supervised.ready("busy", [], supervised.directory);
+  await restarted.line(/started/);
+  await restarted.stop();
+  restarted.assertHealthy();
+  const recorded = restarted.recordedAttempts().map((line) => line.split(" "));
+  const attempts = recorded.map(([, runId, attempt]) => `${runId} ${attempt}`);
   assert.is(new Set(attempts).size, attempts.length, "no attempt started twice");
 });
 
@@ -70,11 +70,11 @@ test("killed before recording a result: the app spools it for the next superviso
   await until(() => supervised.recordedAttempts().some((line) => line.startsWith("done")), "the handler has finished");
   supervised.signal("SIGKILL");
   await until(() => !isAlive(supervised.appPid), "the app has exited");
-  const again = await Supervised.ready("plain", [], supervised.directory);
-  const kron = await again.kron();
+  const restarted = await Supervised.ready("plain", [], supervised.directory);
+  const kron = await restarted.kron();
   const { outcome, attempts } = await until(async () => (await kron.history("job"))[0], "the result is recorded");
   assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
-  await again.stop();
+  await restarted.stop();
 });
 
 test("the app exits on its own if both the supervisor and the reaper are killed", async () => {
@@ -93,11 +93,11 @@ test.run();
 /** Restarts the supervisor on the same directory, and asserts that `lostCount` runs were interrupted and then retried successfully. */
 async function checkRecovery(killed: Supervised, lostCount: number): Promise<void> {
   killed.setGeneration("1");
-  const again = await Supervised.ready("plain", [], killed.directory);
-  if (lostCount > 0) await again.line(/attempt 2/);
-  await again.stop();
-  again.assertHealthy();
-  const { entries } = kronJson(["timer", "history", "job", "--data-dir", again.dataDir]) as { entries: Entry[] };
+  const restarted = await Supervised.ready("plain", [], killed.directory);
+  if (lostCount > 0) await restarted.line(/attempt 2/);
+  await restarted.stop();
+  restarted.assertHealthy();
+  const { entries } = kronJson(["timer", "history", "job", "--data-dir", restarted.dataDir]) as { entries: Entry[] };
   assert.is(entries.length, lostCount);
   for (const { outcome, failures } of entries) assert.equal([outcome, failures[0]?.outcome], ["SUCCEEDED", "LOST"]);
 }

@@ -182,10 +182,10 @@ class Checker {
     }
   }
 
-  #createRun(run: Run, starts: boolean, account: TimerAccount): void {
+  #createRun(run: Run, isStarted: boolean, account: TimerAccount): void {
     assert.ok(!this.#runs.has(run.id), "a run is created only once");
     this.#runs.set(run.id, { attempts: 0, maxAttempts: 1, token: 0, isFinished: false });
-    if (starts) this.#attempt(run, account);
+    if (isStarted) this.#attempt(run, account);
   }
 
   #attempt(run: Run, account: TimerAccount, isPrefetched = false): void {

@@ -68,19 +68,19 @@ async function measureSlowness(): Promise<number> {
  * Polls `poll` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout, rejects with `description` in
  * the message.
  */
-export async function until<Found>(
-  poll: () => Found | Promise<Found>,
+export async function until<Result>(
+  poll: () => Result | Promise<Result>,
   description: string | (() => string),
   timeoutMs = 60_000,
-): Promise<Exclude<Found, undefined | false>> {
+): Promise<Exclude<Result, undefined | false>> {
   let isExpired = false;
   const deadline = new Deadline(timeoutMs, () => {
     isExpired = true;
   });
   try {
     for (let pauseMs = minPauseMs; ; pauseMs = Math.min(pauseMs * 1.5, maxPauseMs)) {
-      const found = await poll();
-      if (found !== undefined && found !== false) return found as Exclude<Found, undefined | false>;
+      const result = await poll();
+      if (result !== undefined && result !== false) return result as Exclude<Result, undefined | false>;
       if (isExpired)
         throw new Error(
           `Timed out after ${timeoutMs / 1_000} s waiting for: ${typeof description === "string" ? description : description()}`,

@@ -195,7 +195,7 @@ export class EngineRig {
       notify: { source: "application", rules: this.notify && parseNotify(this.notify) },
       sendHeartbeat: (heartbeat) => this.heartbeats.push(heartbeat),
       events: {
-        has: (_name, isUsual) => isUsual !== true || this.#options.wantsRoutineRuns !== false,
+        has: (_name, isRoutine) => isRoutine !== true || this.#options.wantsRoutineRuns !== false,
         emit: (name, event) => this.#emit(name, event),
         tap: (...applied) => this.#options.events?.tap?.(...applied),
       },
@@ -225,9 +225,9 @@ export class EngineRig {
     this.#options.events?.emit(name, event);
   }
 
-  /** Applies the entries that `other` has and this rig lacks, as a follower would. */
-  replicate(other: EngineRig): void {
-    for (const entry of other.store.entries().slice(this.store.length)) {
+  /** Applies the entries that `leader` has and this rig lacks, as a follower would. */
+  replicate(leader: EngineRig): void {
+    for (const entry of leader.store.entries().slice(this.store.length)) {
       this.store.append(entry);
       this.engine.logWriter.committed(this.store.length, 0, entry);
     }
@@ -250,9 +250,9 @@ export class EngineRig {
     id: string,
     options: ScheduleOptions,
     callback: Callback = noop,
-    terms: Pick<Registration, "isDeclared" | "requestId"> = {},
+    overrides: Pick<Registration, "isDeclared" | "requestId"> = {},
   ): Promise<ScheduleResult> {
-    const registration = { ...this.registrationOf(id, options), ...terms };
+    const registration = { ...this.registrationOf(id, options), ...overrides };
     const attach = (timerIndex: number): void => {
       this.callbacks.rejoin(timerIndex);
       this.runner.register(timerIndex, callback);
@@ -314,8 +314,8 @@ export class EngineRig {
 
   row(id: string): TimerRow {
     const timerIndex = findTimer(this.engine.data, id);
-    const prospect = this.engine.scheduler.blockedReasonOf(timerIndex);
-    return createTimerViewer(this.engine.data)(timerIndex, prospect);
+    const blockedReason = this.engine.scheduler.blockedReasonOf(timerIndex);
+    return createTimerViewer(this.engine.data)(timerIndex, blockedReason);
   }
 
   history(id: string): HistoryEntry[] {

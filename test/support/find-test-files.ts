@@ -21,21 +21,21 @@ export function tierOf(file: string): Tier {
 }
 
 /**
- * Returns the compiled test files under `root` that are in one of the `wanted` tiers and match one of `patterns` (if any are given). The
+ * Returns the compiled test files under `root` that are in one of the `selectedTiers` tiers and match one of `patterns` (if any are given). The
  * slowest come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that match nothing.
  */
 export function findTestFiles(
   root: string,
   patterns: readonly string[],
-  wanted: readonly Tier[],
+  selectedTiers: readonly Tier[],
 ): { readonly files: readonly string[]; readonly unmatched: readonly string[] } {
   const built = readdirSync(root, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".test.js"));
   if (built.length === 0) throw new Error(`No test files under ${root}; run \`npm run build\` first`);
-  const candidates = built.filter((name) => wanted.includes(tierOf(name)));
+  const candidates = built.filter((name) => selectedTiers.includes(tierOf(name)));
   const files = candidates
     .filter((name) => patterns.length === 0 || patterns.some((pattern) => name.includes(pattern)))
     .map((name) => ({ name, rank: tiers.indexOf(tierOf(name)), bytes: bytesOf(join(root, name)) }))
-    .sort((one, other) => other.rank - one.rank || other.bytes - one.bytes)
+    .sort((a, b) => b.rank - a.rank || b.bytes - a.bytes)
     .map(({ name }) => name);
   return { files, unmatched: patterns.filter((pattern) => !candidates.some((name) => name.includes(pattern))) };
 }

@@ -31,10 +31,10 @@ export class SlowLink {
   }
 
   /** Pipes two sockets together in both directions. */
-  join(near: Socket, far: Socket): void {
-    for (const socket of [near, far]) socket.on("error", ignore);
-    this.#forward(near, far);
-    this.#forward(far, near);
+  join(clientSocket: Socket, serverSocket: Socket): void {
+    for (const socket of [clientSocket, serverSocket]) socket.on("error", ignore);
+    this.#forward(clientSocket, serverSocket);
+    this.#forward(serverSocket, clientSocket);
   }
 
   /** Forwards data from `from` to `to`, in order and with the link's delay. */
@@ -67,8 +67,8 @@ export class Relay {
   readonly link = new SlowLink();
   /** The port that new connections are forwarded to. */
   target: number;
-  /** Called with each client chunk before it's forwarded. Destroy `far` to drop the request, or `near` to drop the response. */
-  onRequest: ((chunk: Buffer, near: Socket, far: Socket) => void) | undefined;
+  /** Called with each client chunk before it's forwarded. Destroy `serverSocket` to drop the request, or `clientSocket` to drop the response. */
+  onRequest: ((chunk: Buffer, clientSocket: Socket, serverSocket: Socket) => void) | undefined;
   readonly #server: Server;
 
   private constructor(server: Server, target: number) {
@@ -77,10 +77,10 @@ export class Relay {
   }
 
   static async to(port: number): Promise<Relay> {
-    const server = createServer((near) => {
-      const far = connect(relay.target, "127.0.0.1");
-      near.on("data", (chunk: Buffer) => relay.onRequest?.(chunk, near, far));
-      relay.link.join(near, far);
+    const server = createServer((clientSocket) => {
+      const serverSocket = connect(relay.target, "127.0.0.1");
+      clientSocket.on("data", (chunk: Buffer) => relay.onRequest?.(chunk, clientSocket, serverSocket));
+      relay.link.join(clientSocket, serverSocket);
     });
     const relay = new Relay(server, port);
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));

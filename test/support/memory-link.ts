@@ -12,7 +12,7 @@ export class MemoryLink implements Link {
   queuedBytes = 0;
   /** Every message sent from this end. */
   readonly sent: (readonly unknown[])[] = [];
-  other: MemoryLink | undefined;
+  peer: MemoryLink | undefined;
   closeError: KronError | undefined;
   isClosed = false;
   #outbox: (readonly unknown[])[] = [];
@@ -25,7 +25,7 @@ export class MemoryLink implements Link {
     for (const field of message) checkPayload(field, "message", 1024 * 1024);
     this.sent.push(message);
     this.#outbox.push(structuredClone(message));
-    if (this.#outbox.length === 1) setImmediate(() => this.other?.receive(this.#outbox.splice(0)));
+    if (this.#outbox.length === 1) setImmediate(() => this.peer?.receive(this.#outbox.splice(0)));
   }
 
   onMessages(listener: (messages: Messages) => void): void {
@@ -46,7 +46,7 @@ export class MemoryLink implements Link {
   fail(error: KronError | undefined): void {
     if (this.isClosed) return;
     this.end(error);
-    setImmediate(() => this.other?.end(error));
+    setImmediate(() => this.peer?.end(error));
   }
 
   receive(messages: Messages): void {
@@ -76,8 +76,8 @@ export class MemoryLink implements Link {
 export function memoryLinks(): readonly [near: MemoryLink, far: MemoryLink] {
   const near = new MemoryLink();
   const far = new MemoryLink();
-  near.other = far;
-  far.other = near;
+  near.peer = far;
+  far.peer = near;
   return [near, far];
 }
 

@@ -27,12 +27,16 @@ export async function importNext<Module>(path: string): Promise<Module> {
 }
 
 /** Returns a real-time clock, and a function that steps it past the leader's delay before a format upgrade. */
-export function steppableClock(): { readonly clock: Clock; readonly leap: () => void } {
-  const real = systemClock();
+export function steppableClock(): { readonly clock: Clock; readonly stepClock: () => void } {
+  const baseClock = systemClock();
   let aheadMs = 0;
-  const clock = { ...real, nowMs: () => real.nowMs() + aheadMs, monotonicMs: () => real.monotonicMs() + aheadMs };
+  const clock = {
+    ...baseClock,
+    nowMs: () => baseClock.nowMs() + aheadMs,
+    monotonicMs: () => baseClock.monotonicMs() + aheadMs,
+  };
   const step = (): void => {
     aheadMs += 61_000;
   };
-  return { clock, leap: step };
+  return { clock, stepClock: step };
 }

@@ -188,16 +188,16 @@ export class RandomRecords {
     const start = draw.below(3) === 0 ? 0 : 1;
     const lastMs = clampInstant(kind === Kind.RUN_MISSED ? nextMs + draw.below(2) * 7 : nextMs);
     const count = lastMs === nextMs ? 1 : 2;
-    const laterMs = clampInstant(draw.of([lastMs + 10, 0, lastMs + 1, lastMs]) ?? 0);
+    const followingMs = clampInstant(draw.of([lastMs + 10, 0, lastMs + 1, lastMs]) ?? 0);
     switch (kind) {
       case Kind.RUN_DUE:
-        return [kind, timer, nextMs, laterMs, draw.below(3), draw.below(3) === 0 ? 2 : start];
+        return [kind, timer, nextMs, followingMs, draw.below(3), draw.below(3) === 0 ? 2 : start];
       case Kind.RUN_TRIGGERED:
         return [kind, timer, start, this.#payload(draw)];
       case Kind.RUN_MISSED:
-        return [kind, timer, nextMs, lastMs, count, laterMs, "late"];
+        return [kind, timer, nextMs, lastMs, count, followingMs, "late"];
       default:
-        return [kind, timer, nextMs, lastMs, count, laterMs];
+        return [kind, timer, nextMs, lastMs, count, followingMs];
     }
   }
 

@@ -10,17 +10,17 @@ function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<
 }
 
 const maybe = <T>(of: fc.Arbitrary<T>): fc.Arbitrary<T | undefined> => fc.option(of, { nil: undefined });
-const text = fc.string({ unit: "grapheme", maxLength: 20 }).filter((one) => !one.includes("\0"));
+const text = fc.string({ unit: "grapheme", maxLength: 20 }).filter((value) => !value.includes("\0"));
 /** Short, awkward strings, so that equal targets come up occasionally and field boundaries are ambiguous. */
-const oddText = fc.oneof(fc.constantFrom("a", '"', ",", "[", "]]", "a,b", "\\", "0", " "), text);
+const awkwardString = fc.oneof(fc.constantFrom("a", '"', ",", "[", "]]", "a,b", "\\", "0", " "), text);
 const name = fc.oneof(
   fc.constantFrom("A", "B", "PATH", "_", "constructor", "toString"),
   fc.stringMatching(/^[A-Z_][A-Z0-9_]{0,6}$/),
 );
 const headerName = fc.constantFrom("a", "b", "x-1", "authorization", "constructor", "content-type");
-const headerText = fc.stringMatching(/^[\t\x20-\x7e\x80-\xff]{0,12}$/);
-const path = oddText.map((one) => `./${one.trim()}x.js`);
-const small = fc.nat(3);
+const headerValue = fc.stringMatching(/^[\t\x20-\x7e\x80-\xff]{0,12}$/);
+const path = awkwardString.map((value) => `./${value.trim()}x.js`);
+const smallInteger = fc.nat(3);
 
 /** Values that survive a JSON round trip unchanged. */
 const json: fc.Arbitrary<unknown> = fc
@@ -46,20 +46,20 @@ export const targets: fc.Arbitrary<TargetSpec> = fc.oneof(
     path,
     export: fc.constantFrom("default", "run", '"'),
     isolate: fc.constantFrom(...isolations),
-    maxHeapMb: small,
-    maxRunsPerThread: small,
-    maxMemoryBytes: small,
+    maxHeapMb: smallInteger,
+    maxRunsPerThread: smallInteger,
+    maxMemoryBytes: smallInteger,
   }),
   record({
     kind: fc.constant("command" as const),
-    command: fc.array(oddText, { maxLength: 3 }).map((rest) => ["x", ...rest]),
+    command: fc.array(awkwardString, { maxLength: 3 }).map((rest) => ["x", ...rest]),
     cwd: maybe(fc.constantFrom("/tmp", "a")),
-    env: fc.dictionary(name, oddText, { maxKeys: 3, noNullPrototype: true }).map(sorted),
+    env: fc.dictionary(name, awkwardString, { maxKeys: 3, noNullPrototype: true }).map(sorted),
     shell: fc.constant(false),
   }),
   record({
     kind: fc.constant("command" as const),
-    command: oddText.map((one) => [`x${one}`]),
+    command: awkwardString.map((value) => [`x${value}`]),
     cwd: fc.constant(undefined),
     env: fc.constant({}),
     shell: fc.constant(true),
@@ -67,8 +67,8 @@ export const targets: fc.Arbitrary<TargetSpec> = fc.oneof(
   record({
     kind: fc.constant("http" as const),
     method: fc.constantFrom("POST", "PUT", "DELETE"),
-    url: oddText.map((one) => `https://example.com/${encodeURIComponent(one)}`),
-    headers: fc.uniqueArray(fc.tuple(headerName, headerText), { selector: ([key]) => key, maxLength: 3 }),
+    url: awkwardString.map((value) => `https://example.com/${encodeURIComponent(value)}`),
+    headers: fc.uniqueArray(fc.tuple(headerName, headerValue), { selector: ([key]) => key, maxLength: 3 }),
     body: maybe(json),
     success: ranges,
   }),
@@ -88,19 +88,19 @@ export const targetOptions: fc.Arbitrary<TargetOptions> = fc.oneof(
     ),
   }),
   record<TargetOptions>({
-    command: fc.array(oddText, { maxLength: 3 }).map((rest) => ["x", ...rest]),
+    command: fc.array(awkwardString, { maxLength: 3 }).map((rest) => ["x", ...rest]),
     cwd: maybe(fc.constantFrom("/tmp", "a")),
-    env: maybe(fc.dictionary(name, oddText, { maxKeys: 3 })),
+    env: maybe(fc.dictionary(name, awkwardString, { maxKeys: 3 })),
     shell: maybe(fc.constant(false)),
   }),
-  record<TargetOptions>({ command: oddText.map((one) => `x${one}`), shell: fc.constant(true) }),
+  record<TargetOptions>({ command: awkwardString.map((value) => `x${value}`), shell: fc.constant(true) }),
   record<TargetOptions>({
     http: fc.oneof(
       fc.constantFrom("http://localhost", "https://[::1]:8080/x?y#z", "HTTP://ex.com:80"),
       record({
         url: fc.constant("https://example.com/ü"),
         method: maybe(fc.constantFrom("POST", "PUT", "PATCH", "DELETE", "OPTIONS")),
-        headers: maybe(fc.dictionary(headerName, headerText, { maxKeys: 3 })),
+        headers: maybe(fc.dictionary(headerName, headerValue, { maxKeys: 3 })),
         body: maybe(json),
         success: maybe(fc.oneof(fc.constant(200), fc.constant("2xx"), fc.constant([201, "300-399", "4xx"]))),
       }),

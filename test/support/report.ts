@@ -12,11 +12,11 @@ export const END_OF_FILE = "the end of the process";
 /** The environment variable that `run.ts` sets to request a report on `REPORT_FD`. */
 export const REPORT_VARIABLE = "KRON_TEST_REPORT";
 
-/** A test file's results. `troubles` lists failures that don't belong to any single test. */
+/** A test file's results. `problems` lists failures that don't belong to any single test. */
 export interface TestReport {
   readonly registered: number;
   readonly passed: number;
   readonly failed: number;
   readonly skipped: number;
-  readonly troubles: readonly string[];
+  readonly problems: readonly string[];
 }

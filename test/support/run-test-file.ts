@@ -11,11 +11,11 @@ import { Deadline } from "./deadline.ts";
 import { isForRegistry, tierOf } from "./find-test-files.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
 
-/** A test file's result. The file passed if `troubles` is empty. */
+/** A test file's result. The file passed if `problems` is empty. */
 export interface FileResult {
   readonly file: string;
   readonly report: TestReport | undefined;
-  readonly troubles: readonly string[];
+  readonly problems: readonly string[];
   readonly output: string;
   readonly seconds: number;
 }
@@ -37,10 +37,15 @@ export function killTestProcesses(): void {
 }
 
 /**
- * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `silenceMs`, or if any other phase takes
+ * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `stallTimeoutMs`, or if any other phase takes
  * that long. Never rejects.
  */
-export async function runTestFile(root: string, file: string, silenceMs: number, isRetry = false): Promise<FileResult> {
+export async function runTestFile(
+  root: string,
+  file: string,
+  stallTimeoutMs: number,
+  isRetry = false,
+): Promise<FileResult> {
   const startedMs = performance.now();
   const child = spawn(process.execPath, [join(root, file)], {
     detached: true,
@@ -59,20 +64,20 @@ export async function runTestFile(root: string, file: string, silenceMs: number,
   const output = collect([child.stdout, child.stderr]);
   const reports = child.stdio[REPORT_FD] as Readable;
   const reported = collect([reports]);
-  const running = (): string => reported().split("\n").at(-2) ?? "";
-  const exitStatus = await waitForExit(child, reports, silenceMs, running);
+  const currentTest = (): string => reported().split("\n").at(-2) ?? "";
+  const exitStatus = await waitForExit(child, reports, stallTimeoutMs, currentTest);
   // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler thread.
-  if (!isRetry && exitStatus.exit === "SIGKILL" && running().endsWith(END_OF_FILE)) {
-    return runTestFile(root, file, silenceMs, true);
+  if (!isRetry && exitStatus.exit === "SIGKILL" && currentTest().endsWith(END_OF_FILE)) {
+    return runTestFile(root, file, stallTimeoutMs, true);
   }
   const report = parseReport(reported().split("\n").at(-1) ?? "");
   const seconds = (performance.now() - startedMs) / 1000;
-  return { file, report, troubles: findFailures(report, exitStatus), output: output(), seconds };
+  return { file, report, problems: findFailures(report, exitStatus), output: output(), seconds };
 }
 
 interface ExitStatus {
   readonly exit: string;
-  readonly troubles: readonly string[];
+  readonly problems: readonly string[];
 }
 
 function collect(streams: readonly (Readable | null)[]): () => string {
@@ -91,17 +96,17 @@ function collect(streams: readonly (Readable | null)[]): () => string {
 function waitForExit(
   child: ChildProcess,
   reports: Readable,
-  silenceMs: number,
-  running: () => string,
+  stallTimeoutMs: number,
+  currentTest: () => string,
 ): Promise<ExitStatus> {
-  const troubles: string[] = [];
+  const problems: string[] = [];
   let exit: string | undefined;
   if (child.pid !== undefined) groups.add(child.pid);
   const startDeadline = (): Deadline => {
-    const [, testMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(running()) ?? [];
-    const totalMs = Number(testMs) + silenceMs;
+    const [, testMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(currentTest()) ?? [];
+    const totalMs = Number(testMs) + stallTimeoutMs;
     return new Deadline(totalMs, () => {
-      troubles.push(`no progress for ${totalMs / 1000} s in ${name}; killed`);
+      problems.push(`no progress for ${totalMs / 1000} s in ${name}; killed`);
       killGroup(child.pid);
     });
   };
@@ -114,13 +119,13 @@ function waitForExit(
   return new Promise((resolve) => {
     child.on("error", (error) => {
       deadline.clear();
-      resolve({ exit: "was not started", troubles: [error.message] });
+      resolve({ exit: "was not started", problems: [error.message] });
     });
     child.on("exit", (code, signal) => {
       deadline.clear();
       exit = String(signal ?? code);
       deadline = new Deadline(outputGraceMs, () => {
-        troubles.push("left a child process behind that holds its output; killed");
+        problems.push("left a child process behind that holds its output; killed");
         killGroup(child.pid);
         for (const stream of child.stdio) stream?.destroy();
       });
@@ -129,7 +134,7 @@ function waitForExit(
       deadline.clear();
       killGroup(child.pid);
       if (child.pid !== undefined) groups.delete(child.pid);
-      resolve({ exit: exit ?? "was not started", troubles });
+      resolve({ exit: exit ?? "was not started", problems });
     });
   });
 }
@@ -152,10 +157,10 @@ function parseReport(text: string): TestReport | undefined {
   }
 }
 
-function findFailures(report: TestReport | undefined, { exit, troubles }: ExitStatus): string[] {
-  const all = [...troubles];
+function findFailures(report: TestReport | undefined, { exit, problems }: ExitStatus): string[] {
+  const all = [...problems];
   if (report === undefined) all.push(`no report (exit ${exit}); does it use test/support/suite.ts?`);
-  else all.push(...report.troubles);
+  else all.push(...report.problems);
   if (report !== undefined && report.failed > 0) all.push(`${report.failed} failed`);
   if (all.length === 0 && exit !== "0") all.push(`all tests passed, but exit ${exit}`);
   return all;

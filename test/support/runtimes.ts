@@ -7,7 +7,7 @@ import { quiet } from "./quiet.ts";
 import { Kron, type KronError, type KronOptions } from "./shipped.ts";
 
 const root = mkdtempSync(join(tmpdir(), "kron-test-"));
-let directories = 0;
+let directoryCount = 0;
 process.on("exit", removeDirectories);
 
 /** A no-op handler. */
@@ -15,8 +15,8 @@ export const noop = (): void => undefined;
 
 /** Returns an unused data directory path. */
 export function freshDirectory(): string {
-  directories += 1;
-  return join(root, `d${directories}`);
+  directoryCount += 1;
+  return join(root, `d${directoryCount}`);
 }
 
 /** Deletes all of the temporary data directories. */
@@ -28,7 +28,7 @@ export function removeDirectories(): void {
  * Creates a Kron instance with logging off, in a fresh directory by default. It uses the file snapshot backend, because probing for LMDB
  * spawns a process and takes longer than most tests.
  */
-export function make(options: KronOptions = {}): Kron {
+export function createKron(options: KronOptions = {}): Kron {
   return new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", ...options });
 }
 
@@ -49,11 +49,11 @@ export async function codeOf(call: () => unknown): Promise<string> {
 /** Resolves with the next run event of this type. */
 export function nextRun(kron: Kron, type: string): Promise<unknown> {
   return new Promise((resolve) => {
-    const listen = (event: { type: string }): void => {
+    const listener = (event: { type: string }): void => {
       if (event.type !== type) return;
-      kron.off("run", listen);
+      kron.off("run", listener);
       resolve(event);
     };
-    kron.on("run", listen);
+    kron.on("run", listener);
   });
 }

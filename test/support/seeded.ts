@@ -53,7 +53,7 @@ const sampleStep = 5;
 
 /** Returns all cases in a full run, or every fifth case to keep `npm test` fast. */
 export function casesOf<T>(all: Iterable<T>): readonly T[] {
-  return [...all].filter((_, at) => isFullRun || at % sampleStep === 0);
+  return [...all].filter((_, index) => isFullRun || index % sampleStep === 0);
 }
 
 /** Scales a number of cases or random rounds the same way as `casesOf`. */

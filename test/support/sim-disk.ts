@@ -37,7 +37,7 @@ interface Inode {
   dirty: Set<number>;
 }
 
-interface Open {
+interface OpenFile {
   inode: Inode;
   path: string;
   isWritable: boolean;
@@ -70,7 +70,7 @@ export class SimDisk implements Disk {
   #durableNames: Map<string, Inode>;
   #nameChanges: NameChange[] = [];
   readonly #directories = new Set<string>();
-  readonly #open = new Map<FileHandle, Open>();
+  readonly #open = new Map<FileHandle, OpenFile>();
   #nextHandle = 3;
   #held: (() => void)[] = [];
 
@@ -119,7 +119,7 @@ export class SimDisk implements Disk {
 
   /** Returns the unsynced sectors of `path`. */
   dirtySectors(path: string): number[] {
-    return [...this.#find(path).dirty].sort((one, other) => one - other);
+    return [...this.#find(path).dirty].sort((a, b) => a - b);
   }
 
   /** The number of syncs being held. */
@@ -153,13 +153,13 @@ export class SimDisk implements Disk {
 
   openRead(rawPath: string): FileHandle {
     const path = normalizePath(rawPath);
-    this.#begin("openRead", path);
+    this.#beforeCall("openRead", path);
     return this.#register({ inode: this.#find(path), path, isWritable: false });
   }
 
   openWrite(rawPath: string, options: { readonly create: boolean; readonly exclusive?: boolean }): FileHandle {
     const path = normalizePath(rawPath);
-    this.#begin("openWrite", path);
+    this.#beforeCall("openWrite", path);
     let inode = this.#names.get(path);
     if (inode !== undefined && options.exclusive === true) throw diskError("EEXIST");
     if (inode === undefined) {
@@ -172,13 +172,13 @@ export class SimDisk implements Disk {
   }
 
   close(file: FileHandle): void {
-    this.#begin("close", this.#opened(file).path);
+    this.#beforeCall("close", this.#opened(file).path);
     this.#open.delete(file);
   }
 
   read(file: FileHandle, into: Uint8Array, position: number): number {
     const { inode, path } = this.#opened(file);
-    this.#begin("read", path);
+    this.#beforeCall("read", path);
     const count = Math.max(0, Math.min(into.length, inode.size - position, this.maxTransferBytes));
     into.set(inode.data.subarray(position, position + count));
     return count;
@@ -187,7 +187,7 @@ export class SimDisk implements Disk {
   write(file: FileHandle, from: Uint8Array, position: number): number {
     const { inode, path, isWritable } = this.#opened(file);
     if (!isWritable) throw diskError("EBADF");
-    this.#begin("write", path);
+    this.#beforeCall("write", path);
     const growth = Math.max(0, position + from.length - inode.size);
     if (growth > 0 && this.freeBytes <= 0) throw diskError("ENOSPC");
     const cut = Math.max(0, growth - this.freeBytes);
@@ -202,13 +202,13 @@ export class SimDisk implements Disk {
 
   size(file: FileHandle): number {
     const { inode, path } = this.#opened(file);
-    this.#begin("size", path);
+    this.#beforeCall("size", path);
     return inode.size;
   }
 
   truncate(file: FileHandle, bytes: number): void {
     const { inode, path } = this.#opened(file);
-    this.#begin("truncate", path);
+    this.#beforeCall("truncate", path);
     this.freeBytes += inode.size - bytes;
     resize(inode, bytes);
   }
@@ -219,7 +219,7 @@ export class SimDisk implements Disk {
     const covered = snapshot(inode);
     const run = (): void => {
       try {
-        this.#begin("syncData", path);
+        this.#beforeCall("syncData", path);
       } catch (error) {
         for (const sector of covered.sectors.keys()) inode.dirty.delete(sector);
         done(error as Error);
@@ -236,7 +236,7 @@ export class SimDisk implements Disk {
     const { inode, path } = this.#opened(file);
     const covered = snapshot(inode);
     try {
-      this.#begin("syncDataNow", path);
+      this.#beforeCall("syncDataNow", path);
     } catch (error) {
       for (const sector of covered.sectors.keys()) inode.dirty.delete(sector);
       throw error;
@@ -246,14 +246,14 @@ export class SimDisk implements Disk {
 
   syncDirectory(rawPath: string): void {
     const path = normalizePath(rawPath);
-    this.#begin("syncDirectory", path);
+    this.#beforeCall("syncDirectory", path);
     this.#durableNames = new Map(this.#names);
     this.#nameChanges = [];
   }
 
   rename(rawFrom: string, rawTo: string): void {
     const [from, to] = [normalizePath(rawFrom), normalizePath(rawTo)];
-    this.#begin("rename", from);
+    this.#beforeCall("rename", from);
     const inode = this.#find(from);
     this.#change((names) => {
       names.delete(from);
@@ -263,39 +263,39 @@ export class SimDisk implements Disk {
 
   remove(rawPath: string): void {
     const path = normalizePath(rawPath);
-    this.#begin("remove", path);
+    this.#beforeCall("remove", path);
     this.freeBytes += this.#find(path).size;
     this.#change((names) => names.delete(path));
   }
 
   list(rawPath: string): string[] {
     const path = normalizePath(rawPath);
-    this.#begin("list", path);
+    this.#beforeCall("list", path);
     const prefix = `${path}/`;
     return [...this.#names.keys()].filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
   }
 
   exists(rawPath: string): boolean {
     const path = normalizePath(rawPath);
-    this.#begin("exists", path);
+    this.#beforeCall("exists", path);
     return this.#names.has(path) || this.#directories.has(path);
   }
 
   createDirectory(rawPath: string): void {
     const path = normalizePath(rawPath);
-    this.#begin("makeDirectory", path);
+    this.#beforeCall("makeDirectory", path);
     this.#directories.add(path);
   }
 
   stat(rawPath: string): ReturnType<Disk["stat"]> {
     const path = normalizePath(rawPath);
-    this.#begin("stat", path);
+    this.#beforeCall("stat", path);
     if (this.#directories.has(path)) return { kind: "directory", mode: 0o700, uid, bytes: 0 };
     const inode = this.#names.get(path);
     return inode === undefined ? undefined : { kind: "file", mode: 0o600, uid, bytes: inode.size };
   }
 
-  #begin(call: string, path: string): void {
+  #beforeCall(call: string, path: string): void {
     this.calls += 1;
     this.trace.push(call);
     if (this.failAt?.call === this.calls) throw diskError(this.failAt.code);
@@ -314,14 +314,14 @@ export class SimDisk implements Disk {
     return inode;
   }
 
-  #register(open: Open): FileHandle {
+  #register(open: OpenFile): FileHandle {
     const handle = this.#nextHandle;
     this.#nextHandle += 1;
     this.#open.set(handle, open);
     return handle;
   }
 
-  #opened(file: FileHandle): Open {
+  #opened(file: FileHandle): OpenFile {
     const open = this.#open.get(file);
     if (open === undefined) throw diskError("EBADF");
     // The file may have been renamed since it was opened.
@@ -333,8 +333,8 @@ export class SimDisk implements Disk {
 }
 
 function newInode(): Inode {
-  const none = Buffer.alloc(0);
-  return { data: none, size: 0, durable: none, durableSize: 0, isShared: true, dirty: new Set() };
+  const empty = Buffer.alloc(0);
+  return { data: empty, size: 0, durable: empty, durableSize: 0, isShared: true, dirty: new Set() };
 }
 
 function resize(inode: Inode, size: number): void {

@@ -41,9 +41,9 @@ export class SimulatedWorkers {
       const claims = await this.#claim(name, generation).catch(() => undefined);
       if (claims === undefined) await rig.sleep(500);
       for (const claim of claims ?? []) {
-        const held = () =>
+        const isHeld = () =>
           rig.engine.workerRegistry.leases.get(runNumber(claim))?.spec.fencingToken === claim.fencingToken;
-        this.#host.onClaimed(claim, held);
+        this.#host.onClaimed(claim, isHeld);
         void this.#execute(name, claim).catch(() => undefined);
       }
       await rig.sleep(random.int(0, this.#host.isCalm ? 200 : 2_000));
@@ -63,13 +63,13 @@ export class SimulatedWorkers {
     this.#host.check(!controller.signal.aborted || claims.length === 0, "an aborted claim returns nothing");
     if (requestId === undefined || claims.length === 0 || random.chance(0.5)) return claims;
     // Simulate a lost response. Retrying the request must return the same attempts.
-    const again = await this.#api.claim({ ...request, waitMs: 0, signal: new AbortController().signal });
+    const retried = await this.#api.claim({ ...request, waitMs: 0, signal: new AbortController().signal });
     const tokens = new Set(claims.map(({ fencingToken }) => fencingToken));
     this.#host.check(
-      again.every(({ fencingToken }) => tokens.has(fencingToken)),
+      retried.every(({ fencingToken }) => tokens.has(fencingToken)),
       "a retried claim is deduplicated",
     );
-    return again;
+    return retried;
   }
 
   async #execute(workerId: string, claim: Claim): Promise<void> {
@@ -87,10 +87,10 @@ export class SimulatedWorkers {
     const report = this.#reportOn(claim);
     const first = await this.#report(workerId, report, requestId);
     if (random.chance(0.2)) {
-      const again = await this.#report(workerId, report, requestId);
+      const retried = await this.#report(workerId, report, requestId);
       const isSame = requestId !== undefined && first.ok;
       this.#host.check(
-        again.ok === isSame,
+        retried.ok === isSame,
         "a report is accepted once, and a retry with the same request ID gets the same response",
       );
     }

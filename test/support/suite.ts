@@ -33,7 +33,7 @@ export interface Suite {
 const testMs = 120_000;
 const leakGraceMs = 5_000;
 const counts = { registered: 0, passed: 0, failed: 0, skipped: 0 };
-const troubles: string[] = [];
+const problems: string[] = [];
 const suitesNotRun = new Set<{ readonly name: string }>();
 let suitesUnfinished = 0;
 
@@ -42,15 +42,15 @@ const reportsToRunner = process.env[REPORT_VARIABLE] === String(REPORT_FD);
 delete process.env[REPORT_VARIABLE];
 
 process.on("exit", (code) => {
-  for (const { name } of suitesNotRun) troubles.push(`suite "${name}" was never run()`);
-  if (suitesUnfinished > suitesNotRun.size) troubles.push("exited before the last suite was over");
-  if (counts.registered + counts.skipped === 0) troubles.push("no tests");
+  for (const { name } of suitesNotRun) problems.push(`suite "${name}" was never run()`);
+  if (suitesUnfinished > suitesNotRun.size) problems.push("exited before the last suite was over");
+  if (counts.registered + counts.skipped === 0) problems.push("no tests");
   const finished = counts.passed + counts.failed;
-  if (finished !== counts.registered) troubles.push(`only ${finished} of ${counts.registered} tests finished`);
-  const report: TestReport = { ...counts, troubles };
-  if (code === 0 && (counts.failed > 0 || troubles.length > 0)) process.exitCode = 1;
+  if (finished !== counts.registered) problems.push(`only ${finished} of ${counts.registered} tests finished`);
+  const report: TestReport = { ...counts, problems };
+  if (code === 0 && (counts.failed > 0 || problems.length > 0)) process.exitCode = 1;
   if (reportsToRunner) writeSync(REPORT_FD, JSON.stringify(report));
-  else for (const trouble of troubles) process.stderr.write(`FAIL: ${trouble}\n`);
+  else for (const problem of problems) process.stderr.write(`FAIL: ${problem}\n`);
 });
 
 /** Creates a suite. Each test and hook times out after `deadlineMs`, which is extended on a slow machine. */
@@ -94,7 +94,7 @@ export function suite(name: string, deadlineMs = testMs): Suite {
       try {
         await withDeadline(hook, deadlineMs, `${kind} hook of ${name}`);
       } catch (error) {
-        troubles.push(
+        problems.push(
           `${kind} hook of suite "${name}" failed: ${error instanceof Error ? error.stack : String(error)}`,
         );
       }
@@ -146,7 +146,7 @@ function suiteFinished(): void {
   if (reportsToRunner) writeSync(REPORT_FD, `${leakGraceMs} ${END_OF_FILE}\n`);
   new Deadline(leakGraceMs, () => {
     const held = process.getActiveResourcesInfo().join(", ") || "unknown";
-    troubles.push(`still alive ${leakGraceMs} ms after the last test, held by: ${held}`);
+    problems.push(`still alive ${leakGraceMs} ms after the last test, held by: ${held}`);
     process.exit(1);
   }).unref();
 }

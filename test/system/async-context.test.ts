@@ -2,7 +2,7 @@ import { AsyncLocalStorage, executionAsyncId, executionAsyncResource } from "nod
 import { setTimeout as sleep } from "node:timers/promises";
 import * as assert from "uvu/assert";
 import { runInRootContext } from "../../src/system/async-context.ts";
-import { make, removeDirectories } from "../support/runtimes.ts";
+import { createKron, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("async context");
@@ -16,7 +16,7 @@ test("handlers, listeners and loggers don't inherit async context from callers o
     user.enterWith(label);
   };
   const log = (): void => enter("logger");
-  const kron = make({ ipc: false, logger: { debug: log, info: log, warn: log, error: log } });
+  const kron = createKron({ ipc: false, logger: { debug: log, info: log, warn: log, error: log } });
   kron.on("timer", () => {
     enter("event");
     throw new Error("This is logged");

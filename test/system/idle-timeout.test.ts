@@ -7,23 +7,23 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("idle timeout");
 
-function listen() {
+function setUp() {
   const clock = new VirtualClock();
-  const counts = { silences: 0 };
-  const idleTimeout = new IdleTimeout(clock, 30_000, () => counts.silences++);
-  return { clock, silence: idleTimeout, heard: counts };
+  const counts = { timeouts: 0 };
+  const idleTimeout = new IdleTimeout(clock, 30_000, () => counts.timeouts++);
+  return { clock, idleTimeout, counts };
 }
 
 test("stays quiet while messages arrive, and fires once after they stop", async () => {
-  const { clock, silence: idleTimeout, heard: counts } = listen();
+  const { clock, idleTimeout, counts } = setUp();
   for (let second = 0; second < 120; second++) {
     idleTimeout.reset();
     await clock.advance(1_000);
   }
   await clock.advance(29_000);
-  assert.is(counts.silences, 0);
+  assert.is(counts.timeouts, 0);
   await clock.advance(120_000);
-  assert.is(counts.silences, 1);
+  assert.is(counts.timeouts, 1);
 });
 
 test("counts checks rather than elapsed time, so a suspended machine doesn't cause a timeout", () => {
@@ -45,10 +45,10 @@ test("counts checks rather than elapsed time, so a suspended machine doesn't cau
 });
 
 test("never fires after stop()", async () => {
-  const { clock, silence: idleTimeout, heard: counts } = listen();
+  const { clock, idleTimeout, counts } = setUp();
   idleTimeout.stop();
   await clock.advance(120_000);
-  assert.is(counts.silences, 0);
+  assert.is(counts.timeouts, 0);
 });
 
 test.run();

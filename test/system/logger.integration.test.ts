@@ -20,8 +20,8 @@ function stderrOf(code: string, level?: string): Promise<string> {
 }
 
 async function linesOf(code: string, level?: string): Promise<Record<string, unknown>[]> {
-  const text = await stderrOf(code, level);
-  return text
+  const output = await stderrOf(code, level);
+  return output
     .split("\n")
     .filter((line) => line !== "")
     .map((line) => JSON.parse(line) as Record<string, unknown>);
@@ -70,15 +70,15 @@ test("createDefaultLogger() loses no lines when a pipe is full", async () => {
 });
 
 test("createDefaultLogger() doesn't throw when stderr is closed", async () => {
-  const text = await stderrOf(`
+  const output = await stderrOf(`
     const { closeSync } = await import("node:fs");
     closeSync(2);
     createDefaultLogger().warn({}, "unheard");`);
-  assert.is(text, "");
+  assert.is(output, "");
 });
 
 test("createDefaultLogger() writes plain text with a priority on each line under systemd", async () => {
-  const text = await stderrOf(`
+  const output = await stderrOf(`
     const { fstatSync } = await import("node:fs");
     const { dev, ino } = fstatSync(2);
     const logger = createDefaultLogger({ JOURNAL_STREAM: dev + ":" + ino, KRON_LOG_LEVEL: "info" });
@@ -87,7 +87,7 @@ test("createDefaultLogger() writes plain text with a priority on each line under
     logger.error({}, "over");
     createDefaultLogger({ JOURNAL_STREAM: "1:2" }).error({}, "elsewhere");
     process.exit(0);`);
-  const lines = text.split("\n");
+  const lines = output.split("\n");
   assert.equal(lines.slice(0, 4), [
     ...["<6>kron: begun", "<4>a: failed: Error: boom (a.js:1)", "<4>    at f (/srv/a.js:1:2)", "<3>kron: over"],
   ]);
@@ -95,10 +95,10 @@ test("createDefaultLogger() writes plain text with a priority on each line under
 });
 
 test("createDefaultLogger() honors KRON_LOG_FORMAT", async () => {
-  const text = await stderrOf(`
+  const output = await stderrOf(`
     const log = (KRON_LOG_FORMAT) => createDefaultLogger({ KRON_LOG_FORMAT }).warn({}, "said");
     for (const format of ["text", "Journal", "json", "xml"]) log(format);`);
-  const [plain, journal, json, warning, fallback] = text.split("\n");
+  const [plain, journal, json, warning, fallback] = output.split("\n");
   assert.equal([plain, journal], ["kron: said", "<4>kron: said"]);
   for (const line of [json, fallback]) assert.is((JSON.parse(line ?? "") as { msg: string }).msg, "said");
   assert.match(warning ?? "", /Unknown KRON_LOG_FORMAT \\"xml\\"/);

@@ -11,7 +11,7 @@ import {
   toneOf,
 } from "../../src/text/palette.ts";
 import { suite } from "../support/suite.ts";
-import { xtermColour } from "../tui/xterm-color.ts";
+import { xtermColor } from "../tui/xterm-color.ts";
 
 const test = suite("terminal palette");
 
@@ -120,7 +120,7 @@ function contrastOf(code: string, defaultText: number, defaultBackground: number
   for (const [part, paletteIndex] of code.matchAll(/[34]8;5;(\d+)|\d+/g)) {
     const isBasicColor = part.length === 2;
     if (paletteIndex === undefined && !isBasicColor) continue;
-    const color = xtermColour(isBasicColor ? Number(part[1]) + (part[0] === "9" ? 8 : 0) : Number(paletteIndex));
+    const color = xtermColor(isBasicColor ? Number(part[1]) + (part[0] === "9" ? 8 : 0) : Number(paletteIndex));
     if (part[0] === "4") background = color;
     else text = color;
   }

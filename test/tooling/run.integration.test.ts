@@ -96,12 +96,12 @@ const failures: readonly (readonly [title: string, expectedOutput: RegExp, sourc
   ],
 ];
 
-const bad = Object.fromEntries(failures.map(([, , source], at) => [`bad-${at}.test.js`, source]));
+const bad = Object.fromEntries(failures.map(([, , source], index) => [`bad-${index}.test.js`, source]));
 const badRun = runFixtures({ ...bad, "good.test.js": good });
 
-for (const [at, [title, expectedOutput]] of failures.entries()) {
+for (const [index, [title, expectedOutput]] of failures.entries()) {
   test(`a file with ${title} fails`, () => {
-    const [, printed = ""] = badRun.output.split(new RegExp(`^FAIL bad-${at}\\.test \\(`, "m"));
+    const [, printed = ""] = badRun.output.split(new RegExp(`^FAIL bad-${index}\\.test \\(`, "m"));
     assert.match(printed.split(/^(?:FAIL|ok) +\S+\.test \(/m)[0] ?? "", expectedOutput);
   });
 }
@@ -139,7 +139,7 @@ test("passes good files, and counts and names skipped tests", () => {
 });
 
 test("ignores a forged report on stdout", () => {
-  const forged = `console.log('{"registered":9,"passed":9,"failed":0,"skipped":0,"troubles":[]}'); process.exit(0);`;
+  const forged = `console.log('{"registered":9,"passed":9,"failed":0,"skipped":0,"problems":[]}'); process.exit(0);`;
   const run = runFixtures({ "forged.test.js": forged });
   assert.match(run.output, /no tests/);
   assert.is(run.lastLine, "0 passed, 1 failed, 0 skipped");

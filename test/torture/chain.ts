@@ -10,7 +10,7 @@ import { finalProcessPlan, type ProcessPlan, randomProcessPlan } from "./process
 import { Recorder } from "./recorder.ts";
 import { type ProcessResult, runProcess } from "./run-process.ts";
 import { randomDirectoryPlan } from "./runtime-options.ts";
-import { addTo, emptyStats, type TortureStats } from "./stats.ts";
+import { addStats, emptyStats, type TortureStats } from "./stats.ts";
 import { tear } from "./tear.ts";
 
 /** The problems found in a directory. */
@@ -24,7 +24,7 @@ export interface Failure {
 
 /** The result for one directory. */
 export interface ChainResult {
-  readonly tally: TortureStats;
+  readonly stats: TortureStats;
   readonly failure: Failure | undefined;
 }
 
@@ -37,16 +37,16 @@ export async function runChain(root: string, seed: number, rounds: number, keepF
     const problems = await chain.round(round > rounds);
     if (problems.length === 0) continue;
     chain.writeFacts(problems);
-    return { tally: chain.tally, failure: { seed, round, directory: chain.home, problems } };
+    return { stats: chain.stats, failure: { seed, round, directory: chain.caseDirectory, problems } };
   }
   if (keepFiles) chain.writeFacts([]);
-  else rmSync(chain.home, { recursive: true, force: true });
-  return { tally: chain.tally, failure: undefined };
+  else rmSync(chain.caseDirectory, { recursive: true, force: true });
+  return { stats: chain.stats, failure: undefined };
 }
 
 class Chain {
-  readonly home: string;
-  readonly tally = emptyStats();
+  readonly caseDirectory: string;
+  readonly stats = emptyStats();
   readonly #directory: string;
   readonly #random: Seeded;
   readonly #plan: ReturnType<typeof randomDirectoryPlan>;
@@ -57,7 +57,7 @@ class Chain {
   #mayHaveUnsyncedAcks = false;
   /** Whether a sync has failed since a process last opened the directory. */
   #mayHaveFailedSync = false;
-  readonly #logWriter: HistoryLedger;
+  readonly #ledger: HistoryLedger;
   /** Every fact, plan, and injected fault, for debugging. */
   readonly #trace: (
     | Fact
@@ -66,13 +66,13 @@ class Chain {
   )[] = [];
 
   constructor(root: string, seed: number) {
-    this.home = join(root, `seed-${seed}`);
-    this.#directory = join(this.home, "data");
-    mkdirSync(this.home);
+    this.caseDirectory = join(root, `seed-${seed}`);
+    this.#directory = join(this.caseDirectory, "data");
+    mkdirSync(this.caseDirectory);
     this.#random = new Seeded(seed);
     this.#plan = randomDirectoryPlan(this.#random);
     this.#recorder = new Recorder(this.#plan.historyRows);
-    this.#logWriter = new HistoryLedger(this.#plan.isPruned);
+    this.#ledger = new HistoryLedger(this.#plan.isPruned);
   }
 
   /** Runs one process and checks the result. */
@@ -82,36 +82,35 @@ class Chain {
       ? finalProcessPlan(random, this.#directory, this.#plan)
       : randomProcessPlan(random, this.#directory, this.#plan);
     this.#trace.push({ kind: "life", plan });
-    const processResult = await runProcess(plan);
-    for (const fact of processResult.facts) {
+    const result = await runProcess(plan);
+    for (const fact of result.facts) {
       this.#trace.push(fact);
       this.#recorder.record(fact);
-      this.#logWriter.take(fact);
+      this.#ledger.record(fact);
     }
     this.#recorder.onProcessExit();
-    this.#updateStats(processResult, isFinal);
-    this.#tear(processResult);
+    this.#updateStats(result, isFinal);
+    this.#tear(result);
     // The recorder needs each timer's latest rows, so a pruned directory is left to the ledger and the doctor.
     const { isPruned } = this.#plan;
-    const problems = [
-      ...processResult.problems,
-      ...this.#logWriter.problems,
-      ...(isPruned ? [] : this.#recorder.problems),
-    ];
+    const problems = [...result.problems, ...this.#ledger.problems, ...(isPruned ? [] : this.#recorder.problems)];
     // If the final process already failed, the doctor's report would only add noise.
-    if (problems.length === 0 || !isFinal) problems.push(...(await this.#checkWithDoctor(processResult, isFinal)));
+    if (problems.length === 0 || !isFinal) problems.push(...(await this.#checkWithDoctor(result, isFinal)));
     if (isFinal && !isPruned && problems.length === 0) {
       this.#recorder.finish();
       problems.push(...this.#recorder.problems);
-      this.tally.stretches = this.#recorder.stretches;
+      this.stats.stretches = this.#recorder.stretches;
     }
     return problems;
   }
 
   /** Writes the trace and any problems next to the data directory, for debugging. */
   writeFacts(problems: readonly string[]): void {
-    writeFileSync(join(this.home, "facts.jsonl"), this.#trace.map((fact) => `${JSON.stringify(fact)}\n`).join(""));
-    if (problems.length > 0) writeFileSync(join(this.home, "problems.txt"), `${problems.join("\n")}\n`);
+    writeFileSync(
+      join(this.caseDirectory, "facts.jsonl"),
+      this.#trace.map((fact) => `${JSON.stringify(fact)}\n`).join(""),
+    );
+    if (problems.length > 0) writeFileSync(join(this.caseDirectory, "problems.txt"), `${problems.join("\n")}\n`);
   }
 
   /** Simulates power loss by damaging unsynced bytes, unless they might include acknowledged writes. */
@@ -125,7 +124,7 @@ class Chain {
     if (torn === undefined) return;
     this.#durable = torn.durable;
     this.#trace.push({ kind: "torn", how: torn.how });
-    this.tally.tears += 1;
+    this.stats.tears += 1;
   }
 
   #checkWithDoctor({ facts }: ProcessResult, isSettled: boolean): Promise<string[]> {
@@ -134,7 +133,7 @@ class Chain {
     const expected = {
       mayBeEmpty: !this.#recorder.wasOpened,
       mayHaveFailedSync: this.#mayHaveFailedSync,
-      mayMissHistory: this.#logWriter.mayReportMissingRows,
+      mayMissHistory: this.#ledger.mayReportMissingRows,
       isSettled,
     };
     const inProcess = !isSettled && this.#random.chance(0.8);
@@ -143,12 +142,12 @@ class Chain {
 
   #updateStats({ facts, wasKilled }: ProcessResult, isFinal: boolean): void {
     const { runs, facts: factCount, checkpoints } = this.#recorder;
-    addTo(this.tally, {
+    addStats(this.stats, {
       ...(isFinal ? {} : { rounds: 1 }),
       kills: wasKilled ? 1 : 0,
       fullDisks: facts.some((fact) => fact.kind === "disk" && fact.trouble === "full") ? 1 : 0,
       failedSyncs: facts.some((fact) => fact.kind === "disk" && fact.trouble === "sync") ? 1 : 0,
     });
-    Object.assign(this.tally, { facts: factCount, runs: runs.size, lost: runs.lost, checkpoints });
+    Object.assign(this.stats, { facts: factCount, runs: runs.size, lost: runs.lost, checkpoints });
   }
 }

@@ -50,8 +50,8 @@ export async function checkWithDoctor(
     .filter((problem) => !(expected.mayMissHistory && problem.code === "history-missing"))
     .map((problem) => `kron doctor: ${problem.code}: ${problem.message}`);
   const { rows, inJournal, missing, kept, dropped } = report.history;
-  const counted = [...kept, ...dropped].reduce((sum, part) => sum + part.rows, inJournal + missing);
-  if (counted !== rows) problems.push(`kron doctor accounts for ${counted} of ${rows} history rows`);
+  const accountedRows = [...kept, ...dropped].reduce((sum, part) => sum + part.rows, inJournal + missing);
+  if (accountedRows !== rows) problems.push(`kron doctor accounts for ${accountedRows} of ${rows} history rows`);
   if (problems.length === 0 && report.problems.length === 0 && (code !== 0 || report.verdict !== "ok"))
     problems.push(`kron doctor found no problem, but exited with ${code}: ${report.verdict}`);
   if (expected.isSettled && report.runs.unfinished > 0)

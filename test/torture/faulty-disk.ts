@@ -20,7 +20,7 @@ export interface DiskPlan {
 }
 
 /** Called when a fault is injected. */
-export type OnDiskFault = (trouble: "full" | "sync") => void;
+export type OnDiskFault = (fault: "full" | "sync") => void;
 
 /** Creates a faulty disk for one process. */
 export function faultyDisk(plan: DiskPlan, random: Seeded, onFault: OnDiskFault): Disk {

@@ -7,11 +7,11 @@ const test = suite("torture/history-ledger");
 const run: FoundRun = { runId: "r1", outcome: "SUCCEEDED", atMs: 1_000 };
 
 function countProblems(search: Omit<Extract<Fact, { kind: "searched" }>, "kind">, isPruned = true): number {
-  const logWriter = new HistoryLedger(isPruned);
-  logWriter.take({ kind: "run", event: { type: "RUN_SUCCEEDED", timerId: "t", runId: "r1", attempt: 1, atMs: 1_000 } });
-  logWriter.take({ kind: "surveying" });
-  logWriter.take({ kind: "searched", ...search });
-  return logWriter.problems.length;
+  const ledger = new HistoryLedger(isPruned);
+  ledger.record({ kind: "run", event: { type: "RUN_SUCCEEDED", timerId: "t", runId: "r1", attempt: 1, atMs: 1_000 } });
+  ledger.record({ kind: "surveying" });
+  ledger.record({ kind: "searched", ...search });
+  return ledger.problems.length;
 }
 
 test("accepts a run that's found or reported as pruned", () => {

@@ -30,7 +30,7 @@ export class HistoryLedger {
     return this.#isPruned && this.#wasDiskFull;
   }
 
-  take(fact: Fact): void {
+  record(fact: Fact): void {
     if (fact.kind === "run") {
       const { type, runId, atMs = 0 } = fact.event;
       const outcome = outcomeOfEvent[type];

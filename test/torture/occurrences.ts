@@ -7,7 +7,7 @@
 import type { Rule } from "./facts.ts";
 
 /** A range of due times that have an outcome. */
-interface Accounted {
+interface AccountedRange {
   readonly firstMs: number;
   readonly lastMs: number;
   readonly count: number;
@@ -28,7 +28,7 @@ export interface Period {
 /** One timer's occurrences. */
 export class Occurrences {
   readonly #periods: Period[] = [];
-  readonly #accounted = new Map<string, Accounted>();
+  readonly #accounted = new Map<string, AccountedRange>();
   /** Run IDs by due time, across all schedules. Two runs with the same due time would share an idempotency key. */
   readonly #runAt = new Map<number, string>();
   /** The number of periods that were fully checked. */
@@ -70,18 +70,18 @@ export class Occurrences {
   *check(nextMs: number | undefined, jitterMs: number): Generator<string> {
     const all = [...this.#accounted.values()].sort((range, other) => range.firstMs - other.firstMs);
     // An outcome recorded in the same millisecond as a change belongs to the earlier period, if it fits there.
-    let left: readonly Accounted[] = [];
+    let carriedOver: readonly AccountedRange[] = [];
     for (let i = 0; i < this.#periods.length; i++) {
       const { rule, fromMs } = this.#periods[i] as Period;
       const next = this.#periods[i + 1];
-      const before = left;
-      left = [];
+      const before = carriedOver;
+      carriedOver = [];
       if (rule === undefined || fromMs === undefined || (next !== undefined && next.fromMs === undefined)) continue;
       const toMs = next?.fromMs ?? Number.POSITIVE_INFINITY;
       this.checked += 1;
       if (rule.kind === "grid") {
         const within = all.filter((range) => before.includes(range) || (range.dueMs > fromMs && range.dueMs <= toMs));
-        left = yield* checkGrid(rule, fromMs, next, within, nextMs, jitterMs);
+        carriedOver = yield* checkGrid(rule, fromMs, next, within, nextMs, jitterMs);
       }
       const hasOccurred = all.some(({ dueMs }) => dueMs >= fromMs);
       if (rule.kind === "once" && next === undefined && nextMs === undefined && !hasOccurred) {
@@ -98,21 +98,21 @@ function* checkGrid(
   { stepMs, isAligned, key }: Grid,
   fromMs: number,
   next: Period | undefined,
-  within: readonly Accounted[],
+  within: readonly AccountedRange[],
   nextMs: number | undefined,
   jitterMs: number,
-): Generator<string, Accounted[]> {
+): Generator<string, AccountedRange[]> {
   const toMs = next?.fromMs ?? Number.POSITIVE_INFINITY;
   const maxFirstMs = isAligned ? (Math.floor(fromMs / stepMs) + 1) * stepMs : fromMs + stepMs;
   let expectedMs: number | undefined;
-  const left: Accounted[] = [];
+  const carriedOver: AccountedRange[] = [];
   for (const range of within) {
     const { firstMs, lastMs, count, dueMs, what } = range;
     if (dueMs === toMs) {
       const isInstant = next?.rule?.key === `at ${firstMs}`;
       const fits = expectedMs === undefined ? !isInstant && firstMs <= maxFirstMs : firstMs === expectedMs;
       if (!fits) {
-        left.push(range);
+        carriedOver.push(range);
         continue;
       }
     }
@@ -135,5 +135,5 @@ function* checkGrid(
       yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}, but the next due time is ${nextMs}`;
     }
   }
-  return left;
+  return carriedOver;
 }

@@ -16,9 +16,9 @@ export class PendingRequests {
 
   /** Removes and returns one of the current process's requests. */
   settle(ask: number): ReportedRequest | undefined {
-    const settled = this.#current.get(ask);
+    const request = this.#current.get(ask);
     this.#current.delete(ask);
-    return settled;
+    return request;
   }
 
   /** Call when the process exits. Its pending requests may still be in the log. */

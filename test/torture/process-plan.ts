@@ -37,14 +37,14 @@ export function randomProcessPlan(random: Seeded, directory: string, plan: Direc
     checkpointsAfterMs: random.chance(0.4) ? random.int(0, 80) : undefined,
     settles: false,
   };
-  const dies = base.disk?.diesAtOperation !== undefined;
+  const isKilledByDisk = base.disk?.diesAtOperation !== undefined;
   const kill = (when: KillPlan["when"], minMs: number, maxMs: number): ProcessPlan => ({
     ...base,
     kill: { when, afterMs: random.int(minMs, maxMs) },
   });
   const chance = random.fraction();
   // Give the faulty disk time to reach its kill point.
-  if (dies) return kill("open", 250, 350);
+  if (isKilledByDisk) return kill("open", 250, 350);
   if (base.disk?.full !== undefined) return kill("open", 200, 500);
   if (chance < 0.05) return kill("spawned", 30, 150);
   if (chance < 0.2) return kill("loaded", 0, 25);

@@ -28,7 +28,7 @@ export class Recorder {
   readonly #historyRows: number;
   /** Whether a process has opened the directory, so that it can't be empty. */
   #wasOpened = false;
-  #last: readonly SurveyedTimer[] = [];
+  #lastSurvey: readonly SurveyedTimer[] = [];
   /** Facts that arrived between the start of a survey and its result. */
   #buffered: Fact[] | undefined;
 
@@ -63,7 +63,7 @@ export class Recorder {
         if (fact.id !== "") this.#timer(fact.id);
         break;
       case "done":
-        this.#done(fact);
+        this.#onAcknowledged(fact);
         break;
       case "refused":
         this.#requests.settle(fact.ask);
@@ -106,13 +106,13 @@ export class Recorder {
     for (const { timerId, runId } of this.runs.unfinished()) {
       this.problems.push(`${timerId}/${runId} has no outcome`);
     }
-    for (const shown of this.#last) {
-      if (shown.live > 0) this.problems.push(`${shown.id} still has unfinished runs (${shown.live})`);
-      this.stretches += this.#timer(shown.id).finish(shown);
+    for (const surveyed of this.#lastSurvey) {
+      if (surveyed.live > 0) this.problems.push(`${surveyed.id} still has unfinished runs (${surveyed.live})`);
+      this.stretches += this.#timer(surveyed.id).finish(surveyed);
     }
   }
 
-  #done({ ask, changed, runId }: Extract<Fact, { kind: "done" }>): void {
+  #onAcknowledged({ ask, changed, runId }: Extract<Fact, { kind: "done" }>): void {
     const request = this.#requests.settle(ask);
     if (request?.what === "schedule") this.#timer(request.id).scheduled(request, changed);
     if (request?.what === "checkpoint") this.checkpoints += 1;
@@ -121,14 +121,14 @@ export class Recorder {
   }
 
   #survey(timers: readonly SurveyedTimer[]): void {
-    const shown = new Map(timers.map((timer) => [timer.id, timer]));
-    for (const timer of this.#timers.values()) timer.survey(shown.get(timer.id), this.#historyRows);
+    const surveyed = new Map(timers.map((timer) => [timer.id, timer]));
+    for (const timer of this.#timers.values()) timer.survey(surveyed.get(timer.id), this.#historyRows);
     for (const { id, rows } of timers) {
       if (!this.#timers.has(id)) this.problems.push(`${id} exists but was never scheduled`);
       for (const row of rows) this.runs.row(id, row);
     }
     this.#requests.clearPast();
-    this.#last = timers;
+    this.#lastSurvey = timers;
   }
 
   #timer(id: string): TimerTracker {

@@ -71,7 +71,7 @@ type Began = Extract<ReplicaFact, { kind: "began" }>;
 type Numbered = Extract<ReplicaFact, { kind: "numbered" }>;
 type Row = Extract<ReplicaFact, { kind: "row" }>;
 
-interface Known {
+interface KnownTimer {
   /** `there` means either active or paused. */
   readonly state: "absent" | "active" | "paused" | "there" | "cancelled";
   readonly mark: string | undefined;
@@ -105,8 +105,8 @@ export class ReplicaChecker {
     { fate: RequestStatus; begun: number; hasBegun?: true; timer?: string | undefined; run?: string; heard?: unknown }
   >();
   /** Each timer's confirmed state, and its possible state while a change is pending. */
-  readonly #timers = new Map<string, { readonly confirmed: Known; readonly possible?: Known }>();
-  readonly #shown = new Set<string>();
+  readonly #timers = new Map<string, { readonly confirmed: KnownTimer; readonly possible?: KnownTimer }>();
+  readonly #surveyedIds = new Set<string>();
   readonly #rows = new Map<string, Row>();
   readonly #ticks = new Map<string, Row[]>();
 
@@ -130,7 +130,7 @@ export class ReplicaChecker {
         this.#change(fact);
         break;
       case "began":
-        this.#began(fact);
+        this.#onAttemptStarted(fact);
         break;
       case "finished":
         this.#finished.set(`${fact.run}#${fact.attempt}`, fact.by);
@@ -200,7 +200,7 @@ export class ReplicaChecker {
     }
     for (const [id, { confirmed, possible = confirmed }] of this.#timers) {
       const mustExist = [confirmed, possible].every(({ state }) => state !== "absent" && state !== "cancelled");
-      if (mustExist && !this.#shown.has(id) && !this.#possiblyLost.has(id))
+      if (mustExist && !this.#surveyedIds.has(id) && !this.#possiblyLost.has(id))
         this.problems.push(`Timer ${id} was acknowledged but is missing`);
     }
     for (const [timer, rows] of this.#ticks) {
@@ -225,17 +225,17 @@ export class ReplicaChecker {
       users.set(number, user);
     };
     /** The facts that set a new highest token. */
-    const greatest: Numbered[] = [];
+    const highestTokens: Numbered[] = [];
     for (const fact of this.#numbered.sort((one, other) => one.atMs - other.atMs)) {
       const { key, runId, token, order, atMs } = fact;
       use(`Token ${token}`, `${key} at ${atMs}`);
       use(`Run ${runId}`, key);
       if (order !== undefined) use(`Key ${key}`, order);
       const enqueuedAtMs = this.#enqueuedAtMs.get(order ?? "") ?? 0;
-      const before = greatest.findLast((one) => one.atMs < enqueuedAtMs);
+      const before = highestTokens.findLast((one) => one.atMs < enqueuedAtMs);
       if (before !== undefined && token <= before.token)
         this.problems.push(`Job ${order} got token ${token} after ${before.token}`);
-      if (token > (greatest.at(-1)?.token ?? 0)) greatest.push(fact);
+      if (token > (highestTokens.at(-1)?.token ?? 0)) highestTokens.push(fact);
     }
   }
 
@@ -243,7 +243,7 @@ export class ReplicaChecker {
     const { confirmed, possible = confirmed } = this.#timers.get(id) ?? {
       confirmed: { state: "absent", mark: undefined },
     };
-    if (fate === "asked") this.#timers.set(id, { confirmed, possible: after(confirmed, what) });
+    if (fate === "asked") this.#timers.set(id, { confirmed, possible: applyChange(confirmed, what) });
     else {
       const isApplied = fate === "made" || (fate === "unchanged" && confirmed.state !== "cancelled");
       this.#timers.set(id, { confirmed: isApplied ? possible : confirmed });
@@ -254,11 +254,11 @@ export class ReplicaChecker {
     const known = this.#timers.get(id);
     // Timers shared by all replicas aren't tracked.
     if (known === undefined || this.#possiblyLost.has(id)) return;
-    this.#shown.add(id);
+    this.#surveyedIds.add(id);
     const { confirmed, possible = confirmed } = known;
     // Any other state means that a run is in progress or the timer has finished.
     const now = { scheduled: "active", orphaned: "active", paused: "paused", cancelled: "cancelled" }[state as string];
-    const fits = (known: Known["state"]): boolean =>
+    const fits = (known: KnownTimer["state"]): boolean =>
       now === undefined || known === now || (known === "there" && now !== "cancelled");
     if ([confirmed, possible].some((one) => one.mark === mark && fits(one.state))) return;
     const expected = possible === confirmed ? [confirmed] : [confirmed, possible];
@@ -266,7 +266,7 @@ export class ReplicaChecker {
     this.problems.push(`Timer ${id} is ${state} with definition ${mark}, but should be ${descriptions.join(" or ")}`);
   }
 
-  #began({ run, attempt, token, mark }: Began): void {
+  #onAttemptStarted({ run, attempt, token, mark }: Began): void {
     this.begun += 1;
     if (mark !== undefined) this.#job(mark).hasBegun = true;
     if (this.mayLoseWrites) return;
@@ -291,7 +291,7 @@ export class ReplicaChecker {
   }
 }
 
-function after({ state, mark }: Known, what: Change): Known {
+function applyChange({ state, mark }: KnownTimer, what: Change): KnownTimer {
   if (typeof what !== "object") return { state: what, mark };
   // A paused timer stays paused, unless its last run has finished in the meantime.
   return { state: state === "paused" || state === "there" ? "there" : "active", mark: what.mark };

@@ -69,7 +69,7 @@ const unknownOutcomeCodes = [
 ];
 /** Startup errors to retry, as a service manager would. */
 const retryableStartCodes = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL"];
-let marks = 0;
+let markCount = 0;
 /** Timers that no other process changes. */
 const ownTimerIds = Array.from({ length: ownTimers }, nextMark);
 
@@ -172,8 +172,8 @@ async function reportResult(mark: string, finished: Promise<{ readonly result: u
 }
 
 /** Changes a timer that no other process changes. */
-async function change(at: number): Promise<void> {
-  const id = ownTimerIds[at] ?? "";
+async function change(index: number): Promise<void> {
+  const id = ownTimerIds[index] ?? "";
   const applyChange = (what: Change, work: () => Promise<unknown>): Promise<void> =>
     request({ kind: "change", id, what, fate: "asked" }, work);
   switch (random.int(0, 5)) {
@@ -241,9 +241,9 @@ async function work({
 
 /** Waits for all enqueued jobs to finish, and reports the final state. */
 async function drain(): Promise<void> {
-  const waiting = `select count(*)::int as count, max(error) as error from kron.outbox`;
+  const outboxQuery = `select count(*)::int as count, max(error) as error from kron.outbox`;
   while (database !== undefined) {
-    const [row] = (await database.query(waiting)).rows;
+    const [row] = (await database.query(outboxQuery)).rows;
     if (row?.error) reportError(new Error(`The outbox contains a rejected job: ${row.error}`));
     if (row?.count === 0) break;
     await sleep(100);
@@ -258,16 +258,16 @@ async function drain(): Promise<void> {
       if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
     // A job is `waiting` while its task is at its rate limit.
-    const isOpen = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
-    while ((await timers.runs()).length > 0 || (await timers.list()).some(isOpen)) await sleep(100);
-    const searched = await countSearchResults(timers);
+    const isPending = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
+    while ((await timers.runs()).length > 0 || (await timers.list()).some(isPending)) await sleep(100);
+    const searchCounts = await countSearchResults(timers);
     for (const { id } of await timers.list()) {
       for (const { runId, outcome, result, scheduledAtMs, lastScheduledAtMs, startedAtMs } of await timers.history(id, {
         limit: 100_000,
       })) {
         const times = { firstMs: scheduledAtMs, lastMs: lastScheduledAtMs, startedMs: startedAtMs };
         const run = runId && runOf(tenant, id, runId);
-        const foundCount = searched.get(`${id} ${runId}`) ?? 0;
+        const foundCount = searchCounts.get(`${id} ${runId}`) ?? 0;
         if (run && foundCount !== 1) reportError(new Error(`Search found ${run} ${foundCount} times`));
         reportFact({ kind: "row", timer: `${tenant}/${id}`, run, outcome, token: result, ...times });
       }
@@ -299,8 +299,8 @@ function timersOf(tenant: Tenant): TenantTimers {
 }
 
 function nextMark(): string {
-  marks += 1;
-  return `${name}/${marks}`;
+  markCount += 1;
+  return `${name}/${markCount}`;
 }
 
 function sleep(ms: number): Promise<void> {

@@ -20,14 +20,14 @@ const seed = seedFromEnvironment();
 async function check(shared: "directory" | "store"): Promise<void> {
   console.log(`KRON_SEED=${seed}`);
   const root = mkdtempSync(join(tmpdir(), "kron-torture-"));
-  const options = { rounds, seed, root, jobs: 1, keeps: false, shared, onProgress: () => undefined };
-  const { tally, failures } = await torture(options);
-  console.log(formatStats(tally));
+  const options = { rounds, seed, root, jobs: 1, keepFiles: false, shared, onProgress: () => undefined };
+  const { stats, failures } = await torture(options);
+  console.log(formatStats(stats));
   assert.equal(
     failures.map((failure) => formatFailure(failure, shared)),
     [],
   );
-  assert.equal(findCoverageGaps(tally, shared), []);
+  assert.equal(findCoverageGaps(stats, shared), []);
   rmSync(root, { recursive: true, force: true });
 }
 

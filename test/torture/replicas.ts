@@ -29,7 +29,7 @@ const program = fileURLToPath(new URL("./replica.js", import.meta.url));
 const replicaCount = 3;
 const maxPauseMs = 1_500;
 const stallMs = 500;
-const maxFreezeMs = 10_000;
+const maxSuspensionMs = 10_000;
 const maxReadOnlyMs = 4_000;
 /** The number of handler calls that shows progress after a fault. */
 const minProgress = 30;
@@ -44,20 +44,20 @@ export async function runReplicas(
   keepFiles: boolean,
   hasStore: boolean,
 ): Promise<ChainResult> {
-  const home = join(root, `seed-${seed}`);
-  mkdirSync(home);
-  const fleet = new Fleet(seed, join(home, "data"), hasStore ? await PostgresServer.start() : undefined);
+  const caseDirectory = join(root, `seed-${seed}`);
+  mkdirSync(caseDirectory);
+  const fleet = new Fleet(seed, join(caseDirectory, "data"), hasStore ? await PostgresServer.start() : undefined);
   const problems = await fleet.run(rounds);
-  const { tally, trace } = fleet;
-  if (problems.length === 0 && !keepFiles) rmSync(home, { recursive: true });
-  else writeFileSync(join(home, "facts.jsonl"), trace.map((line) => `${JSON.stringify(line)}\n`).join(""));
-  const failure = { seed, round: tally.rounds, directory: home, problems };
-  return { tally, failure: problems.length === 0 ? undefined : failure };
+  const { stats, trace } = fleet;
+  if (problems.length === 0 && !keepFiles) rmSync(caseDirectory, { recursive: true });
+  else writeFileSync(join(caseDirectory, "facts.jsonl"), trace.map((line) => `${JSON.stringify(line)}\n`).join(""));
+  const failure = { seed, round: stats.rounds, directory: caseDirectory, problems };
+  return { stats, failure: problems.length === 0 ? undefined : failure };
 }
 
 /** Database-mode faults that don't stop a process. */
-const mishaps = ["broken statements", "read-only", "cleaned", "clock set", "computing"] as const;
-type MinorFault = (typeof mishaps)[number];
+const minorFaults = ["broken statements", "read-only", "cleaned", "clock set", "computing"] as const;
+type MinorFault = (typeof minorFaults)[number];
 
 interface Replica {
   readonly child: ChildProcess;
@@ -66,7 +66,7 @@ interface Replica {
 }
 
 class Fleet {
-  readonly tally = emptyStats();
+  readonly stats = emptyStats();
   readonly trace: object[] = [];
   readonly #directory: string;
   /** Undefined if the processes share a data directory. */
@@ -90,7 +90,7 @@ class Fleet {
     try {
       for (let n = 0; n < replicaCount; n += 1) await this.#start();
       await this.#waitForProgress("at the start");
-      while (this.tally.rounds < rounds && problems.length === 0) await this.#round();
+      while (this.stats.rounds < rounds && problems.length === 0) await this.#round();
       if (problems.length === 0) await this.#drain();
     } catch (error) {
       problems.push(error instanceof Error ? error.message : String(error));
@@ -99,21 +99,21 @@ class Fleet {
       await this.#transaction?.close();
       await this.#server?.remove();
     }
-    Object.assign(this.tally, { facts: this.#checker.made, runs: this.#checker.begun });
+    Object.assign(this.stats, { facts: this.#checker.made, runs: this.#checker.begun });
     return problems;
   }
 
   /** Injects one fault, sometimes without waiting for recovery. */
   async #round(): Promise<void> {
     const random = this.#random;
-    const anyone = random.pick([...this.#replicas.keys()]);
-    const victim = (random.chance(0.5) ? this.#holder() : undefined) ?? anyone;
+    const randomReplica = random.pick([...this.#replicas.keys()]);
+    const victim = (random.chance(0.5) ? this.#holder() : undefined) ?? randomReplica;
     const databaseFaults =
       this.#server === undefined
         ? []
         : (["mishap", "mishap", "mishap", "cut", "crash", "dump", "restore", "failover", "transaction"] as const);
     const fault = random.pick(["kill", "kill", "freeze", "freeze", ...databaseFaults, "stop"] as const);
-    this.tally.rounds += 1;
+    this.stats.rounds += 1;
     this.#addToTrace({ fault, victim });
     // A suspended leader loses its lease, along with its own unrecorded results. Other runs wait 10 s for their process.
     if (fault === "kill" || fault === "cut" || (fault === "freeze" && this.#server !== undefined))
@@ -121,7 +121,7 @@ class Fleet {
     if (fault === "crash") for (const name of this.#replicas.keys()) this.#checker.allowRepeats(name);
     switch (fault) {
       case "kill":
-        this.tally.kills += 1;
+        this.stats.kills += 1;
         // Suspend it first, so that other processes finish work whose results it never records.
         if (random.chance(0.7)) {
           // On a busy machine, they may still be starting. With a database, we can't wait, since one may be suspended or partitioned.
@@ -137,30 +137,30 @@ class Fleet {
         await this.#start();
         break;
       case "freeze":
-        this.tally.freezes += 1;
+        this.stats.freezes += 1;
         this.#heal();
         this.#replicas.get(victim)?.child.kill("SIGSTOP");
         if (this.#server !== undefined) break;
         // A suspended process keeps its directory lock, so there's no failover.
-        await new Promise((resolve) => setTimeout(resolve, random.int(0, maxFreezeMs)));
+        await new Promise((resolve) => setTimeout(resolve, random.int(0, maxSuspensionMs)));
         this.#heal();
         break;
       case "cut":
-        this.tally.cuts += 1;
+        this.stats.cuts += 1;
         this.#heal();
         this.#replicas.get(victim)?.relay?.link.cut();
         break;
       case "mishap":
-        this.tally.mishaps += 1;
-        await this.#injectMinorFault(random.pick(mishaps), victim);
+        this.stats.mishaps += 1;
+        await this.#injectMinorFault(random.pick(minorFaults), victim);
         break;
       case "crash":
-        this.tally.crashes += 1;
+        this.stats.crashes += 1;
         await this.#server?.stop("SIGKILL");
         await this.#server?.restart();
         break;
       case "transaction":
-        this.tally.openTransactions += 1;
+        this.stats.openTransactions += 1;
         await this.#transaction?.close();
         this.#transaction = await this.#server?.openSnapshot();
         break;
@@ -172,7 +172,7 @@ class Fleet {
         if (this.#server !== undefined) await this.#rollBack(this.#server, fault);
         break;
     }
-    if (random.chance(0.7)) await this.#waitForProgress(`after round ${this.tally.rounds} (${fault} ${victim})`);
+    if (random.chance(0.7)) await this.#waitForProgress(`after round ${this.stats.rounds} (${fault} ${victim})`);
     await new Promise((resolve) => setTimeout(resolve, random.int(0, maxPauseMs)));
     if (random.chance(0.5)) this.#heal();
   }
@@ -185,9 +185,10 @@ class Fleet {
       case "broken statements": {
         this.#checker.allowRepeats(victim);
         // Use a separate generator, so that the timing-dependent number of statements doesn't affect later faults.
-        const own = new Seeded(random.int(0, 2 ** 30));
+        const faultRandom = new Seeded(random.int(0, 2 ** 30));
         if (relay === undefined) return;
-        relay.onRequest = (_chunk, near, far) => void (own.chance(0.1) && own.pick([near, far]).destroy());
+        relay.onRequest = (_chunk, clientSocket, serverSocket) =>
+          void (faultRandom.chance(0.1) && faultRandom.pick([clientSocket, serverSocket]).destroy());
         return;
       }
       case "read-only":
@@ -225,14 +226,14 @@ class Fleet {
 
   /** Takes a dump that spans a checkpoint, restores it into another database, and checks that it has all the earlier jobs. */
   async #startFromDump(server: PostgresServer): Promise<void> {
-    this.tally.dumps += 1;
+    this.stats.dumps += 1;
     this.#heal();
     const expected = this.#checker.jobTimerIds;
     const snapshot = await server.openSnapshot();
-    const text = "select string_agg(concat(epoch, number), ' ') from kron.snapshot where part = -1";
+    const snapshotQuery = "select string_agg(concat(epoch, number), ' ') from kron.snapshot where part = -1";
     try {
-      const copies = await server.sql(text);
-      await until(async () => (await server.sql(text)) !== copies, "a snapshot is written");
+      const snapshotsBefore = await server.sql(snapshotQuery);
+      await until(async () => (await server.sql(snapshotQuery)) !== snapshotsBefore, "a snapshot is written");
       const store = server.url.replace(/[^/]*$/, "restored");
       await server.sql("drop database if exists restored; create database restored");
       await server.restore("kron", await server.dump("kron", snapshot), store);
@@ -251,14 +252,14 @@ class Fleet {
   }
 
   /** Makes the database lose its latest changes, sometimes also killing every process that knew about them. */
-  async #rollBack(server: PostgresServer, how: "restore" | "failover"): Promise<void> {
+  async #rollBack(server: PostgresServer, method: "restore" | "failover"): Promise<void> {
     const checker = this.#checker;
-    this.tally.setbacks += 1;
+    this.stats.setbacks += 1;
     this.#heal();
     checker.mayLoseWrites = true;
-    const behind = await Relay.to(server.port);
-    const earlier = await (how === "restore" ? server.dump("kron") : server.startStandby(behind.port));
-    behind.close();
+    const standbyRelay = await Relay.to(server.port);
+    const earlier = await (method === "restore" ? server.dump("kron") : server.startStandby(standbyRelay.port));
+    standbyRelay.close();
     await this.#waitForProgress("before a rollback");
     const { warned } = checker;
     for (const name of this.#replicas.keys()) checker.allowRepeats(name);
@@ -278,7 +279,7 @@ class Fleet {
       for (const { relay } of this.#replicas.values()) if (relay !== undefined) relay.target = earlier.port;
     }
     while (this.#replicas.size < replicaCount) await this.#start();
-    await until(() => checker.warned > warned, `the ${how} is reported`);
+    await until(() => checker.warned > warned, `the ${method} is reported`);
     await new Promise((resolve) => setTimeout(resolve, rollbackMs));
     checker.mayLoseWrites = false;
   }

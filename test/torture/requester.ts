@@ -86,13 +86,13 @@ export class Requester {
   async #request(
     what: RequestKind,
     id: string,
-    more: object,
+    details: object,
     work: () => Promise<RequestResult | undefined>,
   ): Promise<number> {
     this.#count += 1;
     this.#pendingCount += 1;
     const ask = this.#count;
-    reportFact({ kind: "asked", ask, what, id, ...more });
+    reportFact({ kind: "asked", ask, what, id, ...details });
     try {
       const result = await work();
       if (result !== undefined) reportFact({ kind: "done", ask, ...result });

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Seeded } from "../support/seeded.ts";
 import { type Failure, runChain } from "./chain.ts";
 import { runReplicas } from "./replicas.ts";
-import { addTo, emptyStats, type TortureStats } from "./stats.ts";
+import { addStats, emptyStats, type TortureStats } from "./stats.ts";
 
 /** What concurrent processes share. If undefined, each directory has one process at a time. */
 export type Shared = "store" | "directory" | undefined;
@@ -21,14 +21,14 @@ export interface TortureOptions {
   readonly root: string;
   readonly shared?: Shared;
   /** Keep the directories that passed, too. */
-  readonly keeps: boolean;
+  readonly keepFiles: boolean;
   /** Called after each directory finishes. */
   readonly onProgress: (totals: TortureStats) => void;
 }
 
 /** The combined results. */
 export interface TortureResult {
-  readonly tally: TortureStats;
+  readonly stats: TortureStats;
   readonly failures: readonly Failure[];
 }
 
@@ -38,28 +38,28 @@ const maxChainRounds = 25;
 
 /** Runs the rounds. After a failure, it starts no new directories. */
 export async function torture(options: TortureOptions): Promise<TortureResult> {
-  const { seed, jobs, root, keeps: keepFiles, shared, onProgress } = options;
+  const { seed, jobs, root, keepFiles, shared, onProgress } = options;
   mkdirSync(root, { recursive: true });
-  const tally = emptyStats();
+  const stats = emptyStats();
   const failures: Failure[] = [];
-  let left = options.rounds;
-  let next = seed;
+  let remainingRounds = options.rounds;
+  let nextSeed = seed;
   const work = async (): Promise<void> => {
-    while (left > 0 && failures.length === 0) {
-      const chainSeed = next;
-      const rounds = Math.min(left, roundsOf(chainSeed));
-      next += 1;
-      left -= rounds;
+    while (remainingRounds > 0 && failures.length === 0) {
+      const chainSeed = nextSeed;
+      const rounds = Math.min(remainingRounds, roundsOf(chainSeed));
+      nextSeed += 1;
+      remainingRounds -= rounds;
       const result = await (shared === undefined
         ? runChain(root, chainSeed, rounds, keepFiles)
         : runReplicas(root, chainSeed, rounds, keepFiles, shared === "store"));
-      addTo(tally, result.tally);
+      addStats(stats, result.stats);
       if (result.failure !== undefined) failures.push(result.failure);
-      onProgress(tally);
+      onProgress(stats);
     }
   };
   await Promise.all(Array.from({ length: jobs }, work));
-  return { tally, failures };
+  return { stats, failures };
 }
 
 /** Describes a failure and how to reproduce it. */
@@ -71,12 +71,12 @@ export function formatFailure({ seed, round, directory, problems }: Failure, sha
     ...listed,
     ...more,
     `Trace (next to the data): ${join(directory, "facts.jsonl")}`,
-    `To reproduce: npm run torture -- --seed ${seed} --rounds ${roundsOf(seed)}${shared === undefined ? "" : ` --${optionOf[shared]}`}`,
+    `To reproduce: npm run torture -- --seed ${seed} --rounds ${roundsOf(seed)}${shared === undefined ? "" : ` --${cliFlags[shared]}`}`,
   ].join("\n");
 }
 
 /** The matching flags of `npm run torture`. */
-const optionOf = { store: "store", directory: "attach" } as const;
+const cliFlags = { store: "store", directory: "attach" } as const;
 
 /** Uses its own generator, so that a directory doesn't depend on earlier ones. */
 function roundsOf(seed: number): number {

@@ -9,7 +9,7 @@ type ReportedEvent = Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">;
 interface KnownRun {
   readonly timerId: string;
   /** The fencing token of each attempt whose handler was called. */
-  readonly begun: Map<number, number>;
+  readonly tokensByAttempt: Map<number, number>;
   readonly ended: Map<number, AttemptOutcome>;
   outcome: RunOutcome | undefined;
   /** The process in which an attempt last started. */
@@ -54,26 +54,26 @@ export class RunTracker {
   }
 
   onStarted({ timerId, runId, attempt, token }: Began): void {
-    const run = this.#of(runId, timerId);
+    const run = this.#getOrCreate(runId, timerId);
     const name = `${timerId}/${runId} attempt ${attempt}`;
     if (run.outcome !== undefined) this.#report(`${name} started after its run was ${run.outcome}`);
-    if (run.begun.has(attempt)) this.#report(`${name} started twice`);
+    if (run.tokensByAttempt.has(attempt)) this.#report(`${name} started twice`);
     if (run.ended.has(attempt)) this.#report(`${name} started after it had finished as ${run.ended.get(attempt)}`);
-    const last = Math.max(0, ...run.begun.keys());
+    const last = Math.max(0, ...run.tokensByAttempt.keys());
     if (attempt < last) this.#report(`${name} started after attempt ${last}`);
     if (last > 0 && run.processNumber === this.#processNumber && !run.ended.has(last)) {
       this.#report(`${name} started before attempt ${last} reported a result`);
     }
     if (token <= this.#lastToken) this.#report(`${name} has token ${token} after ${this.#lastToken}`);
     this.#lastToken = Math.max(token, this.#lastToken);
-    run.begun.set(attempt, token);
+    run.tokensByAttempt.set(attempt, token);
     run.processNumber = this.#processNumber;
   }
 
   /** Processes an event, and returns true if it's the run's outcome. */
   onEvent({ type, timerId, runId, attempt }: ReportedEvent): boolean {
     if (type === "RUN_DUE" && this.#runs.has(runId)) this.#report(`${timerId}/${runId} was created twice`);
-    const run = this.#of(runId, timerId);
+    const run = this.#getOrCreate(runId, timerId);
     if (run.outcome !== undefined) this.#report(`${timerId}/${runId}: ${type} after its run was ${run.outcome}`);
     const attemptOutcome = attemptOutcomes[type];
     if (attemptOutcome !== undefined) {
@@ -81,7 +81,7 @@ export class RunTracker {
       run.ended.set(attempt, attemptOutcome);
       if (attemptOutcome === "LOST") this.lost += 1;
     }
-    if (type === "RUN_SUCCEEDED" && !run.begun.has(attempt)) {
+    if (type === "RUN_SUCCEEDED" && !run.tokensByAttempt.has(attempt)) {
       this.#report(`${timerId}/${runId} attempt ${attempt} succeeded without starting`);
     }
     const outcome = outcomes[type];
@@ -93,14 +93,14 @@ export class RunTracker {
   row(timerId: string, row: SurveyedRow): void {
     const { runId, outcome, attempts, token } = row;
     if (runId === undefined) return;
-    const run = this.#of(runId, timerId);
+    const run = this.#getOrCreate(runId, timerId);
     const name = `${timerId}/${runId}`;
     if (run.timerId !== timerId) this.#report(`${name} belonged to ${run.timerId}`);
     if (run.outcome !== undefined && run.outcome !== outcome) {
       this.#report(`${name} was reported as ${run.outcome}, but the history has ${outcome}`);
     }
     run.outcome = outcome;
-    const last = Math.max(0, ...run.begun.keys());
+    const last = Math.max(0, ...run.tokensByAttempt.keys());
     if (attempts < last) this.#report(`${name} started attempt ${last}, but the history has only ${attempts}`);
     const failures = new Map(row.failures);
     for (const [attempt, ended] of run.ended) {
@@ -112,9 +112,9 @@ export class RunTracker {
       if (!failures.has(attempt)) this.#report(`${name} attempt ${attempt} has no result in the history`);
     }
     if (outcome !== "SUCCEEDED") return;
-    const begunToken = run.begun.get(attempts);
-    if (begunToken === undefined) this.#report(`${name} succeeded in attempt ${attempts}, which never started`);
-    else if (token !== undefined && token !== begunToken) this.#report(`${name} has the result of token ${token}`);
+    const attemptToken = run.tokensByAttempt.get(attempts);
+    if (attemptToken === undefined) this.#report(`${name} succeeded in attempt ${attempts}, which never started`);
+    else if (token !== undefined && token !== attemptToken) this.#report(`${name} has the result of token ${token}`);
   }
 
   /** Returns the runs without an outcome. Call once all runs should have finished. */
@@ -124,10 +124,16 @@ export class RunTracker {
     );
   }
 
-  #of(runId: string, timerId: string): KnownRun {
+  #getOrCreate(runId: string, timerId: string): KnownRun {
     let run = this.#runs.get(runId);
     if (run === undefined) {
-      run = { timerId, begun: new Map(), ended: new Map(), outcome: undefined, processNumber: this.#processNumber };
+      run = {
+        timerId,
+        tokensByAttempt: new Map(),
+        ended: new Map(),
+        outcome: undefined,
+        processNumber: this.#processNumber,
+      };
       this.#runs.set(runId, run);
     }
     return run;

@@ -54,19 +54,19 @@ export function emptyStats(): TortureStats {
   };
 }
 
-/** Adds `more` to `sum`. */
-export function addTo(sum: TortureStats, more: Partial<TortureStats>): void {
-  for (const [name, count] of Object.entries(more)) sum[name as keyof TortureStats] += count;
+/** Adds `increments` to `sum`. */
+export function addStats(sum: TortureStats, increments: Partial<TortureStats>): void {
+  for (const [name, count] of Object.entries(increments)) sum[name as keyof TortureStats] += count;
 }
 
 /** After this many rounds, every kind of fault has almost certainly occurred. */
-const roundsForAll = 100;
+const fullCoverageRounds = 100;
 
 /** Lists what a campaign exercised too little to be meaningful, as when every process was killed before it started. */
-export function findCoverageGaps(tally: TortureStats, shared?: Shared): string[] {
-  const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps, dumps, setbacks, openTransactions } = tally;
-  const isLong = rounds >= roundsForAll;
-  const { tears, fullDisks, checkpoints, lost, stretches } = tally;
+export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[] {
+  const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps, dumps, setbacks, openTransactions } = stats;
+  const isLong = rounds >= fullCoverageRounds;
+  const { tears, fullDisks, checkpoints, lost, stretches } = stats;
   const replicaCounts = {
     facts,
     ...(isLong && {
@@ -106,7 +106,7 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
 };
 
 /** Formats the nonzero counters on one line. */
-export function formatStats(tally: TortureStats): string {
-  const names = (Object.keys(labels) as (keyof TortureStats)[]).filter((name) => tally[name] > 0);
-  return names.map((name) => `${tally[name]} ${labels[name]}`).join(", ");
+export function formatStats(stats: TortureStats): string {
+  const names = (Object.keys(labels) as (keyof TortureStats)[]).filter((name) => stats[name] > 0);
+  return names.map((name) => `${stats[name]} ${labels[name]}`).join(", ");
 }

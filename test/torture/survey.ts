@@ -54,7 +54,7 @@ function surveyRow(entry: HistoryEntry): SurveyedRow {
     count,
     dueMs: dueAtMs,
     attempts,
-    failures: failures.map(({ attempt, outcome: ended }) => [attempt, ended] as const),
+    failures: failures.map(({ attempt, outcome: attemptOutcome }) => [attempt, attemptOutcome] as const),
     token,
   };
 }

@@ -28,7 +28,7 @@ import { findDurable } from "../../src/journal/segment-scan.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 /** The range of the active segment that power loss could affect. `start` is on a sector boundary. */
-interface Unsynced {
+interface UnsyncedRange {
   readonly start: number;
   readonly end: number;
   /** The last index that may have been synced. */
@@ -43,7 +43,7 @@ export interface Tear {
   readonly durable: number;
 }
 
-function findUnsynced(directory: string, durableBefore: number): Unsynced | undefined {
+function findUnsynced(directory: string, durableBefore: number): UnsyncedRange | undefined {
   const path = join(directory, activeName);
   if (!nodeDisk.exists(path)) return undefined;
   const offsets = new Map<number, number>();
@@ -53,8 +53,8 @@ function findUnsynced(directory: string, durableBefore: number): Unsynced | unde
   const { active, chain, syncMarker } = files;
   if (active === undefined || files.damage !== undefined) return undefined;
   const sealedIndex = findSealed(nodeDisk.list(directory)).length > 0 ? active.firstIndex - 1 : 0;
-  const stated = Math.max(chain.durable, findDurableAfter(path, active.end.offset));
-  const durable = Math.max(durableBefore, syncMarker?.durable ?? 0, stated, sealedIndex);
+  const recordedDurable = Math.max(chain.durable, findDurableAfter(path, active.end.offset));
+  const durable = Math.max(durableBefore, syncMarker?.durable ?? 0, recordedDurable, sealedIndex);
   const start = offsets.get(durable + 1) ?? active.end.offset;
   const end = endOfData(readFileSync(path));
   return start % sectorBytes === 0 && start < end ? { start, end, durable } : undefined;
@@ -96,7 +96,7 @@ function endOfData(bytes: Uint8Array): number {
 }
 
 /** Leaves each sector intact, zeroed, or filled with garbage. */
-function tearSectors(file: number, { start, end }: Unsynced, random: Seeded): void {
+function tearSectors(file: number, { start, end }: UnsyncedRange, random: Seeded): void {
   for (let at = start; at < end; at += sectorBytes) {
     const bytes = Math.min(sectorBytes, end - at);
     const chance = random.fraction();
@@ -106,12 +106,12 @@ function tearSectors(file: number, { start, end }: Unsynced, random: Seeded): vo
 }
 
 /** Simulates a file whose new length wasn't synced. */
-function truncateTail(file: number, { start, end }: Unsynced, random: Seeded): void {
+function truncateTail(file: number, { start, end }: UnsyncedRange, random: Seeded): void {
   ftruncateSync(file, random.int(start, end));
 }
 
 /** Overwrites a random range with noise. */
-function scramble(file: number, { start, end }: Unsynced, random: Seeded): void {
+function scramble(file: number, { start, end }: UnsyncedRange, random: Seeded): void {
   const at = random.int(start, end - 1);
   const bytes = random.int(1, end - at);
   writeSync(file, noise(bytes, random), 0, bytes, at);

@@ -48,18 +48,19 @@ export class TimerTracker {
   }
 
   onEvent({ type, atMs }: TimerEvent): void {
-    const was = this.#statuses;
+    const previous = this.#statuses;
     switch (type) {
       case "TIMER_CREATED":
         this.#expectRequest("schedule", type);
-        if (!was.has("absent") && !was.has("cancelled")) this.#report(`was created while ${[...was].join(" or ")}`);
+        if (!previous.has("absent") && !previous.has("cancelled"))
+          this.#report(`was created while ${[...previous].join(" or ")}`);
         this.#statuses = new Set(["active"]);
         this.#define(type, atMs);
         break;
       case "TIMER_UPDATED":
         this.#expectRequest("schedule", type);
-        if (was.has("absent") && was.size === 1) this.#report("was updated before it was created");
-        this.#statuses = new Set([...was].flatMap(updated));
+        if (previous.has("absent") && previous.size === 1) this.#report("was updated before it was created");
+        this.#statuses = new Set([...previous].flatMap(statusesAfterUpdate));
         this.#define(type, atMs);
         break;
       case "TIMER_PAUSED":
@@ -97,7 +98,7 @@ export class TimerTracker {
     const outcome = type === "RUN_MISSED" ? "MISSED" : "SKIPPED_OVERLAP";
     this.occurrences.recordMissed(outcome, firstAtMs, lastAtMs, count, atMs);
     this.history.add(missedKey(outcome, firstAtMs, atMs));
-    this.#mayBeDone();
+    this.#markPossiblyDone();
   }
 
   /** Records that an occurrence became a run. */
@@ -109,7 +110,7 @@ export class TimerTracker {
   /** Records that a run finished. */
   finished(runId: string): void {
     this.history.add(runId);
-    this.#mayBeDone();
+    this.#markPossiblyDone();
   }
 
   /** Call when the process exits. Its pending requests may still have taken effect. */
@@ -121,7 +122,7 @@ export class TimerTracker {
       if (what === "cancel") statuses.add("cancelled");
     }
     this.#statuses = statuses;
-    this.#mayBeDone();
+    this.#markPossiblyDone();
     for (const { type, period } of this.#unacknowledged)
       if (type === "TIMER_UPDATED") this.#markPreviousUncertain(period);
     this.#unacknowledged = [];
@@ -156,7 +157,9 @@ export class TimerTracker {
       const lastRow = surveyed.rows.findLast(({ isManual }) => !isManual);
       const hasCancelledRun =
         status === "cancelled" && surveyed.rule.kind === "once" && lastRow?.outcome === "CANCELLED";
-      const matching = [...this.#statuses].filter((one) => one === status || (hasCancelledRun && one === "done"));
+      const matching = [...this.#statuses].filter(
+        (candidate) => candidate === status || (hasCancelledRun && candidate === "done"),
+      );
       if (matching.length === 0)
         this.#report(`is ${surveyed.state}, but should be ${[...this.#statuses].join(" or ")}`);
       this.#statuses = new Set(matching.length === 0 ? [status] : matching);
@@ -213,7 +216,7 @@ export class TimerTracker {
   }
 
   /** A one-time timer can finish from any state once its occurrence has passed. */
-  #mayBeDone(): void {
+  #markPossiblyDone(): void {
     if (this.#isOneShot || this.#requests.open(this.id).some(({ rule }) => rule?.kind === "once")) {
       this.#statuses = new Set([...this.#statuses, "done"]);
     }
@@ -221,8 +224,9 @@ export class TimerTracker {
 
   #checkMark({ mark, rule }: SurveyedTimer): void {
     if (mark === this.#mark) return;
-    const open = this.#requests.open(this.id).filter((request) => request.mark === mark);
-    if (open.length === 0) this.#report(`has definition ${mark}, but the last acknowledged one is ${this.#mark}`);
+    const matchingRequests = this.#requests.open(this.id).filter((request) => request.mark === mark);
+    if (matchingRequests.length === 0)
+      this.#report(`has definition ${mark}, but the last acknowledged one is ${this.#mark}`);
     // We now know that it took effect before the last process exited, but not when.
     if (this.#requests.past(this.id).some((request) => request.mark === mark)) {
       this.#mark = mark;
@@ -232,7 +236,7 @@ export class TimerTracker {
   }
 }
 
-function updated(status: Status): Status[] {
+function statusesAfterUpdate(status: Status): Status[] {
   // Updating a finished timer reactivates it, unless its schedule is unchanged.
   return status === "done" ? ["done", "active"] : status === "absent" ? [] : [status];
 }

@@ -10,7 +10,7 @@ import * as assert from "uvu/assert";
 import { seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { formatFailure, torture } from "./rounds.ts";
-import { addTo, emptyStats, findCoverageGaps, formatStats } from "./stats.ts";
+import { addStats, emptyStats, findCoverageGaps, formatStats } from "./stats.ts";
 
 const test = suite("torture", 500_000);
 const rounds = 100;
@@ -24,21 +24,21 @@ test(`no run is lost, repeated or left without an outcome in ${rounds} rounds`, 
   const totals = emptyStats();
   const coverageGaps = (): string[] => (totals.rounds < rounds ? ["no rounds"] : findCoverageGaps(totals));
   for (let batch = 0; batch < maxBatches && coverageGaps().length > 0; batch += 1) {
-    const { tally, failures } = await torture({
+    const { stats, failures } = await torture({
       rounds,
       seed: seed + batch * rounds,
       root,
       jobs: 3,
-      keeps: false,
+      keepFiles: false,
       onProgress: () => undefined,
     });
-    addTo(totals, tally);
+    addStats(totals, stats);
     console.log(formatStats(totals));
     assert.equal(
       failures.map((failure) => formatFailure(failure)),
       [],
     );
-    assert.is(tally.rounds, rounds);
+    assert.is(stats.rounds, rounds);
   }
   assert.equal(coverageGaps(), []);
   rmSync(root, { recursive: true, force: true });

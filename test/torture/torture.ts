@@ -35,25 +35,25 @@ const shared = values.store ? "store" : values.attach ? "directory" : undefined;
 console.log(`seed ${seed}, ${rounds} rounds, ${jobs} concurrent ${values.store ? "databases" : "directories"}`);
 const root = mkdtempSync(join(tmpdir(), "kron-torture-"));
 const startedMs = performance.now();
-let shownMs = startedMs;
-const { tally, failures } = await torture({
+let lastProgressMs = startedMs;
+const { stats, failures } = await torture({
   rounds,
   seed,
   jobs,
   root,
-  keeps: values.keep,
+  keepFiles: values.keep,
   shared,
   onProgress: (totals) => {
-    if (performance.now() - shownMs < progressMs) return;
-    shownMs = performance.now();
+    if (performance.now() - lastProgressMs < progressMs) return;
+    lastProgressMs = performance.now();
     console.log(`${seconds()} s: ${formatStats(totals)}`);
   },
 });
 for (const failure of failures) console.log(`\n${formatFailure(failure, shared)}`);
-const coverageGaps = failures.length === 0 ? findCoverageGaps(tally, shared) : [];
+const coverageGaps = failures.length === 0 ? findCoverageGaps(stats, shared) : [];
 if (coverageGaps.length > 0) console.log(`\nInsufficient coverage: ${coverageGaps.join(", ")}`);
 const hasPassed = failures.length + coverageGaps.length === 0;
-console.log(`\n${formatStats(tally)}, in ${seconds()} s: ${hasPassed ? "no problems found" : "FAILED"}`);
+console.log(`\n${formatStats(stats)}, in ${seconds()} s: ${hasPassed ? "no problems found" : "FAILED"}`);
 if (!hasPassed) process.exitCode = 1;
 else if (values.keep) console.log(`kept in ${root}`);
 else rmSync(root, { recursive: true, force: true });

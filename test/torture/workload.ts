@@ -68,7 +68,7 @@ async function main(): Promise<void> {
   }
   // Runs until the parent kills this process or it shuts down.
   while (kron.state === "running" || kron.state === "failed") {
-    for (let n = random.int(0, 4); n > 0; n--) act();
+    for (let n = random.int(0, 4); n > 0; n--) sendRandomRequest();
     await sleep(random.int(1, 8));
   }
 }
@@ -99,7 +99,7 @@ async function callback(context: RunContext<Mark>): Promise<unknown> {
   return { token, fill: randomPadding(random) };
 }
 
-function act(): void {
+function sendRandomRequest(): void {
   const id = random.pick(ids);
   switch (random.int(0, 7)) {
     case 0:

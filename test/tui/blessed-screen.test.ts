@@ -145,7 +145,7 @@ test("stale rows from before a resize don't truncate later lines", async () => {
 
 test("queries the terminal's background color and paints a dark one if there's no response", async () => {
   const line = row(["bad", "bad"], "xy   ");
-  for (const [response, colours] of [
+  for (const [response, colors] of [
     [["\u001b]11;rgb:ffff/ff", "ff/ffff\u001b", "\\a"], "38;5;124"],
     [["\u001b]11;rgb:00/00/00\u0007a"], "38;5;210"],
     [["a"], "48;5;234;38;5;252;38;5;210"],
@@ -155,7 +155,7 @@ test("queries the terminal's background color and paints a dark one if there's n
     ok((await terminal.shown(line)).includes("\u001b[1mbad"));
     equal(await terminal.keys(...response), ["a"]);
     await terminal.clock.advance(200);
-    ok((await terminal.written()).includes(`\u001b[${colours}mbad`), colours);
+    ok((await terminal.written()).includes(`\u001b[${colors}mbad`), colors);
     terminal.screen.leave();
   }
 });

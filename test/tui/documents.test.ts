@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { equal, ok } from "uvu/assert";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { pictureOf, picturePath, pictures } from "./picture.ts";
+import { renderScreenshot, screenshotPath, screenshots } from "./picture.ts";
 import { goldenPath } from "./screens.ts";
 
 const test = suite("terminal UI screenshots");
@@ -18,13 +18,13 @@ test("docs/operations/tui.md matches the golden screens", () => {
   for (const picture of shown) ok(screens.includes(picture), `no golden screen matches:\n${picture}`);
 });
 
-for (const { screen, columns, rows, path } of pictures) {
+for (const { screen, columns, rows, path } of screenshots) {
   test(`${path} is up to date (node dist/test/tui/regenerate.js)`, () => {
-    equal(readFileSync(picturePath(path), "utf8"), pictureOf(screen, columns, rows));
+    equal(readFileSync(screenshotPath(path), "utf8"), renderScreenshot(screen, columns, rows));
   });
 
   test(`${path} is well formed and contains the golden screen's text`, () => {
-    const svg = readFileSync(picturePath(path), "utf8");
+    const svg = readFileSync(screenshotPath(path), "utf8");
     const golden = readFileSync(goldenPath(screen, columns, rows), "utf8");
     const words = [...svg.matchAll(/<text [^>]*>([^<]*)<\/text>/g)].map(([, text = ""]) => text);
     const text = words.join("").replaceAll("&lt;", "<").replaceAll("&amp;", "&").replace(/\s/g, "");
@@ -38,7 +38,7 @@ test("README.md references a generated screenshot", () => {
   const text = readFileSync(repositoryPath("README.md"), "utf8");
   const [shown] = [...text.matchAll(/!\[[^\]]+\]\(([^)]+\.svg)\)/g)].map(([, path]) => path);
   ok(
-    pictures.some(({ path }) => path === shown),
+    screenshots.some(({ path }) => path === shown),
     shown,
   );
 });

@@ -193,8 +193,8 @@ export function timerResponses(model: Model): TuiEvent[] {
   const ids = window.rows.map(({ id }) => id);
   const outcomes = new Map(ids.map((id) => [id, outcomesOf(named.find(([name]) => name === id)?.[4] ?? "SSSSS")]));
   return [
-    { kind: "timers", query: timersQuery(model), answer: window },
-    { kind: "outcomes", query: ids, answer: outcomes },
+    { kind: "timers", query: timersQuery(model), response: window },
+    { kind: "outcomes", query: ids, response: outcomes },
   ];
 }
 
@@ -303,7 +303,7 @@ function stackOf(error: string): string[] {
 export const failures = {
   kind: "failures" as const,
   query: 3,
-  answer: {
+  response: {
     failures: [
       [4, 18_000, boom] as const,
       [7, 4 * minute, "TypeError: Cannot read properties of undefined (reading 'token')"] as const,

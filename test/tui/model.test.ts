@@ -25,7 +25,7 @@ import {
 const test = suite("terminal UI model");
 
 /** Returns a connected model that's showing a loaded timer list. */
-function listed(columns = 80, rows = 24): Model {
+function timerListModel(columns = 80, rows = 24): Model {
   const model = after(modelOf(columns, rows, ...twoMinutes), ...keys("2"));
   return after(model, ...timerResponses(model));
 }
@@ -43,7 +43,7 @@ function effectsOf(model: Model, ...names: readonly string[]): unknown[] {
 }
 
 /** Responds to the list's current query as if there were `total` timers. */
-function answered(model: Model, total: number): Model {
+function withTimersResponse(model: Model, total: number): Model {
   const query = timersQuery(model);
   const { cursor, before, limit } = query;
   const cursorAt = cursor === undefined ? 0 : cursor === "end" ? total : Number(cursor);
@@ -55,14 +55,14 @@ function answered(model: Model, total: number): Model {
     scanMs: 0,
     rows: ids.map((id) => ({ ...(timers[0] as (typeof timers)[0]), id, cursor: id })),
   };
-  return after(model, { kind: "timers", query, answer: window });
+  return after(model, { kind: "timers", query, response: window });
 }
 
 test("requests only the data that's visible", () => {
   const model = modelOf(80, 24, ...twoMinutes);
   equal(subscriptionsFor(model), { failures: 10 });
   equal(Object.keys(subscriptionsFor(after(model, ...keys("2")))), ["timers"]);
-  equal(subscriptionsFor(listed()).outcomes?.length, 18);
+  equal(subscriptionsFor(timerListModel()).outcomes?.length, 18);
   equal(Object.keys(subscriptionsFor(after(model, ...keys("3")))), ["timeline"]);
   equal(subscriptionsFor(after(model, ...keys("4"))), {
     runs: true,
@@ -70,7 +70,7 @@ test("requests only the data that's visible", () => {
   });
   equal(Object.keys(subscriptionsFor(after(model, ...keys("6")))), ["events"]);
   equal(subscriptionsFor(after(model, ...keys("6", " "))), {});
-  is(subscriptionsFor(after(listed(), ...keys("enter"))).detail, "backup-database");
+  is(subscriptionsFor(after(timerListModel(), ...keys("enter"))).detail, "backup-database");
 });
 
 test("the overview lists failed timers, and Enter shows the full error", () => {
@@ -89,92 +89,97 @@ test("the overview lists failed timers, and Enter shows the full error", () => {
   is(after(error, ...keys("escape")).overlay.kind, "none");
   is(after(error, ...keys("enter")).detail?.id, "sync-crm");
   // The selection follows its timer when the list is reordered.
-  const [newest, ...others] = failures.answer.failures;
-  const later = after(error, { ...failures, answer: { failures: [...others, newest as FailureInfo], scanMs: 0 } });
+  const [newest, ...others] = failures.response.failures;
+  const later = after(error, { ...failures, response: { failures: [...others, newest as FailureInfo], scanMs: 0 } });
   is(later.failures?.cursor, 0);
 });
 
 test("Enter in the detail view shows the full last error", () => {
-  const model = after(listed(), ...keys("enter"), { kind: "detail", query: "backup-database", answer: detail });
+  const model = after(timerListModel(), ...keys("enter"), {
+    kind: "detail",
+    query: "backup-database",
+    response: detail,
+  });
   const error = after(model, ...keys("enter")).overlay;
   equal(error.kind === "error" && error.lines, detail.errorLines);
-  const fine = after(model, { kind: "detail", query: "backup-database", answer: { ...detail, errorLines: [] } });
-  is(after(fine, ...keys("enter")).overlay.kind, "none");
+  const noError = after(model, { kind: "detail", query: "backup-database", response: { ...detail, errorLines: [] } });
+  is(after(noError, ...keys("enter")).overlay.kind, "none");
 });
 
 test("marks the sort column with an arrow", () => {
   const header = (model: Model): string => layout(model, 80, 24).map(rowText)[3] ?? "";
-  ok(/TIMER ▲/.test(header(listed())));
-  ok(/TIMER ▼/.test(header(after(listed(), ...keys("S")))));
-  ok(/NEXT ▲/.test(header(after(listed(), ...keys("s")))));
+  ok(/TIMER ▲/.test(header(timerListModel())));
+  ok(/TIMER ▼/.test(header(after(timerListModel(), ...keys("S")))));
+  ok(/NEXT ▲/.test(header(after(timerListModel(), ...keys("s")))));
 });
 
 test("scrolls through 100,000 timers while holding at most three screens of rows", () => {
-  let model = answered(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
+  let model = withTimersResponse(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
   const seen: string[] = [];
   for (let at = 0; at < 300; at++) {
     const { rows, cursor } = model.timers;
     seen.push(rows[cursor]?.id ?? "none");
     ok(rows.length <= 54, `${rows.length} rows`);
-    model = answered(after(model, ...keys("down")), 100_000);
+    model = withTimersResponse(after(model, ...keys("down")), 100_000);
   }
   equal(
     seen.map(Number),
     Array.from({ length: 300 }, (_, at) => at),
   );
-  for (let at = 300; at > 0; at--) model = answered(after(model, ...keys("up")), 100_000);
+  for (let at = 300; at > 0; at--) model = withTimersResponse(after(model, ...keys("up")), 100_000);
   equal([model.timers.selectedId, model.timers.offset, model.timers.top], ["000000", 0, 0]);
 });
 
 test("G and g jump to the end and start of the list", () => {
-  const start = answered(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
-  const end = answered(after(start, ...keys("G")), 100_000);
+  const start = withTimersResponse(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
+  const end = withTimersResponse(after(start, ...keys("G")), 100_000);
   is(end.timers.selectedId, "099999");
   is(end.timers.top + 18, end.timers.rows.length);
-  is(answered(after(end, ...keys("g")), 100_000).timers.selectedId, "000000");
+  is(withTimersResponse(after(end, ...keys("g")), 100_000).timers.selectedId, "000000");
 });
 
 test("a tall terminal can reach the end of the list by jumping or scrolling", () => {
   for (const rows of [80, 150, 250]) {
-    let model = answered(after(modelOf(80, rows, ...twoMinutes), ...keys("2")), 1_000);
-    is(answered(after(model, ...keys("G")), 1_000).timers.selectedId, "000999", `${rows} rows`);
-    for (let row = 1; row < 1_000; row++) model = answered(after(model, ...keys("down")), 1_000);
+    let model = withTimersResponse(after(modelOf(80, rows, ...twoMinutes), ...keys("2")), 1_000);
+    is(withTimersResponse(after(model, ...keys("G")), 1_000).timers.selectedId, "000999", `${rows} rows`);
+    for (let row = 1; row < 1_000; row++) model = withTimersResponse(after(model, ...keys("down")), 1_000);
     is(model.timers.selectedId, "000999", `${rows} rows`);
   }
 });
 
 test("the selection follows its item when the list changes", () => {
-  const model = after(listed(), ...keys("down", "down"));
+  const model = after(timerListModel(), ...keys("down", "down"));
   is(model.timers.selectedId, "clean-uploads");
   const query = timersQuery(model);
   const rows = [timers[5], timers[2], timers[0]].flatMap((timer) => timer ?? []);
-  const moved = after(model, { kind: "timers", query, answer: { rows, offset: 0, total: 3, scanMs: 0 } });
+  const moved = after(model, { kind: "timers", query, response: { rows, offset: 0, total: 3, scanMs: 0 } });
   equal([moved.timers.selectedId, moved.timers.cursor], ["clean-uploads", 1]);
 });
 
 test("ignores a response to an outdated query", () => {
-  const model = listed();
+  const model = timerListModel();
   const query = timersQuery(model);
-  const other = after(model, ...keys("s"));
-  is(other.timers.isLoaded, false);
+  const resorted = after(model, ...keys("s"));
+  is(resorted.timers.isLoaded, false);
   const window = { rows: timers.slice(0, 3), offset: 0, total: 3, scanMs: 0 };
-  is(after(other, { kind: "timers", query, answer: window }), other);
+  is(after(resorted, { kind: "timers", query, response: window }), resorted);
 });
 
 test("search runs on Enter, ignores stale responses, and opens an item's details", () => {
-  const typing = after(listed(), ...keys("4", "/", ..."dead"));
+  const typing = after(timerListModel(), ...keys("4", "/", ..."dead"));
   is(typing.view, "runs");
-  const asked = after(typing, ...keys("enter"));
+  const submitted = after(typing, ...keys("enter"));
   const item = { timerId: "a", state: "DEAD", atMs: 0, detail: "", payload: "", lines: ["all about a"] };
-  const answer = { items: [item, { ...item, lines: ["all about b"] }], isPartial: false };
-  const withResponse = (serial: number) => after(asked, { kind: "search", query: { words: "dead", serial }, answer });
+  const response = { items: [item, { ...item, lines: ["all about b"] }], isPartial: false };
+  const withResponse = (serial: number) =>
+    after(submitted, { kind: "search", query: { words: "dead", serial }, response });
   is(withResponse(0).search.results, undefined);
   is(JSON.stringify(after(withResponse(1), ...keys("j", "j", "enter")).overlay).includes("all about b"), true);
   is(after(withResponse(1), ...keys("/", "enter", "escape")).view, "runs");
 });
 
 test("a filter can be typed, applied and cleared", () => {
-  const model = after(listed(), ...keys("/", "a", "q", "backspace", "b"));
+  const model = after(timerListModel(), ...keys("/", "a", "q", "backspace", "b"));
   equal([model.timers.filter, timersQuery(model).match], ["ab", "ab"]);
   is(after(model, ...keys("enter")).timers.filter, "ab");
   is(after(model, ...keys("escape")).timers.filter, "");
@@ -182,60 +187,66 @@ test("a filter can be typed, applied and cleared", () => {
 });
 
 test("cycles through sort orders and state filters", () => {
-  const model = after(listed(), ...keys("s", "s"));
+  const model = after(timerListModel(), ...keys("s", "s"));
   equal([model.timers.sort, model.timers.descending], ["last", true]);
   is(after(model, ...keys("S")).timers.descending, false);
-  is(after(listed(), ...keys("f")).timers.state, "running");
-  is(after(listed(), ...keys(..."fffffffffff")).timers.state, undefined);
+  is(after(timerListModel(), ...keys("f")).timers.state, "running");
+  is(after(timerListModel(), ...keys(..."fffffffffff")).timers.state, undefined);
 });
 
 test("risky actions need confirmation, and only y confirms", () => {
   const trigger = { kind: "act", action: { kind: "timer.trigger", timerId: "backup-database" } };
-  equal(effectsOf(listed(), "t"), []);
-  equal(effectsOf(listed(), "t", "y"), [trigger]);
-  equal(effectsOf(listed(), "t", "enter"), []);
-  equal(effectsOf(listed(), "t", "n", "y"), []);
-  equal(effectsOf(listed(), "X", "y"), [{ kind: "act", action: { kind: "timer.cancel", timerId: "backup-database" } }]);
-  equal(effectsOf(listed(), "R", "y"), [{ kind: "act", action: { kind: "timer.retry", timerId: "backup-database" } }]);
-  equal(effectsOf(listed(), "C", "y"), [{ kind: "act", action: { kind: "journal.compact" } }]);
-  equal(effectsOf(listed(), "L", "y"), [{ kind: "act", action: { kind: "supervisor.reload" } }]);
+  equal(effectsOf(timerListModel(), "t"), []);
+  equal(effectsOf(timerListModel(), "t", "y"), [trigger]);
+  equal(effectsOf(timerListModel(), "t", "enter"), []);
+  equal(effectsOf(timerListModel(), "t", "n", "y"), []);
+  equal(effectsOf(timerListModel(), "X", "y"), [
+    { kind: "act", action: { kind: "timer.cancel", timerId: "backup-database" } },
+  ]);
+  equal(effectsOf(timerListModel(), "R", "y"), [
+    { kind: "act", action: { kind: "timer.retry", timerId: "backup-database" } },
+  ]);
+  equal(effectsOf(timerListModel(), "C", "y"), [{ kind: "act", action: { kind: "journal.compact" } }]);
+  equal(effectsOf(timerListModel(), "L", "y"), [{ kind: "act", action: { kind: "supervisor.reload" } }]);
 });
 
 test("p toggles a timer's pause without confirmation", () => {
-  equal(effectsOf(listed(), "p"), [{ kind: "act", action: { kind: "timer.pause", timerId: "backup-database" } }]);
-  const paused = after(listed(), ...keys("down", "down", "down", "down", "down"));
+  equal(effectsOf(timerListModel(), "p"), [
+    { kind: "act", action: { kind: "timer.pause", timerId: "backup-database" } },
+  ]);
+  const paused = after(timerListModel(), ...keys("down", "down", "down", "down", "down"));
   equal(effectsOf(paused, "p"), [{ kind: "act", action: { kind: "timer.resume", timerId: "reindex-search" } }]);
 });
 
 test("cancel applies to the selected run, even after it moves", () => {
   let model = after(
-    listed(),
+    timerListModel(),
     ...keys("4"),
-    { kind: "runs", query: true, answer: { runs, isPartial: false } },
+    { kind: "runs", query: true, response: { runs, isPartial: false } },
     ...keys("down"),
   );
-  model = after(model, { kind: "runs", query: true, answer: { runs: runs.slice(1), isPartial: false } });
+  model = after(model, { kind: "runs", query: true, response: { runs: runs.slice(1), isPartial: false } });
   equal(effectsOf(model, "x", "y"), [
     { kind: "act", action: { kind: "run.cancel", timerId: "import-catalogue", runId: "run_00000a1b3f" } },
   ]);
 });
 
 test("sends no actions while disconnected", () => {
-  const model = after(listed(), { kind: "lost", why: "gone" });
+  const model = after(timerListModel(), { kind: "lost", reason: "gone" });
   equal(effectsOf(model, "t", "y", "p", "C", "y"), []);
 });
 
 test("the palette matches commands and timers by partial name", () => {
-  equal(effectsOf(listed(), ":", "q", "u", "enter"), [{ kind: "quit" }]);
-  is(after(listed(), ...keys(":", ..."timel", "enter")).view, "timeline");
-  is(after(listed(), ...keys(":", ..."mail-d", "enter")).detail?.id, "mail-digest");
-  is(after(listed(), ...keys(":", ..."sort", "down", "enter")).timers.sort, "next");
-  is(after(listed(), ...keys(":", ..."xyz", "enter")).notice?.isError, true);
+  equal(effectsOf(timerListModel(), ":", "q", "u", "enter"), [{ kind: "quit" }]);
+  is(after(timerListModel(), ...keys(":", ..."timel", "enter")).view, "timeline");
+  is(after(timerListModel(), ...keys(":", ..."mail-d", "enter")).detail?.id, "mail-digest");
+  is(after(timerListModel(), ...keys(":", ..."sort", "down", "enter")).timers.sort, "next");
+  is(after(timerListModel(), ...keys(":", ..."xyz", "enter")).notice?.isError, true);
 });
 
 test("the palette pauses and resumes everything, starting with a dry run", () => {
   const typed = [":", ..."pause a", "enter", ...'for:2h reason:"a move"', "enter", ":", ..."resume a", "enter"];
-  equal(JSON.parse(JSON.stringify(effectsOf(listed(), ...typed))), [
+  equal(JSON.parse(JSON.stringify(effectsOf(timerListModel(), ...typed))), [
     { kind: "act", action: { kind: "all.pause", input: { for: "2h", reason: "a move", dryRun: true } } },
     { kind: "act", action: { kind: "all.resume", input: { dryRun: true } } },
   ]);
@@ -244,14 +255,14 @@ test("the palette pauses and resumes everything, starting with a dry run", () =>
 test("the palette changes a selection after a dry run and a confirmation", () => {
   const typed = [":", ..."retry m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
   const input = { action: "retry", task: "mail", state: ["dead"], error: "no route", dryRun: true };
-  equal(JSON.parse(JSON.stringify(effectsOf(listed(), ...typed))), [
+  equal(JSON.parse(JSON.stringify(effectsOf(timerListModel(), ...typed))), [
     { kind: "act", action: { kind: "selection.change", input } },
   ]);
-  match(after(listed(), ...keys(":", ..."pause many tsak:mail", "enter")).notice?.text ?? "", "got tsak:mail");
+  match(after(timerListModel(), ...keys(":", ..."pause many tsak:mail", "enter")).notice?.text ?? "", "got tsak:mail");
   const action = { kind: "selection.change", input: { action: "retry", ids: ["a"] } } as const;
   const question = { kind: "question", question: "Retry 1 timer (a)?", action } as const;
-  equal(effectsOf(after(listed(), question), "y"), [{ kind: "act", action }]);
-  equal(effectsOf(after(listed(), ...keys("/"), question), "y"), []);
+  equal(effectsOf(after(timerListModel(), question), "y"), [{ kind: "act", action }]);
+  equal(effectsOf(after(timerListModel(), ...keys("/"), question), "y"), []);
 });
 
 test("computes rates from totals, even if some samples are missing", () => {
@@ -269,22 +280,22 @@ test("computes no rate across a restart or a long gap", () => {
 });
 
 test("keeps the original disconnect time, and reconnects when stats arrive", () => {
-  const lost = after(listed(), { kind: "lost", why: "gone" }, { kind: "tick", nowMs: nowMs + 5_000 });
-  equal(after(lost, { kind: "lost", why: "still gone" }).connection, {
+  const lost = after(timerListModel(), { kind: "lost", reason: "gone" }, { kind: "tick", nowMs: nowMs + 5_000 });
+  equal(after(lost, { kind: "lost", reason: "still gone" }).connection, {
     kind: "lost",
     sinceMs: nowMs,
-    why: "still gone",
+    reason: "still gone",
   });
   equal(after(lost, { kind: "stats", stats: statsAt(121) }).connection, { kind: "live" });
 });
 
 test("distinguishes an unresponsive scheduler from a live or stopped one", () => {
   const text = (model: Model): string => layout(model, 80, 24).map(rowText).join("\n");
-  const unresponsive = after(listed(), { kind: "tick", nowMs: nowMs + 12_000 });
+  const unresponsive = after(timerListModel(), { kind: "tick", nowMs: nowMs + 12_000 });
   match(text(unresponsive), "✗ no response for 12s");
   match(text(after(unresponsive, { kind: "stats", stats: statsAt(121) })), "● live");
   match(text(after(unresponsive, { kind: "connected" })), "● live");
-  const files = after(listed(), { kind: "files", holder: 4711 });
+  const files = after(timerListModel(), { kind: "files", holder: 4711 });
   match(text(files), /✗ unresponsive[\s\S]*Process 4711 isn't responding\. Showing saved data/);
   match(
     text(after(files, { kind: "files", holder: undefined })),
@@ -293,7 +304,7 @@ test("distinguishes an unresponsive scheduler from a live or stopped one", () =>
 });
 
 test("pausing the event feed freezes it and counts new events", () => {
-  const shown = after(listed(), ...keys("6"), { kind: "events", timerId: undefined, items: events });
+  const shown = after(timerListModel(), ...keys("6"), { kind: "events", timerId: undefined, items: events });
   const paused = after(shown, ...keys(" "), { kind: "events", timerId: undefined, items: events.slice(0, 2) });
   equal([paused.events.items.length, paused.events.unseen], [events.length, 2]);
   const many = Array.from({ length: 1_000 }, () => events[0] as (typeof events)[0]);
@@ -301,14 +312,14 @@ test("pausing the event feed freezes it and counts new events", () => {
 });
 
 test("the detail view ignores responses for other timers", () => {
-  const opened = after(listed(), ...keys("enter"));
-  is(after(opened, { kind: "detail", query: "other", answer: detail }).detail?.facts, undefined);
-  is(after(opened, { kind: "noDetail", id: "backup-database", why: "gone" }).detail?.error, "gone");
+  const opened = after(timerListModel(), ...keys("enter"));
+  is(after(opened, { kind: "detail", query: "other", response: detail }).detail?.data, undefined);
+  is(after(opened, { kind: "noDetail", id: "backup-database", reason: "gone" }).detail?.error, "gone");
   is(after(opened, ...keys("escape")).view, "timers");
 });
 
 test("one click selects a row and a second opens it", () => {
-  const clicked = after(listed(), { kind: "hit", hit: { kind: "row", index: 3 } });
+  const clicked = after(timerListModel(), { kind: "hit", hit: { kind: "row", index: 3 } });
   is(clicked.timers.selectedId, "mail-digest");
   is(after(clicked, { kind: "hit", hit: { kind: "row", index: 3 } }).detail?.id, "mail-digest");
   is(after(clicked, { kind: "hit", hit: { kind: "view", view: "apps" } }).view, "apps");
@@ -318,15 +329,15 @@ test("shows the cluster tab only for a cluster", () => {
   const standalone = modelOf(80, 24, ...twoMinutes);
   is(after(standalone, ...keys("7")).view, "overview");
   is(after(standalone, ...keys("left")).view, "events");
-  const asked = after(standalone, ...keys(":", ..."cluster", "enter"));
-  ok(layout(asked, 80, 24).some((line) => rowText(line).includes("Not part of a cluster")));
+  const submitted = after(standalone, ...keys(":", ..."cluster", "enter"));
+  ok(layout(submitted, 80, 24).some((line) => rowText(line).includes("Not part of a cluster")));
   const clustered = after(standalone, { kind: "stats", stats: clusteredStats() });
   is(after(clustered, ...keys("7")).view, "cluster");
   is(after(clustered, ...keys("left")).view, "cluster");
 });
 
 test("shrinking the screen keeps the selection visible", () => {
-  const model = after(listed(160, 50), ...keys(...Array.from({ length: 40 }, () => "down")));
+  const model = after(timerListModel(160, 50), ...keys(...Array.from({ length: 40 }, () => "down")));
   const { timers: pane } = after(model, { kind: "resize", columns: 80, rows: 12 });
   ok(pane.cursor >= pane.top && pane.cursor < pane.top + 6, `cursor ${pane.cursor}, top ${pane.top}`);
   is(pane.selectedId, model.timers.selectedId);

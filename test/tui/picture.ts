@@ -5,10 +5,10 @@ import { cellCode, type RowStyle, type Tone } from "../../src/text/palette.ts";
 import type { Row } from "../../src/tui/layout/row.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { screenRows } from "./screens.ts";
-import { xtermColour } from "./xterm-color.ts";
+import { xtermColor } from "./xterm-color.ts";
 
 /** The screenshots that the docs use. */
-export const pictures: readonly {
+export const screenshots: readonly {
   readonly screen: string;
   readonly columns: number;
   readonly rows: number;
@@ -28,7 +28,7 @@ const boldTones: ReadonlySet<Tone> = new Set(["strong", "title"]);
 const eighths = "▁▂▃▄▅▆▇█";
 
 /** Renders the named entry of `screens` as SVG. */
-export function pictureOf(screen: string, columns: number, rows: number): string {
+export function renderScreenshot(screen: string, columns: number, rows: number): string {
   const width = round(columns * cellWidth + 2 * margin);
   const height = rows * cellHeight + 2 * margin;
   const lines = screenRows(screen, columns, rows).flatMap((row, at) => drawRow(row, at, columns));
@@ -45,7 +45,7 @@ export function pictureOf(screen: string, columns: number, rows: number): string
 }
 
 /** Resolves a screenshot's path against the repository root. */
-export function picturePath(path: string): string {
+export function screenshotPath(path: string): string {
   return repositoryPath(path);
 }
 
@@ -54,7 +54,7 @@ function drawRow({ spans, look }: Row, at: number, columns: number): string[] {
   const drawn: string[] = [];
   if (look !== undefined) {
     drawn.push(
-      `<rect x="${margin}" y="${y}" width="${round(columns * cellWidth)}" height="${cellHeight}" fill="${colourOf("plain", look)}"/>`,
+      `<rect x="${margin}" y="${y}" width="${round(columns * cellWidth)}" height="${cellHeight}" fill="${colorOf("plain", look)}"/>`,
     );
   }
   let column = 0;
@@ -75,7 +75,7 @@ function drawText(text: string, column: number, y: number, tone: Tone): string[]
     const [shown] = words;
     const before = displayWidth(text.slice(0, words.index));
     const position = `x="${xOf(column + before)}" y="${y + 13}" textLength="${round(displayWidth(shown) * cellWidth)}"`;
-    return `<text ${position} fill="${colourOf(tone)}"${weight}>${escaped(shown)}</text>`;
+    return `<text ${position} fill="${colorOf(tone)}"${weight}>${escaped(shown)}</text>`;
   });
 }
 
@@ -87,14 +87,14 @@ function drawBlocks(text: string, column: number, y: number, tone: Tone): string
     const x = xOf(column + from);
     from += run.length;
     const size = `width="${round(run.length * cellWidth)}" height="${height}"`;
-    return `<rect x="${x}" y="${round(y + cellHeight - height)}" ${size} fill="${colourOf(tone)}" shape-rendering="crispEdges"/>`;
+    return `<rect x="${x}" y="${round(y + cellHeight - height)}" ${size} fill="${colorOf(tone)}" shape-rendering="crispEdges"/>`;
   });
 }
 
 /** Returns a tone's color on a dark background, or a row's highlight color if `look` is given. */
-function colourOf(tone: Tone, look?: RowStyle): string {
+function colorOf(tone: Tone, look?: RowStyle): string {
   const [index = tone === "strong" ? 231 : 253] = /(?<=;5;)\d+/.exec(cellCode(tone, "256", "dark", look)) ?? [];
-  return `#${xtermColour(Number(index)).toString(16).padStart(6, "0")}`;
+  return `#${xtermColor(Number(index)).toString(16).padStart(6, "0")}`;
 }
 
 function xOf(column: number): number {

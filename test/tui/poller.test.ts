@@ -29,7 +29,7 @@ const query: TimersQuery = {
 
 /** A test-controlled data source. */
 class FakeSource implements Source {
-  readonly asked: string[] = [];
+  readonly requested: string[] = [];
   scanMs = 0;
   /** Releases the response that's being held while `isHeld` is set. */
   release: (() => void) | undefined;
@@ -38,7 +38,7 @@ class FakeSource implements Source {
   /** The number of events consumed so far. */
   read = 0;
   readonly signals: AbortSignal[] = [];
-  lose: (why: string) => void = () => undefined;
+  lose: (reason: string) => void = () => undefined;
   isClosed = false;
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
@@ -48,17 +48,17 @@ class FakeSource implements Source {
   }
 
   async *events(_query: EventsQuery, signal: AbortSignal): AsyncGenerator<EventInfo> {
-    this.asked.push("events");
+    this.requested.push("events");
     this.signals.push(signal);
     for (; this.read < this.eventCount && !signal.aborted; this.read++) {
       yield { type: "LOG", atMs: 0, timerId: "a", runId: undefined, text: String(this.read) };
     }
   }
 
-  async query<Name extends QueryName>(name: Name, asked: Query<Name>): Promise<QueryResult<Name>> {
-    const what = name === "timers" ? (asked as TimersQuery).match : name === "detail" ? asked : undefined;
-    this.asked.push(what === undefined ? name : `${name} ${what}`);
-    if (asked === "nobody") throw new Error("Timer is not known");
+  async query<Name extends QueryName>(name: Name, requested: Query<Name>): Promise<QueryResult<Name>> {
+    const argument = name === "timers" ? (requested as TimersQuery).match : name === "detail" ? requested : undefined;
+    this.requested.push(argument === undefined ? name : `${name} ${argument}`);
+    if (requested === "nobody") throw new Error("Timer is not known");
     if (this.isHeld) {
       await new Promise<void>((resolve) => {
         this.release = resolve;
@@ -71,7 +71,7 @@ class FakeSource implements Source {
     return "done";
   }
 
-  onClose(listener: (why: string) => void): void {
+  onClose(listener: (reason: string) => void): void {
     this.lose = listener;
   }
 
@@ -88,26 +88,26 @@ function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("no
   const source = new FakeSource();
   poller.start(source);
   const count = (kind: TuiEvent["kind"]): number => dispatched.filter((event) => event.kind === kind).length;
-  return { clock, told: dispatched, feeder: poller, source, count };
+  return { clock, dispatched, poller, source, count };
 }
 
 test("polls the wanted data once a second, and nothing else", async () => {
-  const { clock, feeder: poller, source, count } = rig();
+  const { clock, poller, source, count } = rig();
   await clock.advance("5s");
-  equal(source.asked, []);
-  poller.want({ timers: query });
+  equal(source.requested, []);
+  poller.subscribe({ timers: query });
   await clock.advance("4500ms");
   is(count("timers"), 5);
-  poller.want({});
+  poller.subscribe({});
   await clock.advance("5s");
   is(count("timers"), 5);
   await poller.stop();
 });
 
 test("backs off when a query is expensive", async () => {
-  const { clock, feeder: poller, source, count } = rig();
+  const { clock, poller, source, count } = rig();
   source.scanMs = 200;
-  poller.want({ timers: query });
+  poller.subscribe({ timers: query });
   await clock.advance("12500ms");
   // 200 ms every 4 s is 5% of the scheduler's time.
   is(count("timers"), 4);
@@ -115,29 +115,29 @@ test("backs off when a query is expensive", async () => {
 });
 
 test("sends one request at a time, and skips superseded queries", async () => {
-  const { clock, feeder: poller, source } = rig();
+  const { clock, poller, source } = rig();
   source.isHeld = true;
-  poller.want({ timers: query });
+  poller.subscribe({ timers: query });
   await clock.advance("1ms");
-  for (const match of ["a", "ab", "abc"]) poller.want({ timers: { ...query, match } });
+  for (const match of ["a", "ab", "abc"]) poller.subscribe({ timers: { ...query, match } });
   await clock.advance("500ms");
-  equal(source.asked, ["timers "]);
+  equal(source.requested, ["timers "]);
   source.isHeld = false;
   source.release?.();
   await clock.advance("100ms");
-  equal(source.asked, ["timers ", "timers abc"]);
+  equal(source.requested, ["timers ", "timers abc"]);
   await poller.stop();
 });
 
 test("consumes events no faster than the screen can show them", async () => {
-  const { clock, feeder: poller, source, told: dispatched } = rig();
+  const { clock, poller, source, dispatched } = rig();
   source.eventCount = 1_000_000;
-  poller.want({ events: { timerId: undefined, types: undefined } });
+  poller.subscribe({ events: { timerId: undefined, types: undefined } });
   await clock.advance("1s");
   ok(source.read <= 550 && source.read >= 450, `${source.read}`);
   const batches = dispatched.filter((event) => event.kind === "events");
   ok(batches.length <= 10, `${batches.length}`);
-  poller.want({});
+  poller.subscribe({});
   await clock.advance("1s");
   ok(source.read <= 600, `${source.read}`);
   await poller.stop();
@@ -146,46 +146,40 @@ test("consumes events no faster than the screen can show them", async () => {
 test("reports a lost connection, reconnects, and repeats its queries", async () => {
   const next = new FakeSource();
   let attempts = 0;
-  const {
-    clock,
-    feeder: poller,
-    source,
-    told: dispatched,
-    count,
-  } = rig(async () => {
+  const { clock, poller, source, dispatched, count } = rig(async () => {
     attempts += 1;
     if (attempts < 4) throw new Error("nobody is there");
     return next;
   });
-  poller.want({ detail: "a", timeline: { horizonMs: 1_000, buckets: 10 } });
+  poller.subscribe({ detail: "a", timeline: { horizonMs: 1_000, buckets: 10 } });
   await clock.advance("1ms");
   source.lose("it hung up");
   ok(source.signals.every(({ aborted }) => aborted));
   const lost = dispatched.filter((event) => event.kind === "lost");
-  equal(lost, [{ kind: "lost", why: "it hung up" }]);
+  equal(lost, [{ kind: "lost", reason: "it hung up" }]);
   await clock.advance("100ms");
   is(attempts, 1);
   await clock.advance("5s");
   is(attempts, 4);
   is(count("connected"), 2);
-  ok(next.asked.includes("detail a") && next.asked.includes("timeline"));
+  ok(next.requested.includes("detail a") && next.requested.includes("timeline"));
   await poller.stop();
   is(next.isClosed, true);
 });
 
 test("reports a missing timer without disconnecting", async () => {
-  const { clock, feeder: poller, told: dispatched, count } = rig();
-  poller.want({ detail: "nobody" });
+  const { clock, poller, dispatched, count } = rig();
+  poller.subscribe({ detail: "nobody" });
   await clock.advance("1ms");
   const noDetail = dispatched.find((event) => event.kind === "noDetail");
-  equal(noDetail, { kind: "noDetail", id: "nobody", why: "Timer is not known" });
+  equal(noDetail, { kind: "noDetail", id: "nobody", reason: "Timer is not known" });
   is(count("lost"), 0);
   await poller.stop();
 });
 
 test("leaves no requests or timers behind when it stops", async () => {
-  const { clock, feeder: poller } = rig();
-  poller.want({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
+  const { clock, poller } = rig();
+  poller.subscribe({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
   await clock.advance("1ms");
   await poller.stop();
   is(clock.pendingTimeouts <= 1, true, `${clock.pendingTimeouts}`);
@@ -206,9 +200,9 @@ test("shows offline data and the lock holder until it connects, then closes the 
   };
   const poller = new Poller({ clock, connect, holder: () => (attempts === 0 ? undefined : 4711), dispatch });
   poller.start(files, false);
-  poller.want({ failures: 3 });
+  poller.subscribe({ failures: 3 });
   await clock.advance("2s");
-  ok(files.asked.includes("failures") && live.asked.includes("failures"));
+  ok(files.requested.includes("failures") && live.requested.includes("failures"));
   is(files.isClosed, true);
   equal(dispatched, [undefined, 4711, 4711, "connected"]);
   await poller.stop();

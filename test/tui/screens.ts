@@ -43,7 +43,7 @@ const detailLive: ModelFactory = (columns, rows) =>
   after(
     timersLive(columns, rows),
     ...keys("down", "down", "down", "down", "enter"),
-    { kind: "detail", query: "rates-ecb", answer: detail },
+    { kind: "detail", query: "rates-ecb", response: detail },
     { kind: "events", timerId: "rates-ecb", items: events.filter(({ timerId }) => timerId === "rates-ecb") },
   );
 
@@ -53,14 +53,14 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
   "overview-error": withEvents(...keys("enter")),
   "overview-connecting": (columns, rows) => modelOf(columns, rows),
   "overview-lost": withEvents(
-    { kind: "lost", why: "The connection was closed" },
+    { kind: "lost", reason: "The connection was closed" },
     { kind: "tick", nowMs: nowMs + 65_000 },
   ),
   timers: timersLive,
   "timers-filter": (columns, rows) => {
     const model = after(live(columns, rows), ...keys("2", "/", ..."tenant-00"));
-    const rowsFound = timerResponses(model);
-    return after(model, ...rowsFound);
+    const responses = timerResponses(model);
+    return after(model, ...responses);
   },
   search: (columns, rows) => {
     const job = { timerId: "invoice:4711", atMs: nowMs - 3_600_000, payload: '{"to":"bob@example.org"}', lines: [] };
@@ -70,22 +70,22 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
     ];
     const query = { words: "4711", serial: 1 };
     const searching = after(live(columns, rows), ...keys("/", ..."4711", "enter"));
-    return after(searching, { kind: "search", query, answer: { items, isPartial: false } });
+    return after(searching, { kind: "search", query, response: { items, isPartial: false } });
   },
   "timers-confirm": (columns, rows) => after(timersLive(columns, rows), ...keys("t")),
   timeline: (columns, rows) => {
     const buckets = timelineBuckets(columns);
     const query = { horizonMs: 3_600_000, buckets };
-    return after(live(columns, rows), ...keys("3"), { kind: "timeline", query, answer: timelineOf(buckets) });
+    return after(live(columns, rows), ...keys("3"), { kind: "timeline", query, response: timelineOf(buckets) });
   },
   runs: (columns, rows) =>
     after(
       live(columns, rows),
       ...keys("4"),
-      { kind: "runs", query: true, answer: { runs, isPartial: false } },
+      { kind: "runs", query: true, response: { runs, isPartial: false } },
       progress,
     ),
-  apps: withEvents(...keys("5"), { kind: "tasks", query: true, answer: { tasks, scanMs: 0 } }),
+  apps: withEvents(...keys("5"), { kind: "tasks", query: true, response: { tasks, scanMs: 0 } }),
   events: withEvents(...keys("6"), { kind: "events", timerId: undefined, items: events }),
   cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("7")),
   "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("7")),

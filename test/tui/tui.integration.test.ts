@@ -23,7 +23,7 @@ function assertRestored(): void {
   match(terminal.screen, / icanon .* echo /s);
 }
 
-function realTerminal(name: string, body: () => Promise<void>): void {
+function terminalTest(name: string, body: () => Promise<void>): void {
   if (hasTmux()) test(name, body);
   else test.skip(name, "tmux is not installed");
 }
@@ -41,7 +41,7 @@ test("suggests other commands when there's no terminal", () => {
   match(stderr, /needs a terminal[\s\S]*kron runtime status/);
 });
 
-realTerminal("shows the overview, timer list and timer details, then restores the terminal", async () => {
+terminalTest("shows the overview, timer list and timer details, then restores the terminal", async () => {
   terminal = new Terminal(tui);
   const overview = await terminal.shows(/● live[\s\S]*scheduled +30\d/);
   match(overview, /\[1 Overview\]/);
@@ -59,7 +59,7 @@ realTerminal("shows the overview, timer list and timer details, then restores th
   assertRestored();
 });
 
-realTerminal("shows data from disk while Kron is stopped, and connects when it starts", async () => {
+terminalTest("shows data from disk while Kron is stopped, and connects when it starts", async () => {
   const stopped = join(scratchDirectory(), "stopped");
   const before = await startRuntime(stopped, 3);
   await before.kill();
@@ -79,12 +79,12 @@ realTerminal("shows data from disk while Kron is stopped, and connects when it s
   await after.kill();
 });
 
-realTerminal("kron cluster reports when Kron isn't part of a cluster", async () => {
+terminalTest("kron cluster reports when Kron isn't part of a cluster", async () => {
   terminal = new Terminal(["cluster", "--data-dir", dataDir]);
   await terminal.shows(/isn't part of a cluster[\s\S]*ended with 1/);
 });
 
-realTerminal("triggers, pauses and resumes a timer, and shows the results", async () => {
+terminalTest("triggers, pauses and resumes a timer, and shows the results", async () => {
   terminal = new Terminal(["top", "--data-dir", dataDir]);
   await terminal.shows(/● live/);
   terminal.type("2/quick");
@@ -104,7 +104,7 @@ realTerminal("triggers, pauses and resumes a timer, and shows the results", asyn
   await terminal.shows(/SUCCEEDED .*manual/);
 });
 
-realTerminal("cancels a run and retries a timer's last run", async () => {
+terminalTest("cancels a run and retries a timer's last run", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.type("2/endless");
@@ -138,7 +138,7 @@ realTerminal("cancels a run and retries a timer's last run", async () => {
   await terminal.shows(/SUCCEEDED .*manual +2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
 });
 
-realTerminal("handles a resize and renders every view", async () => {
+terminalTest("handles a resize and renders every view", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.resize(140, 40);
@@ -161,7 +161,7 @@ realTerminal("handles a resize and renders every view", async () => {
   await terminal.shows(/Compacted: .* before, .* after/);
 });
 
-realTerminal("keeps the last data on screen when Kron exits, and reconnects", async () => {
+terminalTest("keeps the last data on screen when Kron exits, and reconnects", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live[\s\S]*scheduled +30\d/);
   await runtime.kill();
@@ -171,11 +171,11 @@ realTerminal("keeps the last data on screen when Kron exits, and reconnects", as
   terminal.press("2");
   await terminal.shows(/\[2 Timers\]/);
   runtime = await startRuntime(dataDir, 300);
-  const found = await terminal.shows(/● live[\s\S]*› endless/);
-  ok(!/Disconnected|Kron isn't running/.test(found));
+  const reconnected = await terminal.shows(/● live[\s\S]*› endless/);
+  ok(!/Disconnected|Kron isn't running/.test(reconnected));
 });
 
-realTerminal("shows a supervised app's restarts and memory, and reloads it", async () => {
+terminalTest("shows a supervised app's restarts and memory, and reloads it", async () => {
   const supervised = await Supervised.ready();
   terminal = new Terminal(["tui", "--data-dir", supervised.dataDir]);
   await terminal.shows(/supervised .*● live/);
@@ -196,7 +196,7 @@ for (const [name, signal] of [
   ["SIGHUP", "SIGHUP"],
   ["an uncaught error", "SIGUSR2"],
 ] as const) {
-  realTerminal(`restores the terminal on ${name}`, async () => {
+  terminalTest(`restores the terminal on ${name}`, async () => {
     const throws = "data:text/javascript,process.on('SIGUSR2',()=>{throw%20new%20Error('boom')})";
     terminal = new Terminal(tui, { env: { NODE_OPTIONS: `--import=${throws}` } });
     await terminal.shows(/● live/);

@@ -23,8 +23,8 @@ export class Page {
   }
 
   post(query: string, body: unknown = {}, headers: RequestOptions["headers"] = {}): Promise<HttpResponse> {
-    const all = { "x-kron": "1", ...this.requestOptions.headers, ...headers };
-    return send(this.port, "POST", `${this.path}?${query}`, { ...this.requestOptions, body, headers: all });
+    const allHeaders = { "x-kron": "1", ...this.requestOptions.headers, ...headers };
+    return send(this.port, "POST", `${this.path}?${query}`, { ...this.requestOptions, body, headers: allHeaders });
   }
 
   /** Calls an operation and returns its result. Rejects on any status other than 200. */
@@ -43,8 +43,11 @@ export class Page {
   /** Yields each JSON line of the live update stream. */
   async *pulses(): AsyncGenerator<Record<string, unknown>, void> {
     const { token, headers } = this.requestOptions;
-    const all = { "x-kron": "1", ...headers, ...(token !== undefined && { authorization: `Bearer ${token}` }) };
-    const response = await fetch(`http://127.0.0.1:${this.port}${this.path}?pulse`, { method: "POST", headers: all });
+    const allHeaders = { "x-kron": "1", ...headers, ...(token !== undefined && { authorization: `Bearer ${token}` }) };
+    const response = await fetch(`http://127.0.0.1:${this.port}${this.path}?pulse`, {
+      method: "POST",
+      headers: allHeaders,
+    });
     for await (const bytes of response.body ?? []) {
       for (const line of Buffer.from(bytes).toString().trim().split("\n")) yield JSON.parse(line);
     }

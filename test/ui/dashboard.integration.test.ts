@@ -175,20 +175,20 @@ test("another site can't pose as a proxy by setting X-Forwarded-Host", async () 
 });
 
 test("doesn't end an abandoned stream, since session middleware would then save and undo a logout", async () => {
-  let answered: Promise<void> | undefined;
+  let handling: Promise<void> | undefined;
   let endCount = 0;
-  const own = createServer((request, response) => {
+  const localServer = createServer((request, response) => {
     response.end = () => {
       endCount += 1;
       return response;
     };
-    answered = handler(request, response);
+    handling = handler(request, response);
   });
-  const pulses = new Page(await portOf(own), "/", { headers: { cookie: "reader" } }).pulses();
+  const pulses = new Page(await portOf(localServer), "/", { headers: { cookie: "reader" } }).pulses();
   await pulses.next();
   await pulses.return();
-  await answered;
-  own.close();
+  await handling;
+  localServer.close();
   assert.is(endCount, 0);
 });
 
@@ -284,15 +284,15 @@ test("the fetch handler serves the page, calls and the stream", async () => {
 test("works in an attached process, and an open page doesn't keep the server from closing", async () => {
   const attached = new Kron({ dataDir: join(dataDir), logger: quiet });
   const handle = dashboard(attached, { authorize: () => true });
-  const own = createServer((request, response) => void handle(request, response));
-  const page = new Page(await portOf(own), "/");
+  const localServer = createServer((request, response) => void handle(request, response));
+  const page = new Page(await portOf(localServer), "/");
   assert.is(await page.rejection("call=overview"), "503 KRON_NOT_STARTED");
   await attached.start({ attach: true });
   const { timerCount, processes } = await page.call<Overview>("overview");
   assert.equal([timerCount, processes.map(({ kind }) => kind)], [3, ["runtime", "application"]]);
   const pulses = page.pulses();
   await pulses.next();
-  await once(own.close(), "close");
+  await once(localServer.close(), "close");
   assert.is((await pulses.next()).done, true);
   await attached.shutdown();
 });

@@ -10,7 +10,7 @@ import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { Stores } from "../postgres/stores.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
-import { freshDirectory, make, noop } from "../support/runtimes.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Page } from "./browser-rig.ts";
 
@@ -20,7 +20,7 @@ const stores = new Stores(test);
 const dataDir = freshDirectory();
 
 async function startApplication() {
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.schedule("report", { cron: "0 3 1 1 *" }, noop);
   await kron.start();
   return kron;
@@ -32,7 +32,7 @@ async function open(...flags: string[]) {
   const anonymous = new Page(Number(url.port), "/");
   const link = url.hash.replace("#link=", "");
   const { token } = (await anonymous.post("login", { link })).json as { readonly token: string };
-  return { ui, url, link, stranger: anonymous, page: new Page(anonymous.port, "/", { token }) };
+  return { ui, url, link, anonymous, page: new Page(anonymous.port, "/", { token }) };
 }
 
 test("exits with code 3 when there's no Kron data to show", async () => {
@@ -42,7 +42,7 @@ test("exits with code 3 when there's no Kron data to show", async () => {
 
 test("the login link is single-use, local and read-only by default", async () => {
   const kron = await startApplication();
-  const { ui, url, link, stranger: anonymous, page } = await open();
+  const { ui, url, link, anonymous, page } = await open();
   assert.is(url.hostname, "127.0.0.1");
   for (const body of [{ link }, { link: "" }, {}])
     assert.is(await anonymous.rejection("login", body), "401 KRON_UNAUTHORIZED");
@@ -102,10 +102,10 @@ test("serves read-only data from disk while Kron isn't running", async () => {
   await ui.exited();
 });
 
-const inStore = "with a store, shows each tenant, pauses everything, and reads the database after the app exits";
-if (postgresMissing !== undefined) test.skip(inStore, postgresMissing);
+const storeTestTitle = "with a store, shows each tenant, pauses everything, and reads the database after the app exits";
+if (postgresMissing !== undefined) test.skip(storeTestTitle, postgresMissing);
 else {
-  test(inStore, async () => {
+  test(storeTestTitle, async () => {
     const kron = stores.make()();
     await kron.start();
     await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, noop);

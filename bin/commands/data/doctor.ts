@@ -182,7 +182,7 @@ function formatReplay({ verifier, state, baseIndex, snapshotMatches }: Diagnosis
   const from = baseIndex === 0 ? "" : ` after the snapshot at entry ${baseIndex}`;
   const snapshotNote =
     snapshotMatches === true && baseIndex !== state.appliedIndex ? "; the result matches the latest snapshot" : "";
-  return `${pluralize(records, "record")}${from} into ${pluralize(state.timers.size, "timer")}; ${sum(verifier.refused)} had no effect${snapshotNote}`;
+  return `${pluralize(records, "record")}${from} into ${pluralize(state.timers.size, "timer")}; ${sum(verifier.rejected)} had no effect${snapshotNote}`;
 }
 
 function findingLines(findings: readonly ReportLine[], count: number): string[] {
@@ -244,7 +244,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
       afterEntry: baseIndex,
       snapshotMatches: snapshotMatches ?? null,
       recordsByKind: Object.fromEntries(verifier.records),
-      rejectedByKind: Object.fromEntries(verifier.refused),
+      rejectedByKind: Object.fromEntries(verifier.rejected),
     },
     occurrences: verifier.timers.tally,
     runs: { ...verifier.runs.tally, unfinished: state.runs.size },

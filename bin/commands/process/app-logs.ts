@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { StringDecoder } from "node:string_decoder";
 import { checkDirectory } from "../../../src/admin/presence.ts";
-import type { RunLogMark, RunLogPiece } from "../../../src/logs/run-log-format.ts";
+import type { RunLogMarker, RunLogPiece } from "../../../src/logs/run-log-format.ts";
 import { followLog } from "../../../src/logs/run-log-reader.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { pluralize } from "../../../src/text/format.ts";
@@ -100,7 +100,7 @@ class TextRenderer implements LogRenderer {
     this.#output.bytes(Buffer.from(this.#sanitizer?.end() ?? ""));
   }
 
-  #formatMark(mark: RunLogMark): string {
+  #formatMark(mark: RunLogMarker): string {
     switch (mark.kind) {
       case "attempt": {
         const time = mark.atMs <= maxFormattableMs ? this.#formatTime(mark.atMs) : "?";
@@ -155,7 +155,7 @@ class JsonRenderer implements LogRenderer {
     }
   }
 
-  #emit({ kind, ...fields }: Readonly<Record<string, unknown>> | RunLogMark): void {
+  #emit({ kind, ...fields }: Readonly<Record<string, unknown>> | RunLogMarker): void {
     const runFields = this.#run === undefined ? {} : { ...this.#run, attempt: this.#attempt, kind };
     this.#output.jsonLine({ version: jsonVersion, ...runFields, ...fields });
   }

@@ -13,7 +13,7 @@ import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../../src/core/views/views.ts";
 import type { EventType } from "../../../src/engine/events/event-types.ts";
-import { lastLinesOf, listRunLogs } from "../../../src/logs/run-log-reader.ts";
+import { listRunLogs, readLastLines } from "../../../src/logs/run-log-reader.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
@@ -197,7 +197,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
         return { items, isPartial: page.next !== undefined, ...(gap && { gap }) };
       } catch (error) {
         if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
-        return { items: [], isPartial: false, trouble: printable(error.message) };
+        return { items: [], isPartial: false, error: printable(error.message) };
       }
     },
     async runs(_all, signal) {
@@ -277,7 +277,7 @@ function lastOutput(dataDir: string, timerId: string): OutputTail | undefined {
   try {
     const [newest] = listRunLogs(dataDir, timerId);
     if (newest === undefined) return undefined;
-    const lines = lastLinesOf(newest.path, maxOutputLines).filter((line) => line !== "");
+    const lines = readLastLines(newest.path, maxOutputLines).filter((line) => line !== "");
     return { runId: newest.runId, lines: lines.map((line) => printable(line.replaceAll("\t", "  "))) };
   } catch {
     // The directory may belong to another user. We can still show everything else.

@@ -39,7 +39,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
       }
     };
   });
-  await snapshot.file?.store.close();
+  await snapshot.file?.backend.close();
   assert(verifier !== undefined, "the log was replayed");
   const baseIndex = reading.firstIndex - 1;
   let start: StartupPrediction = {
@@ -86,7 +86,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
 
 async function countMissingRows(node: StoreNode): Promise<number> {
   const { state, snapshot } = await readStoreState(node);
-  await snapshot.file?.store.close();
+  await snapshot.file?.backend.close();
   const history = historyOfStore(node.table, { state, retention: unlimitedRetention, clock: systemClock() });
   await history.verify();
   return history.missingRows;

@@ -271,7 +271,7 @@ function reportSkipped(skipped: SkippedDamage | undefined, isRedundancyLost: boo
 async function countMissingByReplay(directory: string, disk: Disk): Promise<number> {
   const clock = systemClock();
   const { state, snapshot } = await readDirectory(directory, disk, clock, { withHistory: true });
-  await snapshot.file?.store.close();
+  await snapshot.file?.backend.close();
   const history = historyOfFiles(directory, disk, { state, retention: unlimitedRetention, clock });
   await history.verify();
   return history.missingRows;

@@ -46,7 +46,7 @@ export async function predictStartup(
   const { directory, disk } = options;
   try {
     const snapshot = await readSnapshot(options, journalInfo);
-    await snapshot.file?.store.close();
+    await snapshot.file?.backend.close();
     const base = baseOf(snapshot);
     const baseIndex = base?.index ?? 0;
     const reading =

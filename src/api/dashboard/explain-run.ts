@@ -6,7 +6,7 @@ import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
 import { runLogPath } from "../../logs/run-log-paths.ts";
-import { lastLinesOf } from "../../logs/run-log-reader.ts";
+import { readLastLines } from "../../logs/run-log-reader.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
@@ -67,7 +67,7 @@ export async function explainRun(
     output:
       run === 0 || context.dataDir === undefined
         ? []
-        : lastLinesOf(runLogPath(context.dataDir, id, formatRunId(run)), maxOutputLines),
+        : readLastLines(runLogPath(context.dataDir, id, formatRunId(run)), maxOutputLines),
     group: isComplete ? failures?.groups[0] : undefined,
     succeededBefore: details.subject.kind === "task" ? 0 : await countSuccessesBefore(context, id, row?.n),
     latest: latest && viewRow(id, latest),

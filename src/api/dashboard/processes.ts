@@ -61,7 +61,7 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
     process: processName(),
     tasks: taskHolders?.()[0]?.tasks ?? [],
     state: state === "running" ? "ready" : state,
-    running: engine.ownRunCount,
+    running: engine.localRunCount,
     startedAtMs: startedAtMs ?? null,
   };
   return [

@@ -320,7 +320,7 @@ class UnfinishedCollector {
     const tags = data.tagsOf(timerIndex);
     if (!hasTags(tags, filter.tags)) return undefined;
     const payload = payloadOfRun(run?.payload, data.timers.payload(timerIndex));
-    const detail = run && { ...this.#engine.output.notesOf(run), failures: run.failures ?? [] };
+    const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures ?? [] };
     const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, tags, payload, detail };
     if (!matcher.matchesText(searchable)) return undefined;
     const view = run && viewRun(this.#engine, run);

@@ -167,7 +167,7 @@ export class Pollers {
   /** Starts up to `max` waiting runs for the worker. Returns false if it couldn't claim any. */
   #claim(poll: Poll, max: number): boolean {
     const { scheduler, logWriter, clock } = this.#engine;
-    if (!scheduler.tasks.hasFor(poll)) return false;
+    if (!scheduler.tasks.hasWorkFor(poll)) return false;
     const batch = new ClaimBatch((result) => this.#onClaimsSettled(poll, result));
     const { tasks, scope, worker } = poll;
     const claimRequest = { tasks, scope, worker, settle: batch.settle };

@@ -412,7 +412,7 @@ function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDef
     status: timers.status.get(timerIndex),
     lastOutcome: timers.lastOutcome.get(timerIndex),
     rowCount: timers.historyCount.get(timerIndex),
-    taskCheck: taskHashOf(target.kind === "task" ? target.task : undefined),
+    taskHash: taskHashOf(target.kind === "task" ? target.task : undefined),
   };
 }
 

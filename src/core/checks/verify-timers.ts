@@ -11,7 +11,7 @@ import type { TimerDefinition } from "../model/definition.ts";
 import { Status } from "../model/outcome.ts";
 import { countOf, Kind, type LogRecord, type RecordOf, type RecordsOf } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
-import { restartMs } from "../plan/misfire.ts";
+import { fixedDelayDueMs } from "../plan/misfire.ts";
 import { countOccurrences, isFixedDelay, isOneShot, nextOccurrence, type Recurrence } from "../plan/recurrence.ts";
 import { floatColumn } from "../state/column.ts";
 import { isReboot } from "../state/definition-table.ts";
@@ -172,7 +172,7 @@ export class TimerVerifier {
     else if (schedule.kind === "after") this.#checkEqual(index, timerIndex, anchorMs + schedule.afterMs, nextMs);
     else if (!isFixedDelay(definition)) this.#checkNext(index, timerIndex, doneMs, nextMs);
     // A fixed-delay timer has no due time until its current run finishes.
-    else if (nextMs !== 0) this.#checkEqual(index, timerIndex, doneMs + restartMs(definition, 0), nextMs);
+    else if (nextMs !== 0) this.#checkEqual(index, timerIndex, doneMs + fixedDelayDueMs(definition, 0), nextMs);
   }
 
   /** Only interval timers can get their next due time from a later record. */

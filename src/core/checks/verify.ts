@@ -17,7 +17,7 @@ export class LogVerifier {
   readonly timers: TimerVerifier;
   /** Record counts by kind, in total and rejected. */
   readonly records = new Map<KindName, number>();
-  readonly refused = new Map<KindName, number>();
+  readonly rejected = new Map<KindName, number>();
   /** How many times a runtime started, and how many of those starts followed a crash. */
   startCount = 0;
   crashCount = 0;
@@ -65,7 +65,7 @@ export class LogVerifier {
     if (record[0] === Kind.RUNTIME_STARTED) this.startCount += 1;
     switch (outcome.kind) {
       case "refused":
-        this.refused.set(name, (this.refused.get(name) ?? 0) + 1);
+        this.rejected.set(name, (this.rejected.get(name) ?? 0) + 1);
         break;
       case "run":
         this.runs.verify(index, record, outcome);

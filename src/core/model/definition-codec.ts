@@ -9,7 +9,7 @@ import {
   asOneOf,
   asTuple,
   backoffs,
-  corrupt,
+  corruptDefinitionError,
   dayMatches,
   decodeTarget,
   defaultMisfire,
@@ -153,7 +153,11 @@ function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefine
 function decodeOptionalFields(value: unknown): Partial<TimerDefinition> {
   const values = asArray(value, "optional fields");
   if (values.length <= notificationIndex || values.length > maxOptionalFields)
-    throw corrupt("optional fields", `${notificationIndex + 1} to ${maxOptionalFields} values`, values.length);
+    throw corruptDefinitionError(
+      "optional fields",
+      `${notificationIndex + 1} to ${maxOptionalFields} values`,
+      values.length,
+    );
   const fields: Record<string, unknown> = {};
   for (const { field, logIndex, type } of optionalPolicies) {
     if (logIndex < values.length && values[logIndex] !== null) fields[field] = type.decode(values[logIndex], field);

@@ -269,7 +269,7 @@ function decodeModule(fields: readonly unknown[]): ModuleTarget {
 
 function decodeCommand(fields: readonly unknown[]): CommandTarget {
   const command = asArray(fields[1], "command").map((part, index) => asString(part, `command[${index}]`));
-  if (command.length === 0) throw corrupt("command", "at least one string", command.length);
+  if (command.length === 0) throw corruptDefinitionError("command", "at least one string", command.length);
   return {
     kind: "command",
     command,
@@ -300,7 +300,7 @@ function asPairs<Part>(value: unknown, label: string, decode: (value: unknown, w
 }
 
 function asString(value: unknown, label: string): string {
-  if (typeof value !== "string") throw corrupt(label, "a string", value);
+  if (typeof value !== "string") throw corruptDefinitionError(label, "a string", value);
   return value;
 }
 
@@ -308,7 +308,7 @@ function parseBody(value: unknown): unknown {
   try {
     return JSON.parse(asNonEmptyString(value, "http body"));
   } catch {
-    throw corrupt("http body", "JSON", value);
+    throw corruptDefinitionError("http body", "JSON", value);
   }
 }
 
@@ -316,27 +316,27 @@ function parseBody(value: unknown): unknown {
 
 /** Validates an array of any length. */
 export function asArray(value: unknown, label: string): readonly unknown[] {
-  if (!Array.isArray(value)) throw corrupt(label, "an array", value);
+  if (!Array.isArray(value)) throw corruptDefinitionError(label, "an array", value);
   return value;
 }
 
 /** Validates an array of exactly `length` elements. */
 export function asTuple(value: unknown, length: number, label: string): readonly unknown[] {
   const fields = asArray(value, label);
-  if (fields.length !== length) throw corrupt(label, `${length} fields`, fields.length);
+  if (fields.length !== length) throw corruptDefinitionError(label, `${length} fields`, fields.length);
   return fields;
 }
 
 /** Validates a non-empty string. */
 export function asNonEmptyString(value: unknown, label: string): string {
-  if (typeof value !== "string" || value === "") throw corrupt(label, "a string", value);
+  if (typeof value !== "string" || value === "") throw corruptDefinitionError(label, "a string", value);
   return value;
 }
 
 /** Validates a safe integer of at least `min`. */
 export function asInteger(value: unknown, label: string, min = 0): number {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < min)
-    throw corrupt(label, `an integer of at least ${min}`, value);
+    throw corruptDefinitionError(label, `an integer of at least ${min}`, value);
   return value;
 }
 
@@ -344,12 +344,12 @@ export function asInteger(value: unknown, label: string, min = 0): number {
 export function asOneOf<Choice>(value: unknown, choices: readonly Choice[], label: string): Choice {
   const index = asInteger(value, label);
   const choice = choices[index];
-  if (choice === undefined) throw corrupt(label, `a number below ${choices.length}`, index);
+  if (choice === undefined) throw corruptDefinitionError(label, `a number below ${choices.length}`, index);
   return choice;
 }
 
 /** Creates the error for a malformed field. */
-export function corrupt(label: string, expected: string, got: unknown): KronError {
+export function corruptDefinitionError(label: string, expected: string, got: unknown): KronError {
   return new KronError(
     "KRON_JOURNAL_CORRUPT",
     `Expected ${label} in a timer definition to be ${expected}, got ${describe(got)}`,

@@ -17,10 +17,10 @@ export type RawOptions = Readonly<Record<string, unknown>>;
 export type SizeInput = string | number;
 
 /** Maps an option to the name that the user knows it by, for error messages. For example, `retry.base` may be `--retry-base`. */
-export type OptionNamer = (option: string) => string;
+export type OptionLabeler = (option: string) => string;
 
 /** Uses option names as they appear in code and config files. */
-export const codeName: OptionNamer = (option) => option;
+export const identityLabel: OptionLabeler = (option) => option;
 
 /** The number of bytes in a MiB. */
 export const bytesPerMiB = 1024 * 1024;

@@ -1,8 +1,20 @@
 /** The building blocks of the options table: what a row looks like, and the value types it can use. */
 
-import { asInteger, asNonEmptyString, corrupt, type FixedFields, type ScheduleSpec } from "../model/definition.ts";
+import {
+  asInteger,
+  asNonEmptyString,
+  corruptDefinitionError,
+  type FixedFields,
+  type ScheduleSpec,
+} from "../model/definition.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
-import { type OptionNamer, parseChoice, parseInteger, parseNonEmptyString, type RawOptions } from "./option-parser.ts";
+import {
+  type OptionLabeler,
+  parseChoice,
+  parseInteger,
+  parseNonEmptyString,
+  type RawOptions,
+} from "./option-parser.ts";
 
 /** Describes an option, or a property of one, to the command line and the HTTP API. */
 export interface OptionSpec {
@@ -69,7 +81,7 @@ export interface ParseContext {
   readonly schedule: ScheduleSpec;
   /** The time between occurrences, or Infinity if it's too long to affect the default retry delay. */
   readonly intervalMs: number;
-  readonly labelFor: OptionNamer;
+  readonly labelFor: OptionLabeler;
 }
 
 /** The shape of a value. Its JSON schema and flag syntax are derived from this. `label` names the value in `--help`. */
@@ -90,7 +102,7 @@ export type OptionType =
 /** Converts between the value that a user passes and the one that's stored. */
 export interface Codec<Stored> {
   /** Validates user input. `name` is the option's name in the API. */
-  parse(value: unknown, name: string, labelFor: OptionNamer): Stored;
+  parse(value: unknown, name: string, labelFor: OptionLabeler): Stored;
   /** The inverse of `parse`, for views and exports. */
   format(stored: Stored): unknown;
   /** Checks a value from the log. It's more lenient than `parse`, so that tightening a limit doesn't make old logs unreadable. */
@@ -154,7 +166,7 @@ export function oneOf<Choice extends string>(label: string, choices: readonly Ch
     format: identity,
     decode(value, field) {
       const choice = choices.find((candidate) => candidate === value);
-      if (choice === undefined) throw corrupt(field, `one of ${choices.join(", ")}`, value);
+      if (choice === undefined) throw corruptDefinitionError(field, `one of ${choices.join(", ")}`, value);
       return choice;
     },
   };

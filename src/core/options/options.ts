@@ -21,9 +21,9 @@ import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
 import {
-  codeName,
+  identityLabel,
   isPlainObject,
-  type OptionNamer,
+  type OptionLabeler,
   optionError,
   parseChoice,
   type RawOptions,
@@ -238,7 +238,7 @@ export function parseScheduleOptions(
   id: unknown,
   options: unknown,
   compile: (schedule: CronSpec) => Cron | undefined,
-  labelFor = codeName,
+  labelFor = identityLabel,
 ): TimerRequest {
   const timerId = parseNewTimerId(id);
   if (typeof options === "string" || typeof options === "function")
@@ -299,7 +299,7 @@ export function withTaskOptions(
   const { schedule, target } = definition;
   const tags = parseTags(options.tags);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
-  const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor: codeName };
+  const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor: identityLabel };
   const filled = {
     ...ownDefinition(definition),
     ...(target.kind === "task" && {
@@ -312,7 +312,7 @@ export function withTaskOptions(
   return filled;
 }
 
-function parseSchedule(raw: RawOptions, labelFor: OptionNamer): ScheduleSpec {
+function parseSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {
   const provided = scheduleChoices.filter((name) => raw[name] !== undefined);
   const [kind] = provided;
   if (kind === undefined || provided.length > 1) {
@@ -343,7 +343,7 @@ function parseSchedule(raw: RawOptions, labelFor: OptionNamer): ScheduleSpec {
   }
 }
 
-function parseCronSchedule(raw: RawOptions, labelFor: OptionNamer): ScheduleSpec {
+function parseCronSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {
   const { cron, timezone = "UTC", dst = "vixie", dayMatch = "or" } = raw;
   return {
     kind: "cron",

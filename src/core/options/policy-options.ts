@@ -16,9 +16,9 @@ import type { Retention } from "../model/history.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../model/retry.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import {
-  codeName,
+  identityLabel,
   isPlainObject,
-  type OptionNamer,
+  type OptionLabeler,
   optionError,
   parseBoolean,
   parseChoice,
@@ -103,7 +103,7 @@ export function rejectRetryWhen(retry: unknown): void {
 }
 
 /** The default first retry delay is capped at the timer's interval. */
-function parseRetryPolicy(value: unknown, intervalMs: number, labelFor: OptionNamer): RetryPolicy {
+function parseRetryPolicy(value: unknown, intervalMs: number, labelFor: OptionLabeler): RetryPolicy {
   const defaultBaseMs = Math.min(defaultRetry.baseMs, intervalMs);
   if (value === undefined)
     return defaultBaseMs === defaultRetry.baseMs ? defaultRetry : { ...defaultRetry, baseMs: defaultBaseMs };
@@ -166,7 +166,7 @@ export const misfire: CustomOption = {
   }),
 };
 
-function parseMisfire(value: unknown, defaults: MisfirePolicy, labelFor: OptionNamer): MisfirePolicy {
+function parseMisfire(value: unknown, defaults: MisfirePolicy, labelFor: OptionLabeler): MisfirePolicy {
   if (value === undefined) return defaults;
   const raw = isPlainObject(value) ? validateOptions(value, "misfire", "misfire.", misfireNames) : undefined;
   if (raw === undefined) return { ...defaults, mode: parseChoice(value, "misfire", misfireModes) };
@@ -234,7 +234,7 @@ export const concurrency: CustomOption = {
   format: (definition) => (definition.concurrency > 0 ? definition.concurrency : undefined),
 };
 
-function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions, labelFor: OptionNamer): number {
+function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions, labelFor: OptionLabeler): number {
   if (value === undefined) return 0;
   const limit = parseInteger(value, labelFor("concurrency"), 1, maxConcurrency);
   if (limit > 1 && overlap !== "allow")
@@ -263,7 +263,7 @@ export const history: CustomOption = {
     },
 };
 
-function parseHistory(value: unknown, labelFor = codeName): HistoryPolicy {
+function parseHistory(value: unknown, labelFor = identityLabel): HistoryPolicy {
   const { count, age, size } = validateOptions(value, "history", "history.", historyNames);
   if (size !== undefined) {
     const hint = "All timers share the space, so use new Kron({ history: { size } })";

@@ -15,9 +15,9 @@ import { checkPayload, copyPayload } from "../model/payload.ts";
 import { isReference } from "../views/redact.ts";
 import {
   bytesPerMiB,
-  codeName,
+  identityLabel,
   isPlainObject,
-  type OptionNamer,
+  type OptionLabeler,
   optionError,
   parseBoolean,
   parseChoice,
@@ -181,7 +181,7 @@ const reservedHeaders =
   /^(connection|content-length|expect|keep-alive|proxy-connection|te|trailer|transfer-encoding|upgrade|x-kron-.*)$/;
 
 /** Parses the target options into a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
-export function parseTarget(raw: RawOptions, labelFor = codeName): TargetSpec {
+export function parseTarget(raw: RawOptions, labelFor = identityLabel): TargetSpec {
   const provided = targetChoices.filter((name) => raw[name] !== undefined);
   if (provided.length > 1) {
     throw optionError(
@@ -203,7 +203,7 @@ export function parseTarget(raw: RawOptions, labelFor = codeName): TargetSpec {
 }
 
 const parsers: Readonly<
-  Record<(typeof targetChoices)[number], (raw: RawOptions, labelFor: OptionNamer) => TargetSpec>
+  Record<(typeof targetChoices)[number], (raw: RawOptions, labelFor: OptionLabeler) => TargetSpec>
 > = {
   module: parseModule,
   command: parseCommand,
@@ -232,7 +232,7 @@ function checkSize(target: TargetSpec, kind: string): void {
   }
 }
 
-function parseModule(raw: RawOptions, labelFor: OptionNamer): TargetSpec {
+function parseModule(raw: RawOptions, labelFor: OptionLabeler): TargetSpec {
   const { export: exported = "default", isolate = "thread", maxHeap, maxRunsPerThread, maxMemory } = raw;
   return {
     kind: "module",
@@ -260,7 +260,7 @@ function parseModulePath(value: unknown, label: string): string {
   throw optionError(label, `Expected ${label} to be a path or a file: URL, got a ${describe(`${scheme}:`)} URL`);
 }
 
-function parseCommand({ command, cwd, env = {}, shell = false }: RawOptions, labelFor: OptionNamer): TargetSpec {
+function parseCommand({ command, cwd, env = {}, shell = false }: RawOptions, labelFor: OptionLabeler): TargetSpec {
   const isShell = parseBoolean(shell, "shell");
   return {
     kind: "command",
@@ -322,7 +322,7 @@ function parseEnv(value: unknown, label: string): Record<string, string> {
 }
 
 /** Parses the `http` option. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
-export function parseHttp(value: unknown, labelFor = codeName): HttpTarget {
+export function parseHttp(value: unknown, labelFor = identityLabel): HttpTarget {
   const raw: RawOptions =
     typeof value === "string" ? { url: value } : validateOptions(value, "http", "http.", httpNames);
   const { headers = {}, success = "2xx" } = raw;
@@ -337,7 +337,7 @@ export function parseHttp(value: unknown, labelFor = codeName): HttpTarget {
   };
 }
 
-function parseMethod(value: unknown, body: unknown, labelFor: OptionNamer): string {
+function parseMethod(value: unknown, body: unknown, labelFor: OptionLabeler): string {
   if (value === undefined) return body === undefined ? "GET" : "POST";
   const method = parseChoice(value, labelFor("http.method"), httpMethods);
   if (body === undefined || !methodsWithoutBody.has(method)) return method;

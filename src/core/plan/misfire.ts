@@ -82,13 +82,13 @@ export function missedOrSkippedRecord(
   reason: MissReason | "overlap",
 ): RunMissed | RunSkippedOverlap {
   const { firstAtMs, lastAtMs, count } = occurrencesUntil(recurrence, firstMs, untilMs);
-  const nextAtMs = nextOccurrence(recurrence, lastAtMs) ?? restartMs(recurrence.definition, nowMs);
+  const nextAtMs = nextOccurrence(recurrence, lastAtMs) ?? fixedDelayDueMs(recurrence.definition, nowMs);
   if (reason === "overlap") return [Kind.RUN_SKIPPED_OVERLAP, timer, firstAtMs, lastAtMs, count, nextAtMs];
   return [Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, nextAtMs, reason];
 }
 
 /** Returns a fixed-delay timer's next due time when its occurrence didn't run: one interval from now. Returns 0 for other schedules. */
-export function restartMs(definition: TimerDefinition, nowMs: number): number {
+export function fixedDelayDueMs(definition: TimerDefinition, nowMs: number): number {
   const { schedule } = definition;
   return schedule.kind === "every" && isFixedDelay(definition) ? nowMs + schedule.everyMs : 0;
 }

@@ -27,7 +27,7 @@ import {
 } from "../model/record.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import type { State } from "../state/state.ts";
-import { missedOrSkippedRecord, oldestToRunMs, restartMs } from "./misfire.ts";
+import { fixedDelayDueMs, missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";
 import { isFixedDelay, isOneShot, isSameRecurrence, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
 
 /** A timer as the caller requested it. */
@@ -119,7 +119,7 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
       missed: undefined,
     };
   }
-  const missed = missedBefore(context, timerIndex, "updated");
+  const missed = planMissedOccurrences(context, timerIndex, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), missed?.[3] ?? 0);
   // This instant was already used under an earlier schedule. Only a request for a one-time timer that has since been moved needs another
   // run.
@@ -150,10 +150,10 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
  * Every due time needs an outcome, and `kron doctor` recomputes them all from the schedule, so:
  *
  * - Use `RUN_MISSED` to skip occurrences, including future ones. It must start at the timer's `nextAtMs`, which is 0 if there's no due time
- *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? restartMs(definition, ms)`. Any
+ *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? fixedDelayDueMs(definition, ms)`. Any
  *   later schedule also starts after the skipped occurrences.
  * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `firstTimes`, and any due occurrences
- *   need the record from `missedBefore` first. It also replaces the definition and payload. To keep them, pass
+ *   need the record from `planMissedOccurrences` first. It also replaces the definition and payload. To keep them, pass
  *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
  */
 export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
@@ -165,7 +165,7 @@ const maxRecordsPerCancel = 10_000;
 export const planCancel: ChangePlan = (context, timerIndex) => {
   const { timers, runs } = context.state;
   if (timers.status.get(timerIndex) === Status.CANCELLED) return [];
-  const missed = missedBefore(context, timerIndex, "cancelled");
+  const missed = planMissedOccurrences(context, timerIndex, "cancelled");
   const records: LogRecord[] = missed === undefined ? [] : [missed];
   for (const run of runs.ofTimer(timerIndex)) {
     if (records.length === maxRecordsPerCancel) break;
@@ -195,7 +195,7 @@ export function planResume(catchUp: boolean): ChangePlan {
       const atMs = state.timers.nextAtMs.get(timerIndex);
       return atMs === 0 || atMs > nowMs ? [resumed] : [resumed, [Kind.RUN_DUE, timer, atMs, 0, 0, 0]];
     }
-    const missed = catchUp ? undefined : missedBefore(context, timerIndex, "paused");
+    const missed = catchUp ? undefined : planMissedOccurrences(context, timerIndex, "paused");
     return missed === undefined ? [resumed] : [missed, resumed];
   };
 }
@@ -241,7 +241,7 @@ function isSameExceptInherited(existing: TimerDefinition, requested: TimerDefini
 }
 
 /** Returns the record that marks a timer's due occurrences as missed before its schedule changes, or undefined if none are due. */
-export function missedBefore(
+export function planMissedOccurrences(
   { state, recurrences, nowMs }: PlanContext,
   timerIndex: number,
   reason: MissReason,
@@ -279,7 +279,7 @@ function firstTimes(
   const fromMs = imported?.fromMs ?? nowMs;
   const usedThroughMs = Math.max(fromMs, lastMs);
   const recurrence = { ...recurrences.create(id, definition, fromMs), ahead };
-  return [fromMs, nextOccurrence(recurrence, usedThroughMs) ?? restartMs(definition, usedThroughMs)];
+  return [fromMs, nextOccurrence(recurrence, usedThroughMs) ?? fixedDelayDueMs(definition, usedThroughMs)];
 }
 
 /** Returns `requestedMs`, bumped to just after `lastMs` if necessary. After a clock step back, the timer doesn't wait for the clock. */

@@ -30,7 +30,7 @@ export interface Tombstone {
   /** How many history rows it had, capped at 255. */
   readonly rowCount: number;
   /** See `taskHashOf`. */
-  readonly taskCheck: number;
+  readonly taskHash: number;
 }
 
 /** A tombstone together with its ID. */
@@ -39,7 +39,7 @@ export interface NamedTombstone extends Tombstone {
 }
 
 /** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, and the size. */
-export type TombstonesHead = readonly [
+export type TombstonesHeader = readonly [
   key0: number,
   key1: number,
   jobsThrough: number,
@@ -101,7 +101,7 @@ export class Tombstones {
     return this.#size;
   }
 
-  get head(): TombstonesHead {
+  get head(): TombstonesHeader {
     return [this.#key[0] as number, this.#key[1] as number, this.#jobsThrough, this.#deadThrough, this.#size];
   }
 
@@ -201,7 +201,7 @@ export class Tombstones {
   takeChanges(): TombstoneChanges {
     const groups = [...this.#changedGroups].sort((a, b) => a - b);
     this.#changedGroups.clear();
-    for (const part of this.#parts) if (part !== undefined) part.isTaken = true;
+    for (const part of this.#parts) if (part !== undefined) part.isFrozen = true;
     return { groups, parts: [...this.#parts] };
   }
 
@@ -211,7 +211,7 @@ export class Tombstones {
   }
 
   /** Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups, not from `head`. */
-  restore(head: TombstonesHead, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
+  restore(head: TombstonesHeader, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
     const [key0, key1, jobsThrough, deadThrough, size] = head;
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
@@ -248,7 +248,7 @@ export class Tombstones {
   /** Returns a writable part. A checkpoint may still be writing the bytes it took, so the first change after that copies them. */
   #writablePart(number: number): Entries {
     const existing = this.#parts[number];
-    if (existing !== undefined && !existing.isTaken) return existing;
+    if (existing !== undefined && !existing.isFrozen) return existing;
     const bytes = existing?.bytes ?? noBytes;
     const part = new Entries(bytes, grownCapacity(bytes.length));
     part.isSorted = existing?.isSorted ?? true;
@@ -301,7 +301,7 @@ class Entries {
   /** Restored parts are sorted lazily, since sorting would otherwise dominate startup time. */
   isSorted = true;
   /** Whether a checkpoint holds a reference to it, in which case it must not change. */
-  isTaken = false;
+  isFrozen = false;
   #bytes: Uint8Array;
   #view: DataView;
 
@@ -363,14 +363,14 @@ class Entries {
       status: stateByte >> 4,
       lastOutcome: stateByte & 15,
       rowCount: view.getUint8(at + 15),
-      taskCheck: view.getUint32(at + 4, true) & taskHashMask,
+      taskHash: view.getUint32(at + 4, true) & taskHashMask,
     };
   }
 
-  write(at: number, hash: Uint32Array, { lastRow, status, lastOutcome, rowCount, taskCheck }: Tombstone): void {
+  write(at: number, hash: Uint32Array, { lastRow, status, lastOutcome, rowCount, taskHash }: Tombstone): void {
     const view = this.#view;
     view.setUint32(at, hash[0] as number, true);
-    view.setUint32(at + 4, ((hash[1] as number) << taskHashBits) | taskCheck, true);
+    view.setUint32(at + 4, ((hash[1] as number) << taskHashBits) | taskHash, true);
     view.setUint32(at + 8, lastRow, true);
     view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
     view.setUint8(at + 14, (status << 4) | lastOutcome);

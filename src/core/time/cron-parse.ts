@@ -50,14 +50,14 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
   if (nickname?.text.startsWith("@") !== true) return parseFields(expression, words, hashSeed);
   const location = { offset: nickname.offset, length: nickname.text.length };
   if (words.length > 1) {
-    throw cronError(expression, location, `Expected ${quoted(nickname.text)} alone, got ${words.length} words`);
+    throw cronError(expression, location, `Expected ${quoteAscii(nickname.text)} alone, got ${words.length} words`);
   }
   if (nickname.text === "@reboot") return { kind: "reboot" };
   const expansion = nicknames.get(nickname.text);
   if (expansion !== undefined) return parseFields(expansion, splitWords(expansion), hashSeed);
   const names = [...nicknames.keys(), "@reboot"];
   const hint = didYouMean(nickname.text, names) ?? `Valid nicknames: ${names.join(", ")}`;
-  throw cronError(expression, location, `Expected a nickname such as @daily, got ${quoted(nickname.text)}`, hint);
+  throw cronError(expression, location, `Expected a nickname such as @daily, got ${quoteAscii(nickname.text)}`, hint);
 }
 
 /**
@@ -75,7 +75,7 @@ export function rejectOpenWeekdayStep(expression: string): void {
   throw cronError(
     expression,
     location,
-    `Invalid day-of-week field: expected a range with an explicit end, got ${quoted(match)}`,
+    `Invalid day-of-week field: expected a range with an explicit end, got ${quoteAscii(match)}`,
     hint,
   );
 }
@@ -113,7 +113,7 @@ function fieldCountError(expression: string, words: readonly Word[]): Error {
   const full = ["*", "*", "*", "*", "*"].slice(texts.length).concat(texts).join(" ");
   const hint =
     texts.length > 0 && texts.length < 5
-      ? `The fields are minute, hour, day of month, month, and day of week. cron-parser reads this as ${quoted(full)}`
+      ? `The fields are minute, hour, day of month, month, and day of week. cron-parser reads this as ${quoteAscii(full)}`
       : "The fields are: [second] minute hour day-of-month month day-of-week [year]";
   const location = { offset: 0, length: Math.max(expression.length, 1) };
   return cronError(expression, location, `Expected 5, 6, or 7 fields, got ${texts.length}`, hint);
@@ -176,14 +176,14 @@ export interface CronLocation {
 
 /** Creates a `KRON_CRON_INVALID` error. `location` points at the invalid part. */
 export function cronError(expression: string, location: CronLocation, message: string, hint?: string): KronError {
-  return new KronError("KRON_CRON_INVALID", `${message} in cron expression ${quoted(expression)}`, {
+  return new KronError("KRON_CRON_INVALID", `${message} in cron expression ${quoteAscii(expression)}`, {
     ...(hint === undefined ? {} : { hint }),
     details: { ...location },
   });
 }
 
 /** Quotes a string for a terminal, truncating it and escaping everything but printable ASCII. */
-export function quoted(text: string): string {
+export function quoteAscii(text: string): string {
   const truncated = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
   return JSON.stringify(truncated).replace(
     /[^ -~]/g,
@@ -349,7 +349,7 @@ class CronField {
     let expected = `${title} from ${min} to ${max}${names === undefined ? "" : ` or ${names[0]} to ${names.at(-1)}`}`;
     if (sign === "/") expected = `a step from 1 to ${this.#size}`;
     else if (sign === "#") expected = "L or a week from 1 to 5";
-    const got = start < text.length ? quoted(text.slice(start)) : "nothing";
+    const got = start < text.length ? quoteAscii(text.slice(start)) : "nothing";
     const word = pieces[invalidAt] ?? "";
     const suggestion = didYouMean(word, names ?? []) ?? didYouMean(word.slice(0, 3), names ?? []);
     const location = { field: this.#name, offset: offset + start, length: Math.max(text.length - start, 1) };

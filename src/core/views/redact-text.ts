@@ -93,6 +93,6 @@ export function redactErrorText(text: string): string {
 }
 
 /** Hides every HTTP URL completely. Any part of a webhook's URL may be its secret, even the host. */
-export function withoutUrls(text: string): string {
+export function redactUrls(text: string): string {
   return text.replace(/(https?:\/\/)\S+/gi, `$1${redactedPlaceholder}`);
 }

@@ -8,14 +8,14 @@
 import type { CommandTarget, HttpTarget, TargetSpec, TimerDefinition } from "../model/definition.ts";
 import { copyPayload } from "../model/payload.ts";
 import { isPlainObject, optionError } from "../options/option-parser.ts";
-import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, withoutUrls } from "./redact-text.ts";
+import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
 
 /** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */
 export function redactDefinition(definition: TimerDefinition): TimerDefinition {
   const { heartbeat, notification } = definition;
   const target = redactTarget(definition.target);
-  if (notification !== undefined) return { ...definition, target: mapStrings(target, withoutUrls) };
-  if (heartbeat !== undefined) return { ...definition, target, heartbeat: withoutUrls(heartbeat) };
+  if (notification !== undefined) return { ...definition, target: mapStrings(target, redactUrls) };
+  if (heartbeat !== undefined) return { ...definition, target, heartbeat: redactUrls(heartbeat) };
   return target === definition.target ? definition : { ...definition, target };
 }
 
@@ -100,7 +100,7 @@ function flagBefore(values: readonly unknown[], index: number): string {
 }
 
 function redactWebhooks(value: unknown): unknown {
-  if (typeof value === "string") return redactCommandLine(withoutUrls(value));
+  if (typeof value === "string") return redactCommandLine(redactUrls(value));
   if (Array.isArray(value)) return value.map(redactWebhooks);
   if (!isPlainObject(value)) return value;
   const entries = Object.entries(value).map(([key, property]) => [

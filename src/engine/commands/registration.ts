@@ -167,7 +167,7 @@ export function checkIdConflict(
 /** Like `checkIdConflict`, for an evicted timer. It compares the tombstone's `taskHashOf` hash, so it doesn't need to read the history. */
 export function checkTombstoneConflict(tombstone: Tombstone, { id, definition }: Registration): KronError | undefined {
   const task = taskOf(definition);
-  if (tombstone.taskCheck === taskHashOf(task)) return undefined;
+  if (tombstone.taskHash === taskHashOf(task)) return undefined;
   return idTakenError(id, "a finished one-time timer for another task", task);
 }
 

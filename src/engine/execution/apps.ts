@@ -73,11 +73,11 @@ export interface AppsDeps extends ProcessProbe {
   readonly results: ResultRecorder;
   readonly clock: Clock;
   /** Called with the timers that just gained their first ready app, or lost their last. */
-  readonly onCallbacks: (timerIndexes: Iterable<number>) => void;
+  readonly onCallbacksChanged: (timerIndexes: Iterable<number>) => void;
   /** Called when the apps' tasks or limits change. */
-  readonly onTasks: () => void;
+  readonly onTasksChanged: () => void;
   /** Called when an app may have capacity again for a reason that no record reports. */
-  readonly onCapacity: () => void;
+  readonly onCapacityAvailable: () => void;
 }
 
 /** One connection from an app. */
@@ -338,7 +338,7 @@ export class Apps {
     if (this.#isLeading) this.#reconcileAttempts(app, session, new Set(tokens));
     link.onMessages((messages) => {
       if (app.session !== session) return;
-      if (app.missedChecks >= unresponsiveAfterChecks) this.#deps.onCapacity();
+      if (app.missedChecks >= unresponsiveAfterChecks) this.#deps.onCapacityAvailable();
       app.missedChecks = 0;
       app.isCpuBound = false;
       for (const message of messages) if (app.session === session) this.#receive(app, session, message);
@@ -388,7 +388,7 @@ export class Apps {
       );
     }
     this.#rebuildQueues();
-    this.#deps.onTasks();
+    this.#deps.onTasksChanged();
   }
 
   /** Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be retried. */
@@ -531,7 +531,7 @@ export class Apps {
         if (lease?.phase !== "executing") break;
         lease.phase = "overdue";
         this.#adjustBusyCount(app, -1);
-        this.#deps.onCapacity();
+        this.#deps.onCapacityAvailable();
         break;
       }
       case FromApp.ABANDONED: {
@@ -542,7 +542,7 @@ export class Apps {
         else if (at === -1) break;
         else session.abandoned.splice(at, 1);
         adjustTaskCount(app, task, isExecuting === true ? 1 : -1);
-        this.#deps.onCapacity();
+        this.#deps.onCapacityAvailable();
         break;
       }
       case FromApp.LINE:
@@ -674,7 +674,7 @@ export class Apps {
     if (outcome?.kind !== "noted" || worker === undefined || this.#byId.get(app.id) !== app) return;
     app.worker = worker.number;
     this.#byWorker.set(worker.number, app);
-    this.#deps.onCapacity();
+    this.#deps.onCapacityAvailable();
   }
 
   #getOrCreateApp(id: string): App {
@@ -700,8 +700,8 @@ export class Apps {
   #setState(app: App, state: App["state"]): void {
     app.state = state;
     const changed = this.#rebuildQueues();
-    this.#deps.onTasks();
-    if (changed.size > 0) this.#deps.onCallbacks(this.#groups.timerIndexesOf(changed));
+    this.#deps.onTasksChanged();
+    if (changed.size > 0) this.#deps.onCallbacksChanged(this.#groups.timerIndexesOf(changed));
   }
 
   /** Recomputes which apps serve which queues. Returns the numbers of the groups whose `isServed` changed. */

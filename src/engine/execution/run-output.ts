@@ -47,7 +47,7 @@ export class RunOutput {
   }
 
   /** Returns a run's metadata, including buffered output. */
-  notesOf(run: Run): RunMetadata | undefined {
+  metadataOf(run: Run): RunMetadata | undefined {
     const buffered = this.#buffered.get(run);
     if (buffered === undefined) return run.notes;
     return { ...run.notes, ...buffered, ...(buffered.log && { log: appendLog(run.notes?.log, buffered.log) }) };

@@ -15,7 +15,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Clock, Heartbeat, Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
-import { RunRetries } from "../scheduling/run-lists.ts";
+import { DueRunQueue } from "../scheduling/run-lists.ts";
 import { type DataOrigin, removeInheritedHooks } from "./inherited-hooks.ts";
 
 /** A process's `notify` option. `rules` is undefined if it wasn't set. */
@@ -57,7 +57,7 @@ export class AlertScheduler {
   readonly #state: State;
   readonly #deps: AlertSchedulerDeps;
   readonly #late = new DueQueue();
-  readonly #slow = new RunRetries();
+  readonly #slow = new DueRunQueue();
   readonly #slowFromMs: number;
   readonly #warnedVariables = new Set<string>();
   #proposedCount = 0;

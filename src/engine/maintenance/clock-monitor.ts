@@ -131,7 +131,7 @@ export class ClockMonitor {
     if (span !== this.#span) {
       this.#span = span;
       this.#needsRewind = true;
-      if (this.#untilMs !== undefined && this.#hasClockEvidence && clockHistory.hasReturned) this.#setUntil(undefined);
+      if (this.#untilMs !== undefined && this.#hasClockEvidence && clockHistory.isStepUndone) this.#setUntil(undefined);
     }
     if (!this.#needsRewind || this.#untilMs !== undefined || !this.isInSync) return;
     this.#needsRewind = false;

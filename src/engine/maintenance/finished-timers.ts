@@ -97,7 +97,7 @@ export class FinishedTimers {
       if (!this.#canDefer(applied)) this.#evict(Math.max(checkInterval, this.#newCount) + checkInterval);
       this.#newCount = 0;
     }
-    this.followHistory();
+    this.syncWithHistory();
   }
 
   /** Due work takes priority as long as the number of timers isn't growing, so that a burst of jobs doesn't wait for eviction. */
@@ -111,7 +111,7 @@ export class FinishedTimers {
    * Evicts jobs older than `history.age`, and frees the IDs whose rows the history has pruned. Only the leader calls this, and its records
    * keep all nodes in agreement.
    */
-  followHistory(): void {
+  syncWithHistory(): void {
     if (!this.#logWriter.isWritable) return;
     const { prunedAtMs, retention, droppedThrough } = this.#deps.history();
     if (prunedAtMs !== this.#expiredAtMs && this.#evicting === undefined && !this.#deps.isStarting()) {
@@ -130,10 +130,10 @@ export class FinishedTimers {
     });
   }
 
-  /** Like `followHistory`, but resolves once its records have settled. */
+  /** Like `syncWithHistory`, but resolves once its records have settled. */
   async catchUpWithHistory(): Promise<void> {
-    this.followHistory();
-    // Each applied entry calls `followHistory` again, which may propose the next record.
+    this.syncWithHistory();
+    // Each applied entry calls `syncWithHistory` again, which may propose the next record.
     while ((this.#evicting ?? this.#dropping) !== undefined) await (this.#evicting?.settled ?? this.#dropping);
   }
 

@@ -59,7 +59,7 @@ export class StallWarnings {
   }
 
   /** Ignores any waiting before `nowMs`. Call it at startup and after a clock step, when timers may look long overdue. */
-  countFrom(nowMs: number): void {
+  ignoreWaitsBefore(nowMs: number): void {
     this.#countedFromMs = nowMs;
   }
 
@@ -196,7 +196,7 @@ export class StallWarnings {
   nextReportMs(scheduler: Scheduler): number {
     let atMs = this.#hasWarnedAboutSlots
       ? Number.POSITIVE_INFINITY
-      : this.#warnAtMs(scheduler.slotWantedFromMs(), maxSlotWaitMs);
+      : this.#warnAtMs(scheduler.awaitingSlotSinceMs(), maxSlotWaitMs);
     for (const [, , dueMs] of this.#unreported(scheduler.tasks)) {
       atMs = Math.min(atMs, this.#warnAtMs(dueMs, maxTaskWaitMs));
     }
@@ -206,7 +206,7 @@ export class StallWarnings {
   /** Call at least once a minute, or at `nextReportMs`. */
   check(scheduler: Scheduler, nowMs: number): void {
     this.#checkTasks(scheduler, nowMs);
-    const isStuck = this.#warnAtMs(scheduler.slotWantedFromMs(), maxSlotWaitMs) <= nowMs;
+    const isStuck = this.#warnAtMs(scheduler.awaitingSlotSinceMs(), maxSlotWaitMs) <= nowMs;
     if (isStuck && !this.#hasWarnedAboutSlots) this.#warnAboutSlots(scheduler, nowMs);
     this.#hasWarnedAboutSlots = isStuck;
   }

@@ -4,7 +4,7 @@ import { hasStaleDueTime } from "../../core/apply/apply-clock.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { Kind, type LogRecord, type RunDue, type RunStart, recordOf } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
-import { type DueSpan, missedOrSkippedRecord, planMisfires, restartMs } from "../../core/plan/misfire.ts";
+import { type DueSpan, fixedDelayDueMs, missedOrSkippedRecord, planMisfires } from "../../core/plan/misfire.ts";
 import { isFixedDelay, isOneShot, jitterOf, nextOccurrence, type Recurrence } from "../../core/plan/recurrence.ts";
 import { byteColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
@@ -27,7 +27,7 @@ export interface OccurrenceDeps {
 }
 
 /** The part of the scheduler that `Occurrences` uses to check for and reserve slots, and to route tasks. */
-export interface StartSlots {
+export interface SlotAllocator {
   readonly tasks: TaskRouter;
   readonly waitReasons: WaitReasons;
   readonly hasFreeSlot: boolean;
@@ -41,12 +41,12 @@ export type TakeResult = "nothing" | "proposed" | "started";
 export class Occurrences {
   readonly #deps: OccurrenceDeps;
   readonly #state: State;
-  readonly #slots: StartSlots;
+  readonly #slots: SlotAllocator;
   /** 1 for each timer that was due during a `pauseAll`. */
   readonly #wasPaused = byteColumn();
   readonly #rewinds = new WeakSet<LogRecord>();
 
-  constructor(deps: OccurrenceDeps, slots: StartSlots) {
+  constructor(deps: OccurrenceDeps, slots: SlotAllocator) {
     this.#deps = deps;
     this.#state = deps.logWriter.state;
     this.#slots = slots;
@@ -121,7 +121,8 @@ export class Occurrences {
     const timer = this.#state.timers.reference(timerIndex);
     const plan = planMisfires(recurrence, span.firstMs, span.untilMs);
     const { missed, runAtMs } = plan;
-    const nextAtMs = plan.nextAtMs === 0 && runAtMs === undefined ? restartMs(definition, span.nowMs) : plan.nextAtMs;
+    const nextAtMs =
+      plan.nextAtMs === 0 && runAtMs === undefined ? fixedDelayDueMs(definition, span.nowMs) : plan.nextAtMs;
     const reason = this.#wasPaused.get(timerIndex) === 0 ? "late" : "paused";
     if (reason === "paused") this.#wasPaused.set(timerIndex, 0);
     if (missed !== undefined) {

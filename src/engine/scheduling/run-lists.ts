@@ -115,7 +115,7 @@ export class RunLists {
 }
 
 /** A priority queue of runs, ordered by retry time unless you pass another. */
-export class RunRetries {
+export class DueRunQueue {
   readonly #runs = new TimedSet<Run>();
   readonly #handles = new Map<number, number>();
 

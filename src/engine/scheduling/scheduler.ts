@@ -62,11 +62,11 @@ import {
   Occurrences,
   orphanSweepMs,
   overlapAllowsStart,
-  type StartSlots,
+  type SlotAllocator,
 } from "./occurrences.ts";
 import type { OrphanDeadlines } from "./orphan-deadlines.ts";
 import { maxPrefetchWaitMs, type PrefetchBuffer } from "./prefetch.ts";
-import { RunLists, RunRetries } from "./run-lists.ts";
+import { DueRunQueue, RunLists } from "./run-lists.ts";
 import type { Job, WaitingTask } from "./task-queues.ts";
 import type { Executor, TaskRequest, TaskRouter } from "./task-router.ts";
 import { WaitReasons } from "./wait-reasons.ts";
@@ -111,15 +111,15 @@ export interface SchedulerDeps extends OccurrenceDeps {
 }
 
 /** The queues of timers and runs, and the rules for starting them. */
-export class Scheduler implements StartSlots {
+export class Scheduler implements SlotAllocator {
   readonly #deps: SchedulerDeps;
   readonly #occurrences: Occurrences;
   readonly #state: State;
   #due = new DueQueue();
   /** Due timers that are waiting for a slot, ordered by due time. */
   readonly #awaitingSlot = new BacklogQueue();
-  readonly #retries = new RunRetries();
-  readonly #slotless = new RunRetries();
+  readonly #retries = new DueRunQueue();
+  readonly #slotless = new DueRunQueue();
   /** Work that's waiting for a process with its task, or an app with its callback. */
   readonly tasks: TaskRouter;
   readonly waitReasons: WaitReasons;
@@ -334,18 +334,18 @@ export class Scheduler implements StartSlots {
     const { concurrency } = this.#deps;
     const freeCount = concurrency - this.#usedCount();
     if (freeCount <= 0 || (app !== undefined && app.freeCount > freeCount)) return false;
-    return this.tasks.ownQueues.includes(queue) && this.tasks.limits.blockerOf(queue, 0) === undefined;
+    return this.tasks.localQueues.includes(queue) && this.tasks.limits.blockerOf(queue, 0) === undefined;
   }
 
   /** Returns the due time of the oldest work that's waiting for a slot, or Infinity if there's none or a slot is available to it. */
-  slotWantedFromMs(): number {
+  awaitingSlotSinceMs(): number {
     const appsMs = Math.min(...this.#deps.apps.ready.map((app) => this.#dueMsOf(app)));
     return this.hasFreeSlot ? appsMs : Math.min(appsMs, this.#localDueMs(Number.POSITIVE_INFINITY));
   }
 
   /** Returns the queue that has waited longest for full apps, provided that this runtime has a free slot. */
   queueOfFullApps(): string | undefined {
-    const dueMs = this.slotWantedFromMs();
+    const dueMs = this.awaitingSlotSinceMs();
     const app = this.hasFreeSlot
       ? this.#deps.apps.ready.find((candidate) => this.#dueMsOf(candidate) === dueMs)
       : undefined;
@@ -359,7 +359,7 @@ export class Scheduler implements StartSlots {
 
   /** Like `#dueMsOf`, for this process. */
   #localDueMs(nowMs: number): number {
-    return Math.min(this.#awaitingSlot.peekDueMs(), this.#retries.peekDueMs(), this.tasks.ownDueMs(nowMs));
+    return Math.min(this.#awaitingSlot.peekDueMs(), this.#retries.peekDueMs(), this.tasks.localDueMs(nowMs));
   }
 
   /** The number of starts that the log hasn't settled yet. */
@@ -620,7 +620,7 @@ export class Scheduler implements StartSlots {
     if (this.#startReady()) return true;
     const retryMs = this.#retries.peekDueMs();
     const awaitingSlotMs = this.#awaitingSlot.peekDueMs();
-    const taskMs = this.tasks.ownDueMs(nowMs);
+    const taskMs = this.tasks.localDueMs(nowMs);
     const firstMs = Math.min(retryMs, awaitingSlotMs, taskMs);
     if (firstMs > Math.min(nowMs, this.#due.peekDueMs())) return false;
     if (taskMs < Math.min(retryMs, awaitingSlotMs)) this.#claimLocally(nowMs);
@@ -656,12 +656,12 @@ export class Scheduler implements StartSlots {
   /** Returns this runtime's next job, whether deferred or newly due, if it was due before `beforeMs`. */
   #nextJob(nowMs: number, beforeMs: number): Job | undefined {
     const { tasks } = this;
-    const deferredMs = tasks.ownDueMs(nowMs);
+    const deferredMs = tasks.localDueMs(nowMs);
     const timers = this.#awaitingSlot.peekDueMs() <= this.#due.peekDueMs() ? this.#awaitingSlot : this.#due;
     const dueMs = timers.peekDueMs();
     if (Math.min(deferredMs, dueMs) >= beforeMs) return undefined;
     if (deferredMs < dueMs || (deferredMs === dueMs && timers === this.#due))
-      return tasks.waiting.peek({ tasks: tasks.ownQueues, scope: undefined });
+      return tasks.waiting.peek({ tasks: tasks.localQueues, scope: undefined });
     const timerIndex = timers.peek();
     return dueMs <= nowMs && this.#isLocalJob(timerIndex) ? { timerIndex, run: undefined } : undefined;
   }
@@ -670,7 +670,7 @@ export class Scheduler implements StartSlots {
   #isLocalJob(timerIndex: number): boolean {
     const definition = this.#state.definitionOf(timerIndex);
     const isCallback = definition.target.kind === "callback" && isOneShot(definition);
-    const isOwn = isCallback ? this.tasks.isUnrestricted : this.tasks.isOwn(timerIndex);
+    const isOwn = isCallback ? this.tasks.isUnrestricted : this.tasks.canStartLocally(timerIndex);
     return isOwn && this.#needsSlot(timerIndex);
   }
 
@@ -684,7 +684,7 @@ export class Scheduler implements StartSlots {
     // A cancelled ID may still have a run.
     const isDue = isFirst && isOnTime && jitterMs === 0 && this.#state.timers.indexOf(id) === undefined;
     const isFree = isDue && this.#state.pauses.of(tenantOf(id)) === undefined;
-    if (isFree && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
+    if (isFree && target.kind === "task" && this.tasks.canStartTaskLocally(target.task)) {
       this.reserveSlot(0);
       this.#deps.logWriter.propose(recordOf(Kind.RUN_DUE, previousTimer, dueMs, 0, 0, 2));
     } else this.#lastWaitingJob = created;
@@ -706,8 +706,8 @@ export class Scheduler implements StartSlots {
   }
 
   #claimLocally(nowMs: number): void {
-    const { waiting, limits, ownQueues } = this.tasks;
-    const job = waiting.take({ tasks: limits.open(ownQueues, 0), scope: undefined });
+    const { waiting, limits, localQueues } = this.tasks;
+    const job = waiting.take({ tasks: limits.filterStartable(localQueues, 0), scope: undefined });
     if (job !== undefined) this.#startIn(job, thisRuntime, nowMs);
   }
 
@@ -770,7 +770,7 @@ export class Scheduler implements StartSlots {
     if (!this.#canStart()) return undefined;
     this.waitReasons.setTime(nowMs);
     const { waiting, limits } = this.tasks;
-    const open = { tasks: limits.open(request.tasks, request.worker), scope: request.scope };
+    const open = { tasks: limits.filterStartable(request.tasks, request.worker), scope: request.scope };
     let missedCount = 0;
     for (let next = waiting.take(open); next !== undefined; next = waiting.take(open)) {
       if (missedCount >= maxNotStartedPerPump && next.run === undefined) {

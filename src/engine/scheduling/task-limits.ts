@@ -70,7 +70,7 @@ export class TaskLimits {
   }
 
   /** Call when a process or worker connects, disconnects, or changes its tasks. */
-  changed(): void {
+  invalidate(): void {
     this.#rates = undefined;
   }
 
@@ -79,11 +79,11 @@ export class TaskLimits {
     if (record[0] !== Kind.WORKER_REGISTERED && record[0] !== Kind.WORKER_LOST) return;
     const { 4: limits } = record;
     // Most workers have no limits, and thousands may register at once.
-    if (limits?.length || this.#rates?.size !== 0) this.changed();
+    if (limits?.length || this.#rates?.size !== 0) this.invalidate();
   }
 
   /** Filters `tasks` to those that a worker (or this runtime, for 0) can start right now. */
-  open(tasks: readonly string[], worker: number): readonly string[] {
+  filterStartable(tasks: readonly string[], worker: number): readonly string[] {
     return this.hasLimits ? tasks.filter((task) => this.blockerOf(task, worker) === undefined) : tasks;
   }
 
@@ -123,7 +123,7 @@ export class TaskLimits {
   }
 
   /** Counts a start before it's proposed. Returns undefined if the task has no limits. */
-  begin(task: string, worker: number): Start | undefined {
+  reserveStart(task: string, worker: number): Start | undefined {
     const name = this.#rateKeyOf(task, worker);
     const rates = this.#limited.get(name);
     if (rates === undefined) return undefined;

@@ -10,7 +10,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
 import type { App, Apps } from "../execution/apps.ts";
 import type { LogWriter, Settle } from "../log-writer.ts";
-import { RunRetries } from "./run-lists.ts";
+import { DueRunQueue } from "./run-lists.ts";
 import type { TaskLimits } from "./task-limits.ts";
 import { type TaskFilter, TaskQueues, type WaitingTask } from "./task-queues.ts";
 
@@ -33,7 +33,7 @@ export class TaskRouter {
   readonly #signals: TaskSignals;
   readonly #runner: Runner;
   readonly #apps: Apps;
-  readonly #retries = new RunRetries();
+  readonly #retries = new DueRunQueue();
 
   constructor(state: State, signals: TaskSignals, runner: Runner, limits: TaskLimits, apps: Apps) {
     this.#apps = apps;
@@ -45,7 +45,7 @@ export class TaskRouter {
   }
 
   /** The queues that this process takes work from: its tasks, and the callback groups that it shares with apps. */
-  get ownQueues(): readonly string[] {
+  get localQueues(): readonly string[] {
     const tasks = this.#runner.tasks ?? [];
     return this.#apps.sharedQueues.length === 0 ? tasks : [...tasks, ...this.#apps.sharedQueues];
   }
@@ -64,7 +64,7 @@ export class TaskRouter {
 
   /** Returns a filter for the work that an app can start right now. */
   filterOf({ queues, worker }: App): TaskFilter {
-    return { tasks: this.limits.open(queues, worker), scope: undefined };
+    return { tasks: this.limits.filterStartable(queues, worker), scope: undefined };
   }
 
   /** Returns the timer's task, or undefined for any other target. */
@@ -76,13 +76,13 @@ export class TaskRouter {
   }
 
   /** Whether this runtime can start the timer's runs without consulting any limit or app. */
-  isOwn(timerIndex: number): boolean {
+  canStartLocally(timerIndex: number): boolean {
     const task = this.taskOf(timerIndex);
-    return task !== undefined && this.isOwnTask(task);
+    return task !== undefined && this.canStartTaskLocally(task);
   }
 
-  /** Like `isOwn`, for a task. */
-  isOwnTask(task: string): boolean {
+  /** Like `canStartLocally`, for a task. */
+  canStartTaskLocally(task: string): boolean {
     return this.isUnrestricted && this.hasHandler(task);
   }
 
@@ -116,17 +116,17 @@ export class TaskRouter {
   }
 
   /** Returns the due time of the oldest work that this runtime can start, capped at `nowMs`, or Infinity if there's none. */
-  ownDueMs(nowMs: number): number {
+  localDueMs(nowMs: number): number {
     // This is called for every run, and most runtimes have no tasks.
     if (this.waiting.size === 0) return Number.POSITIVE_INFINITY;
-    const dueMs = this.waiting.firstDueMs(this.limits.open(this.ownQueues, 0));
+    const dueMs = this.waiting.firstDueMs(this.limits.filterStartable(this.localQueues, 0));
     // Anything queued has already fallen due, even if the clock has been set back since.
     return dueMs === Number.POSITIVE_INFINITY ? dueMs : Math.min(dueMs, nowMs);
   }
 
   /** Whether there's queued work that the worker can start. */
-  hasFor({ tasks, scope, worker }: TaskRequest): boolean {
-    return this.waiting.has({ tasks: this.limits.open(tasks, worker), scope });
+  hasWorkFor({ tasks, scope, worker }: TaskRequest): boolean {
+    return this.waiting.has({ tasks: this.limits.filterStartable(tasks, worker), scope });
   }
 
   /** Proposes the start of an attempt. `run` 0 refers to the run created by the preceding record. */
@@ -138,7 +138,7 @@ export class TaskRouter {
     { worker, settle }: Executor,
     waitedFor = 0,
   ): void {
-    const start = this.limits.hasLimits ? this.limits.begin(this.taskOf(timerIndex) ?? "", worker) : undefined;
+    const start = this.limits.hasLimits ? this.limits.reserveStart(this.taskOf(timerIndex) ?? "", worker) : undefined;
     const rateWindowMs = start?.windowMs ?? 0;
     let record: RunClaimed = [Kind.RUN_CLAIMED, run, attempt, worker];
     if (waitedFor !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs, waitedFor];

@@ -25,7 +25,7 @@ export type BootstrapNode = Omit<NodeIdentity, "uuid">;
 /** Options for opening a replica's journal. */
 export interface ReplicaOptions extends Omit<JournalOptions, "durability"> {
   /** Bootstraps a new cluster with this identity, unless the directory already belongs to a node. */
-  readonly founder?: BootstrapNode | undefined;
+  readonly bootstrapNode?: BootstrapNode | undefined;
   /** Called once if a sync fails. The node must then stop. */
   readonly onFailed: (error: KronError) => void;
 }
@@ -47,18 +47,18 @@ export function createReplica(
 
 /**
  * Like `lockJournal`, for a replica. Only entries known to be committed are passed to `replay`. Also throws `KRON_DIR_UNUSABLE` if the
- * directory doesn't belong to a node and `founder` isn't set.
+ * directory doesn't belong to a node and `bootstrapNode` isn't set.
  */
 export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJournal> {
   const opening = new JournalOpening({ ...options, isReplica: true });
   try {
     const vote = readVote(options.directory, options.disk);
-    const node = vote ?? options.founder;
+    const node = vote ?? options.bootstrapNode;
     if (node === undefined) throw notANodeError(options.directory);
-    if (vote !== undefined && opening.found.uuid === undefined)
+    if (vote !== undefined && opening.info.uuid === undefined)
       throw missingJournalError(options.directory, vote.identity.id);
     return {
-      found: opening.found,
+      info: opening.info,
       recover: (base, replay) => recoverReplica(opening, options, node, base, replay),
       abandon: () => opening.abandon(),
     };

@@ -130,7 +130,7 @@ export class HistoryTable implements Archive {
 }
 
 /** Returns the sequence number of the last stored row in each series. Rejects with the driver's error. */
-export async function storedCounts(table: LogTable): Promise<ReadonlyMap<Series, number>> {
+export async function readLastSeqs(table: LogTable): Promise<ReadonlyMap<Series, number>> {
   const counts = seriesNames.map(
     (series) => `(select max(last_n) ${fromClause(table)} where series = '${series}') as ${series}`,
   );

@@ -47,7 +47,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
 }
 
 /** Backs off before the next `attachOrLead`. A process that's shutting down may still accept connections but reject their calls. */
-export function pauseBeforeAttaching(signal: AbortSignal): Promise<void> {
+export function backOffBeforeAttaching(signal: AbortSignal): Promise<void> {
   return sleep(systemClock(), retryDelayMs, signal);
 }
 

@@ -197,7 +197,7 @@ export class EngineHost {
     } catch (error) {
       await opened.runners.close();
       await snapshots.abandon();
-      await snapshot.store.close();
+      await snapshot.backend.close();
       await journal.close();
       throw error;
     }
@@ -407,14 +407,14 @@ export class EngineHost {
     await tryStep(() => journal.drain());
     const shouldCheckpoint = engine.state !== "failed" && journal.isRemote !== true;
     await tryStep(() => (shouldCheckpoint ? snapshots.close() : snapshots.abandon()));
-    await tryStep(() => snapshot.store.close());
+    await tryStep(() => snapshot.backend.close());
     await tryStep(() => journal.close());
     this.#stopWatching?.();
     if (isFirst) {
       const { appliedIndex } = engine.data;
       const fields = { snapshotIndex: snapshots.snapshotIndex, entries: appliedIndex - snapshots.snapshotIndex };
       const hasFailed = engine.state === "failed" || failures.length > 0;
-      const interruptedRuns = journal.cluster === undefined ? engine.ownRunCount : undefined;
+      const interruptedRuns = journal.cluster === undefined ? engine.localRunCount : undefined;
       this.#log(
         { ...fields, interruptedRuns },
         hasFailed ? "The engine has stopped after a failure" : "The engine has stopped",
@@ -470,7 +470,7 @@ function startupLogFields({ engine, journal, snapshot }: Opened): object {
   const fields = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
   // In a cluster, the runs belong to the leader, which may still be alive.
   if (journal.cluster !== undefined) return fields;
-  return { ...fields, afterCrash: isRunning, interruptedRuns: engine.ownRunCount };
+  return { ...fields, afterCrash: isRunning, interruptedRuns: engine.localRunCount };
 }
 
 function logDirectoryEvent(logger: Logger, dataDir: string, event: DirectoryEvent): void {

@@ -315,7 +315,7 @@ export class StoreRuntime implements Runtime {
   }
 
   async #lead(successor?: Successor): Promise<LocalRuntime> {
-    const waitMs = this.#standby.waitMs();
+    const waitMs = this.#standby.takeHeadStartMs();
     if (waitMs > 0) await sleep(this.#clock, waitMs, this.#closeSignal);
     if (this.#isClosing && this.#attempts.results.length === 0) throw stoppedEarlyError();
     const { onReplay } = this.#remoteEvents;

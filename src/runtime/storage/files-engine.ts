@@ -90,7 +90,7 @@ export class InMemoryCopy implements TimerCalls {
     const { random, retention, clock } = this.#settings;
     this.#node = await StoreNode.open(store, { clock: systemClock(), random });
     const { state, snapshot } = await readStoreState(this.#node);
-    await snapshot.file?.store.close();
+    await snapshot.file?.backend.close();
     return this.#createEngine(state, historyOfStore(this.#node.table, { state, retention, clock }));
   }
 
@@ -100,7 +100,7 @@ export class InMemoryCopy implements TimerCalls {
       ? await readDirectory(directory, disk, systemClock(), { withHistory: true })
       : undefined;
     const state = stored?.state ?? new State();
-    await stored?.snapshot.file?.store.close();
+    await stored?.snapshot.file?.backend.close();
     return this.#createEngine(state, historyOfFiles(directory, disk, { state, retention, clock }));
   }
 

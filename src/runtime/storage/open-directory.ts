@@ -100,7 +100,7 @@ export class DirectoryOpener<Journal> {
   }
 
   /** Loads the latest snapshot that matches the log. Rejects like `openSnapshot`. */
-  async loadSnapshot({ found }: LockedLog<Journal>): Promise<OpenedSnapshot> {
+  async loadSnapshot({ info }: LockedLog<Journal>): Promise<OpenedSnapshot> {
     const { disk, snapshot, reportSnapshot, progress } = this.#settings;
     progress?.begin("reading the snapshot", "bytes");
     const context: SnapshotContext = {
@@ -111,7 +111,7 @@ export class DirectoryOpener<Journal> {
       preference: disk === undefined || snapshot !== "auto" ? snapshot : "file",
       report: reportSnapshot,
     };
-    this.#snapshot = await openSnapshot(context, found);
+    this.#snapshot = await openSnapshot(context, info);
     return this.#snapshot;
   }
 
@@ -149,7 +149,7 @@ export class DirectoryOpener<Journal> {
   /** Closes whatever has been opened, and rejects with `error` wrapped in a `KronError`. */
   async abandon(error: unknown): Promise<never> {
     try {
-      await this.#snapshot?.store.close();
+      await this.#snapshot?.backend.close();
     } finally {
       await this.#log?.abandon();
     }
@@ -172,7 +172,7 @@ export function createCheckpointer(
   return new Checkpointer(
     {
       state: snapshot.state,
-      store: snapshot.store,
+      backend: snapshot.backend,
       journal,
       clock: diskClock(clock),
       history: new HistoryWriter(history, reportSnapshot),

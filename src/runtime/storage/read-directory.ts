@@ -26,7 +26,7 @@ import {
 } from "../../snapshot/read-snapshot.ts";
 
 /** A directory as of its last readable entry. */
-export interface DirectoryReading {
+export interface DirectoryReadResult {
   /** The snapshot's state, with the later journal entries applied. */
   readonly state: State;
   /** The snapshot that the replay started from. The caller must close its store. */
@@ -61,7 +61,7 @@ export async function readDirectory(
   baseDisk: Disk,
   clock: Clock,
   options: ReadDirectoryOptions = {},
-): Promise<DirectoryReading> {
+): Promise<DirectoryReadResult> {
   const { progress } = options;
   const disk = withReadProgress(baseDisk, progress);
   const context = { directory, disk, clock };
@@ -76,7 +76,7 @@ export async function readDirectory(
     // The journal already started there before we chose the snapshot, so this is a real gap and not a race.
     if (tries === 1 || verdict.firstIndex === journalInfo.firstIndex)
       return { ...result, reading: withGap(result.reading, verdict.firstIndex, base) };
-    await snapshot.file?.store.close();
+    await snapshot.file?.backend.close();
   }
 }
 
@@ -93,7 +93,7 @@ export async function readFromOlderSnapshot(
   clock: Clock,
   options: ReadDirectoryOptions,
   preferFullReplay = false,
-): Promise<DirectoryReading | undefined> {
+): Promise<DirectoryReadResult | undefined> {
   const disk = withReadProgress(baseDisk, options.progress);
   const context = { directory, disk, clock };
   options.progress?.begin("reading the snapshot", "bytes");
@@ -108,7 +108,7 @@ export async function readFromOlderSnapshot(
   const { kind } = result.reading.verdict;
   // The latest snapshot may already cover the damaged entries.
   if (kind !== "dropped" && kind !== "corrupt") return result;
-  await snapshot.file?.store.close();
+  await snapshot.file?.backend.close();
   return undefined;
 }
 
@@ -126,7 +126,7 @@ function ignoreUnusable(error: unknown): undefined {
 /** Returns the entry that the next start will replay from, or undefined for the start of the journal. Rejects like `readSnapshot`. */
 export async function readBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
   const snapshot = await readSnapshot({ directory, disk, clock }, readJournalInfo(directory, disk));
-  await snapshot.file?.store.close();
+  await snapshot.file?.backend.close();
   return baseOf(snapshot);
 }
 
@@ -136,7 +136,7 @@ async function replayAfter(
   snapshot: LoadedSnapshot,
   base: Base | undefined,
   { begin = () => () => undefined, progress, withUncommitted = false, withHistory = false }: ReadDirectoryOptions,
-): Promise<DirectoryReading> {
+): Promise<DirectoryReadResult> {
   const { state } = snapshot;
   if (withHistory) RecentBlocks.of(state);
   let firstIndexAfterGap: number | undefined;
@@ -152,7 +152,7 @@ async function replayAfter(
     if (firstIndexAfterGap === undefined) return { state, snapshot, reading };
     return { state, snapshot, reading: { ...reading, verdict: { kind: "dropped", firstIndex: firstIndexAfterGap } } };
   } catch (error) {
-    await snapshot.file?.store.close();
+    await snapshot.file?.backend.close();
     throw error;
   }
 }

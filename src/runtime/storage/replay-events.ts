@@ -17,7 +17,7 @@ import { ignoreErrors } from "../../journal/fs/files.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inheritableEnvironment } from "../../runners/environment.ts";
 import { ownFile } from "../../system/process/package-files.ts";
-import type { DirectoryReading, OnApplied, ReadDirectoryOptions } from "./read-directory.ts";
+import type { DirectoryReadResult, OnApplied, ReadDirectoryOptions } from "./read-directory.ts";
 
 /** Selects the events to replay. An undefined filter matches everything. */
 export interface ReplayQuery {
@@ -47,7 +47,7 @@ export interface ReplayResult<Reading> {
 }
 
 /** Reports each matching event once, oldest first. `read` replays a directory or store with the options it's given. */
-export async function replayEvents<Reading extends DirectoryReading>(
+export async function replayEvents<Reading extends DirectoryReadResult>(
   read: (options: ReadDirectoryOptions) => Promise<Reading>,
   { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,
   onEvent: (event: ReplayedEvent) => void,

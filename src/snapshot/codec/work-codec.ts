@@ -24,7 +24,7 @@ import {
   buildGroups,
   type TombstoneChanges,
   type Tombstones,
-  type TombstonesHead,
+  type TombstonesHeader,
 } from "../../core/state/tombstones.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
@@ -156,7 +156,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
 
 /** A point-in-time copy of the tombstone header, and the changes since the last checkpoint. */
 export interface FrozenTombstones extends TombstoneChanges {
-  readonly head: TombstonesHead;
+  readonly head: TombstonesHeader;
 }
 
 /** Writes the changed tombstones. Writes nothing if there has never been one. */
@@ -180,7 +180,7 @@ export async function writeTombstones(
 export function loadTombstones(backend: SnapshotBackend, tombstones: Tombstones): void {
   const bytes = backend.get(tombstoneHeaderKey);
   // The checksum matched, so we can trust the value's shape.
-  const head = bytes === undefined ? tombstones.head : (unpackValue(bytes, 0, bytes.length) as TombstonesHead);
+  const head = bytes === undefined ? tombstones.head : (unpackValue(bytes, 0, bytes.length) as TombstonesHeader);
   tombstones.restore(head, (onGroup) =>
     backend.visit(keyRangeOf("tombstoneGroup"), (key, value) => {
       onGroup(numberOfKey(key), value);

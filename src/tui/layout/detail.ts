@@ -11,7 +11,7 @@ import { cell, clockTime, countdown, dayTime, heading, type Row, row, type Span,
 export function detailRows(model: Model, columns: number, height: number): Row[] {
   const { detail } = model;
   if (detail === undefined) return [];
-  const { facts: data, error, log, id } = detail;
+  const { data, error, log, id } = detail;
   if (data === undefined)
     return [heading(id, columns), row([`  ${error ?? "…"}`, error === undefined ? "dim" : "bad"])];
   const right = Math.min(34, Math.floor(columns * 0.36));

@@ -125,7 +125,7 @@ function messageRow(model: Model): Row {
   if (connection.kind === "lost") {
     const since = `since ${clockTime(connection.sinceMs, zone)} (${span(nowMs - connection.sinceMs)})`;
     const shown = model.stats === undefined ? "" : "Showing last known state. ";
-    return row([` Disconnected ${since}. ${shown}Retrying. ${connection.why}`, "bad"]);
+    return row([` Disconnected ${since}. ${shown}Retrying. ${connection.reason}`, "bad"]);
   }
   if (connection.kind === "files" && notice === undefined) {
     const reason =

@@ -209,8 +209,8 @@ function formatAge({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }:
 export function searchRows({ search, zone }: Model, columns: number, height: number): Row[] {
   const { words, results, cursor } = search;
   if (results === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
-  const { items, isPartial, gap, trouble } = results;
-  if (trouble !== undefined) return [row([` ${words}`, "strong"]), row([`  ${trouble}`, "bad"])];
+  const { items, isPartial, gap, error } = results;
+  if (error !== undefined) return [row([` ${words}`, "strong"]), row([`  ${error}`, "bad"])];
   const visible = Math.max(1, height - 2);
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
   const idWidth = Math.max(10, Math.min(36, Math.floor(columns * 0.24)));

@@ -11,11 +11,11 @@ import {
   chartLines,
   clockTime,
   downsample,
-  gist,
+  formatRate,
+  formatRoughDuration,
   heading,
   listRow,
   type Row,
-  rate,
   row,
   type Span,
   sideBySide,
@@ -53,7 +53,7 @@ function failuresSection({ failures, nowMs }: Model, columns: number, maxRows: n
   const idWidth = Math.min(Math.floor(columns * 0.4), Math.max(...items.map(({ timer }) => displayWidth(timer.id))));
   const lines = items.slice(top, top + maxRows).map(({ timer, atMs, error }, at): Row => {
     const tone = timer.lastOutcome === "SUCCEEDED" && timer.state !== "retrying" ? "warn" : "bad";
-    const ago = cell(`${gist(nowMs - atMs)} ago`, 8, "right");
+    const ago = cell(`${formatRoughDuration(nowMs - atMs)} ago`, 8, "right");
     return listRow(top + at, top + at === cursor, cell(timer.id, idWidth), [` ${ago}  `, "dim"], [error, tone]);
   });
   return [heading(title, columns), ...lines];
@@ -91,7 +91,7 @@ function statsSection(model: Model, stats: RuntimeStats, width: number): Row[] {
     ),
     line(
       "rate",
-      perSecond === undefined ? "-" : `${rate(perSecond)}/s`,
+      perSecond === undefined ? "-" : `${formatRate(perSecond)}/s`,
       [`   ${formatCount(totals.succeeded)} succeeded, `, "dim"],
       [`${formatCount(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
     ),
@@ -146,7 +146,7 @@ function chart(title: string, values: readonly number[], columns: number, rows: 
   const secondsPerColumn = Math.max(1, Math.ceil(values.length / width));
   const points = downsample(values, secondsPerColumn);
   const max = Math.max(0, ...points);
-  const caption = `last ${span(values.length * 1_000)}, peak ${rate(max)}`;
+  const caption = `last ${span(values.length * 1_000)}, peak ${formatRate(max)}`;
   const lines = chartLines(points, width, rows, max).map((bars) => row(" ", [bars, tone]));
   return [heading(title, columns, caption), ...lines];
 }

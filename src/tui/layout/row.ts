@@ -108,7 +108,7 @@ export function span(ms: number): string {
 }
 
 /** Formats a duration using only its largest unit: `2d`, `3m`. */
-export function gist(ms: number): string {
+export function formatRoughDuration(ms: number): string {
   return span(ms).split(" ")[0] ?? "";
 }
 
@@ -120,7 +120,7 @@ export function countdown(ms: number, nowMs: number): string {
 }
 
 /** Formats a rate compactly: `0`, `0.4`, `12.3`, `9,876`. */
-export function rate(perSecond: number): string {
+export function formatRate(perSecond: number): string {
   return perSecond === 0 || perSecond >= 100 ? formatCount(perSecond) : perSecond.toFixed(1);
 }
 

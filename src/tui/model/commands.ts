@@ -284,7 +284,7 @@ function handleDetailKey(model: Model, key: string, delta: number): UpdateResult
 
 /** Returns the number of history lines, which bounds the scroll position. */
 function historyLineCount({ detail }: Model): number {
-  const entries = detail?.facts?.history ?? [];
+  const entries = detail?.data?.history ?? [];
   return entries.reduce((sum, { failures }) => sum + 1 + failures.length, 0);
 }
 
@@ -325,7 +325,7 @@ const noEffects: readonly Effect[] = [];
 
 /** Returns the timer that actions apply to. */
 function selectedTimer(model: Model): TimerInfo | undefined {
-  if (model.view === "detail") return model.detail?.facts?.timer;
+  if (model.view === "detail") return model.detail?.data?.timer;
   if (model.view !== "timers") return undefined;
   const { rows, cursor, isLoaded } = model.timers;
   return isLoaded ? rows[cursor] : undefined;
@@ -334,7 +334,7 @@ function selectedTimer(model: Model): TimerInfo | undefined {
 /** Returns the run that actions apply to. */
 function selectedRun(model: Model): RunInfo | undefined {
   if (model.view === "runs") return model.runs.items[model.runs.cursor];
-  return model.view === "detail" ? model.detail?.facts?.runs[0] : undefined;
+  return model.view === "detail" ? model.detail?.data?.runs[0] : undefined;
 }
 
 /** Shortcuts that act on the selected timer, with their footer hint and help text. */

@@ -38,7 +38,7 @@ export type ConnectionState =
   | { readonly kind: "live" }
   /** Reading from disk because no scheduler is responding. `holder` is the PID that holds the data directory's lock, if any. */
   | { readonly kind: "files"; readonly holder: number | undefined }
-  | { readonly kind: "lost"; readonly sinceMs: number; readonly why: string };
+  | { readonly kind: "lost"; readonly sinceMs: number; readonly reason: string };
 
 /** The timer list. Only a window of rows is loaded, and only part of that window is visible. */
 export interface TimersPane {
@@ -92,7 +92,7 @@ export interface EventsPane {
 /** The timer detail view. */
 export interface DetailPane {
   readonly id: string;
-  readonly facts: TimerDetail | undefined;
+  readonly data: TimerDetail | undefined;
   /** Why the timer couldn't be loaded. */
   readonly error: string | undefined;
   readonly log: readonly EventInfo[];
@@ -236,10 +236,10 @@ export type TuiEvent =
   | { readonly kind: "tick"; readonly nowMs: number }
   | { readonly kind: "connected" }
   | { readonly kind: "files"; readonly holder: number | undefined }
-  | { readonly kind: "lost"; readonly why: string }
+  | { readonly kind: "lost"; readonly reason: string }
   | { readonly kind: "stats"; readonly stats: RuntimeStats }
   | ResponseEvent
-  | { readonly kind: "noDetail"; readonly id: string; readonly why: string }
+  | { readonly kind: "noDetail"; readonly id: string; readonly reason: string }
   | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventInfo[] }
   | { readonly kind: "done"; readonly text: string }
   | ({ readonly kind: "question" } & Confirmation)
@@ -247,7 +247,7 @@ export type TuiEvent =
 
 /** An event carrying a query's response. */
 export type ResponseEvent = {
-  [Name in QueryName]: { readonly kind: Name; readonly query: Query<Name>; readonly answer: QueryResult<Name> };
+  [Name in QueryName]: { readonly kind: Name; readonly query: Query<Name>; readonly response: QueryResult<Name> };
 }[QueryName];
 
 type Tab = readonly [view: ViewName, title: string];
@@ -275,7 +275,7 @@ export function switchView(model: Model, view: ViewName): Model {
 /** Opens a timer's detail view. */
 export function openTimer(model: Model, id: string): Model {
   const from = model.view === "detail" ? (model.detail?.from ?? "timers") : model.view;
-  const detail = { id, facts: undefined, error: undefined, log: [], scroll: 0, from };
+  const detail = { id, data: undefined, error: undefined, log: [], scroll: 0, from };
   return { ...switchView(model, "detail"), detail };
 }
 
@@ -299,6 +299,6 @@ export function showError(model: Model): Model {
   const failure = view === "overview" ? failures?.items[failures.cursor] : undefined;
   const results = view === "search" ? model.search.results?.items[model.search.cursor] : undefined;
   const timerId = failure?.timer.id ?? results?.timerId ?? detail?.id ?? "";
-  const lines = (failure ?? results)?.lines ?? (view === "detail" ? detail?.facts?.errorLines : undefined) ?? [];
+  const lines = (failure ?? results)?.lines ?? (view === "detail" ? detail?.data?.errorLines : undefined) ?? [];
   return lines.length === 0 ? model : { ...model, overlay: { kind: "error", timerId, lines, scroll: 0 } };
 }

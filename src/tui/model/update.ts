@@ -70,36 +70,36 @@ function applyDataEvent(model: Model, event: DataEvent): Model {
     case "files":
       return { ...model, connection: event };
     case "lost":
-      return handleDisconnect(model, event.why);
+      return handleDisconnect(model, event.reason);
     case "stats":
       return withStats(model, event.stats);
     case "timers":
-      return withTimers(model, event.query, event.answer);
+      return withTimers(model, event.query, event.response);
     case "failures":
-      return withFailures(model, event.answer.failures);
+      return withFailures(model, event.response.failures);
     case "outcomes":
-      return { ...model, timers: { ...model.timers, outcomes: event.answer } };
+      return { ...model, timers: { ...model.timers, outcomes: event.response } };
     case "timeline":
-      return { ...model, timeline: event.answer };
+      return { ...model, timeline: event.response };
     case "tasks":
-      return { ...model, tasks: event.answer.tasks };
+      return { ...model, tasks: event.response.tasks };
     case "runs":
-      return withRuns(model, event.answer);
+      return withRuns(model, event.response);
     case "detail": {
       const { detail } = model;
       if (detail?.id !== event.query) return model;
-      return { ...model, detail: { ...detail, facts: event.answer, error: undefined } };
+      return { ...model, detail: { ...detail, data: event.response, error: undefined } };
     }
     case "search": {
       const { search } = model;
-      const cursor = Math.max(0, Math.min(search.cursor, event.answer.items.length - 1));
+      const cursor = Math.max(0, Math.min(search.cursor, event.response.items.length - 1));
       return search.serial === event.query.serial
-        ? { ...model, search: { ...search, results: event.answer, cursor } }
+        ? { ...model, search: { ...search, results: event.response, cursor } }
         : model;
     }
     case "noDetail": {
       const { detail } = model;
-      return detail?.id === event.id ? { ...model, detail: { ...detail, error: event.why } } : model;
+      return detail?.id === event.id ? { ...model, detail: { ...detail, error: event.reason } } : model;
     }
     case "events":
       return withEvents(model, event.timerId, event.items);
@@ -161,8 +161,8 @@ function handleTick(model: Model, nowMs: number): Model {
 
 function handleDisconnect(model: Model, reason: string): Model {
   // Keep the original `sinceMs` across failed reconnection attempts.
-  if (model.connection.kind === "lost") return { ...model, connection: { ...model.connection, why: reason } };
-  return { ...model, connection: { kind: "lost", sinceMs: model.nowMs, why: reason } };
+  if (model.connection.kind === "lost") return { ...model, connection: { ...model.connection, reason } };
+  return { ...model, connection: { kind: "lost", sinceMs: model.nowMs, reason } };
 }
 
 function withStats(model: Model, stats: RuntimeStats): Model {

@@ -113,7 +113,7 @@ test("a failed timer needs attention until it succeeds, even days later", async 
     await shop.rig.clock.advance(wait);
     const { issues, unhealthyCount, failureKeys } = await shop.query("overview");
     assert.equal(
-      [issues.map((need) => need.kind === "dead" && need.subject.id), unhealthyCount, failureKeys.length],
+      [issues.map((issue) => issue.kind === "dead" && issue.subject.id), unhealthyCount, failureKeys.length],
       [["weekly"], 1, 1],
     );
   }
@@ -193,9 +193,9 @@ test("waiting jobs point to the unresponsive worker until another worker handles
   await register("worker-2");
   await shop.rig.add("order", { task: "erp", after: "1m" });
   await shop.rig.clock.advance("5m");
-  const [need] = (await shop.query("overview")).issues;
+  const [issue] = (await shop.query("overview")).issues;
   assert.equal(
-    need?.kind === "waiting" && need.unresponsive.map(({ name, unresponsiveSinceMs }) => [name, unresponsiveSinceMs]),
+    issue?.kind === "waiting" && issue.unresponsive.map(({ name, unresponsiveSinceMs }) => [name, unresponsiveSinceMs]),
     [["worker-2", startMs]],
   );
   await register("worker-3");
@@ -455,13 +455,13 @@ test("the timer table loads recent runs incrementally when it runs out of time",
 });
 
 test("cached groups don't mistake a new timer for the previous holder of its index", async () => {
-  const { rig, context: asked } = new Shop();
+  const { rig, context } = new Shop();
   await rig.add("first", { task: "mail", cron: "0 1 * * *" });
-  const subjects = await TimerGrouping.of(asked, null);
+  const subjects = await TimerGrouping.of(context, null);
   const { timers } = rig.engine.data;
   const walk = async (): Promise<number> => {
     let count = 0;
-    await subjects.forEachTimer(asked, () => count++);
+    await subjects.forEachTimer(context, () => count++);
     return count;
   };
   await rig.add("later", { task: "mail", cron: "0 1 * * *" });

@@ -18,17 +18,17 @@ const timerEvent = { type: "TIMER_UPDATED", timerId: "a", atMs: 0 } as const;
 const mail = { every: "10s", task: "mail" };
 
 function open(): { api: ServerApi; rig: EngineRig } {
-  const served = new ServiceRig();
-  return { api: openApi(served.runtime), rig: served.rig };
+  const service = new ServiceRig();
+  return { api: openApi(service.runtime), rig: service.rig };
 }
 
 function schedule(
   api: ServerApi,
   id: string,
   options: Record<string, unknown>,
-  more: object = {},
+  overrides: object = {},
 ): Promise<ScheduleResult> {
-  return api.call("timer.schedule", { id, options, targets: api.targets, ...more });
+  return api.call("timer.schedule", { id, options, targets: api.targets, ...overrides });
 }
 
 async function timerOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
@@ -174,9 +174,10 @@ test("Kron for Python's history format includes each attempt's fencing token", a
   }
   const timer = await timerOf(api, "a");
   assert.ok(timer !== undefined);
-  const told = historyEvents(timer, await api.call("timer.history", { id: "a" }), []);
-  const ofEach = (type: string) => told.filter((event) => event.type === type).map((event) => event.fencingToken);
-  assert.equal([ofEach("RUN_CLAIMED"), ofEach("RUN_FAILED")], [tokens, tokens.slice(0, 2)]);
+  const recorded = historyEvents(timer, await api.call("timer.history", { id: "a" }), []);
+  const tokensOfType = (type: string) =>
+    recorded.filter((event) => event.type === type).map((event) => event.fencingToken);
+  assert.equal([tokensOfType("RUN_CLAIMED"), tokensOfType("RUN_FAILED")], [tokens, tokens.slice(0, 2)]);
   api.close();
 });
 
@@ -253,8 +254,8 @@ test("the event stream reports how a timed-out attempt was terminated", async ()
 });
 
 test("events() replays missed events after reconnecting to another process, or reports the loss", async () => {
-  const served = new ServiceRig();
-  const { rig, runtime } = served;
+  const service = new ServiceRig();
+  const { rig, runtime } = service;
   const journal: JournalEvent[] = [];
   runtime.events.subscribe(new Set(["run", "missed", "timer", "worker"]), (_, event) => {
     journal.push({ kind: "event", index: rig.engine.data.appliedIndex, event: event as never });
@@ -262,8 +263,8 @@ test("events() replays missed events after reconnecting to another process, or r
   let replayCount = 0;
   const replay: Replay = async ({ firstIndex, lastIndex }, emit) => {
     replayCount += 1;
-    for (const told of journal) {
-      if (told.kind === "dropped" || (told.index >= firstIndex && told.index <= lastIndex)) emit(told);
+    for (const recorded of journal) {
+      if (recorded.kind === "dropped" || (recorded.index >= firstIndex && recorded.index <= lastIndex)) emit(recorded);
     }
   };
   const first = openApi(runtime, { replay });
@@ -306,13 +307,13 @@ test("events() replays missed events after reconnecting to another process, or r
 });
 
 test("cluster.missing lists the programs that a node lacks for its timers", async () => {
-  const served = new ServiceRig();
-  const api = openApi(served.runtime, { targets: ["task", "command"] });
+  const service = new ServiceRig();
+  const api = openApi(service.runtime, { targets: ["task", "command"] });
   for (let n = 0; n < 12; n++) {
-    await served.rig.settle(schedule(api, `backup ${n}`, { every: "1h", command: ["/no/such/program"] }));
+    await service.rig.settle(schedule(api, `backup ${n}`, { every: "1h", command: ["/no/such/program"] }));
   }
-  await served.rig.settle(schedule(api, "mail", mail));
-  const [node] = ((await served.call("cluster.missing")) as MissingOnNodes).nodes;
+  await service.rig.settle(schedule(api, "mail", mail));
+  const [node] = ((await service.call("cluster.missing")) as MissingOnNodes).nodes;
   assert.ok(node !== undefined);
   const { count, timers } = node;
   assert.equal([count, timers.length], [12, 10]);

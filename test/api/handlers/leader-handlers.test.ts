@@ -8,9 +8,9 @@ const test = suite("leader-only requests");
 const notLeader = new KronError("KRON_NOT_LEADER", "Another one leads");
 const isWritten = (result: string): boolean => result === "written";
 
-/** Creates a node that calls `caughtUp` to confirm its leadership with the cluster. */
-function node(caughtUp: (loseLeadership: () => void) => Promise<void>): {
-  answers: LeaderGuard;
+/** Creates a node that calls `catchUp` to confirm its leadership with the cluster. */
+function createNode(catchUp: (loseLeadership: () => void) => Promise<void>): {
+  guard: LeaderGuard;
   loseLeadership: () => void;
 } {
   let notLeaderError: KronError | undefined;
@@ -18,39 +18,39 @@ function node(caughtUp: (loseLeadership: () => void) => Promise<void>): {
     notLeaderError = notLeader;
   };
   return {
-    answers: new LeaderGuard({ checkLeader: () => notLeaderError, catchUp: () => caughtUp(lose) }),
+    guard: new LeaderGuard({ checkLeader: () => notLeaderError, catchUp: () => catchUp(lose) }),
     loseLeadership: lose,
   };
 }
 
 test("a follower never responds from its local state", async () => {
-  const { answers, loseLeadership } = node(async () => undefined);
+  const { guard, loseLeadership } = createNode(async () => undefined);
   loseLeadership();
   let callCount = 0;
   const change = async (): Promise<string> => {
     callCount += 1;
     return "written";
   };
-  await rejects(answers.run(change, isWritten), notLeader);
+  await rejects(guard.run(change, isWritten), notLeader);
   is(callCount, 0);
 });
 
 test("a write returns immediately, but a no-op or rejection first confirms leadership", async () => {
   let confirmations = 0;
-  const { answers } = node(async () => {
+  const { guard } = createNode(async () => {
     confirmations += 1;
   });
   const missing = new KronError("KRON_TIMER_NOT_FOUND", "There is none");
   const unknown = new KronError("KRON_OUTCOME_UNKNOWN", "Nobody knows");
-  is(await answers.run(async () => "written", isWritten), "written");
+  is(await guard.run(async () => "written", isWritten), "written");
   await rejects(
-    answers.run(() => Promise.reject<string>(unknown), isWritten),
+    guard.run(() => Promise.reject<string>(unknown), isWritten),
     unknown,
   );
   is(confirmations, 0);
-  is(await answers.run(async () => "unchanged", isWritten), "unchanged");
+  is(await guard.run(async () => "unchanged", isWritten), "unchanged");
   await rejects(
-    answers.run(() => Promise.reject<string>(missing), isWritten),
+    guard.run(() => Promise.reject<string>(missing), isWritten),
     missing,
   );
   is(confirmations, 2);
@@ -59,11 +59,11 @@ test("a write returns immediately, but a no-op or rejection first confirms leade
 test("a partitioned leader redirects its callers once it loses leadership", async () => {
   const missing = new KronError("KRON_TIMER_NOT_FOUND", "There is none");
   for (const change of [() => Promise.resolve("unchanged"), () => Promise.reject<string>(missing)]) {
-    const { answers } = node(async (loseLeadership) => {
+    const { guard } = createNode(async (loseLeadership) => {
       loseLeadership();
       throw new KronError("KRON_DEADLINE", "No majority has answered");
     });
-    const outcome = await answers.run(change, isWritten).catch((error: unknown) => error);
+    const outcome = await guard.run(change, isWritten).catch((error: unknown) => error);
     equal(outcome, notLeader);
   }
 });

@@ -7,7 +7,7 @@ import { kronAsync } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { quiet } from "../../support/quiet.ts";
-import { codeOf, make } from "../../support/runtimes.ts";
+import { codeOf, createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("global pause");
@@ -21,23 +21,23 @@ test("a global pause is visible on every transport, blocks workers, and can be l
   await rig.start();
   using root = new Client(rig.address, { token: adminToken });
   using acme = new Client(rig.address, { token: adminToken, tenant: "acme" });
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   await attached.start({ attach: true });
   const { pause } = await root.pauseAll({ until: new Date("2090-01-01T00:00Z"), reason: "move" });
-  const own = (await attached.tenant("acme").pauseAll()).pause;
-  equal(await attached.pauses(), [pause, own]);
-  equal(await acme.pauses(), [pause, own]);
+  const tenantPause = (await attached.tenant("acme").pauseAll()).pause;
+  equal(await attached.pauses(), [pause, tenantPause]);
+  equal(await acme.pauses(), [pause, tenantPause]);
   equal(await attached.tenant("globex").pauses(), [pause]);
   equal((await acme.resumeAll()).pause, pause);
   is(await codeOf(() => root.pauseAll({ reasons: "" } as object)), "KRON_OPTION_INVALID");
   await acme.enqueue("mail", null, { id: "job" });
   is((await acme.list())[0]?.delayedBy, "everything is paused until 2090-01-01T00:00:00.000Z: move");
-  const shown = /everything is paused until 2090-01-01 .*: move/;
-  match((await kron("timer", "list")).stderr, shown);
-  match((await kron("runtime", "status")).stdout, shown);
+  const pauseNotice = /everything is paused until 2090-01-01 .*: move/;
+  match((await kron("timer", "list")).stderr, pauseNotice);
+  match((await kron("runtime", "status")).stdout, pauseNotice);
   await attached.shutdown();
   await rig.stop();
-  match((await kron("doctor")).stdout, shown);
+  match((await kron("doctor")).stdout, pauseNotice);
   match(
     (await kron("resume", "--all", "--dry-run")).stdout,
     /would resume.*\n.*1 during the pause: 1 to run now, 0 missed/,
@@ -56,7 +56,7 @@ test("a global pause is visible on every transport, blocks workers, and can be l
 });
 
 test("a pause can't end more than 100 years from now", async () => {
-  const embedded = make();
+  const embedded = createKron();
   await embedded.start();
   await embedded.schedule("daily", { task: "t", cron: "0 3 * * *", timezone: "Europe/Berlin" });
   is((await embedded.pauseAll({ for: "36500d", dryRun: true })).timerCount, 1);
@@ -65,7 +65,7 @@ test("a pause can't end more than 100 years from now", async () => {
 });
 
 test("a lone surrogate in a pause's reason is replaced", async () => {
-  const embedded = make();
+  const embedded = createKron();
   await embedded.start();
   is((await embedded.pauseAll({ reason: "move \ud83d" })).pause?.reason, "move \ufffd");
   await embedded.shutdown();

@@ -3,12 +3,12 @@ import { RunLogWriter } from "../../../src/logs/run-log-writer.ts";
 import { RunLogs } from "../../../src/logs/run-logs.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { logDirectory } from "../../logs/log-directory.ts";
+import { createLogDirectory } from "../../logs/log-directory.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("run output");
-const { path: dataDir, dispose } = logDirectory();
+const { path: dataDir, dispose } = createLogDirectory();
 const limits = { runBytes: 1 << 20, runs: 20, ageMs: 86_400_000, bytes: 1 << 26 };
 const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
 const logs = new RunLogs({ dataDir, limits, clock: systemClock(), trustedNowMs: Date.now, logger });

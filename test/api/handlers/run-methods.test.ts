@@ -94,8 +94,8 @@ test("run.cancel rejects unknown run IDs", async () => {
 test("timer.retry starts the next attempt early", async () => {
   const service = await withThreeRuns();
   const [, retrying] = await runs(service);
-  const answer = await service.call("timer.retry", { id: "flaky" });
-  equal(answer, { timerId: "flaky", runId: retrying?.runId, state: "running", isNewRun: false });
+  const response = await service.call("timer.retry", { id: "flaky" });
+  equal(response, { timerId: "flaky", runId: retrying?.runId, state: "running", isNewRun: false });
   await service.rig.clock.settle();
   is(service.rig.history("flaky")[0]?.outcome, "DEAD", "the second attempt was the last");
 });
@@ -111,8 +111,8 @@ test("timer.retry starts a new run only if the last one is dead", async () => {
   await assertRejects(service.call("timer.retry", { id: "once" }), "KRON_TIMER_STATE");
   await service.rig.clock.advance("61s");
   is(service.rig.view("once").state, "dead");
-  const answer = (await service.call("timer.retry", { id: "once" })) as Record<string, unknown>;
-  equal([answer.timerId, answer.state, answer.isNewRun], ["once", "running", true]);
+  const response = (await service.call("timer.retry", { id: "once" })) as Record<string, unknown>;
+  equal([response.timerId, response.state, response.isNewRun], ["once", "running", true]);
   await service.rig.clock.settle();
   is(service.rig.history("once")[0]?.outcome, "SUCCEEDED");
   const error = await assertRejects(service.call("timer.retry", { id: "fine" }), "KRON_TIMER_STATE");

@@ -11,7 +11,7 @@ import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("search");
-const never = new AbortController().signal;
+const neverAborted = new AbortController().signal;
 
 /** A sample app whose `mail` jobs fail if the address starts with "gone". */
 class Shop extends ServiceRig {
@@ -123,7 +123,7 @@ test("lists pending and running jobs before finished ones", async () => {
       ["done", "finished", undefined, undefined],
     ],
   );
-  const found = [
+  const queries = [
     "scheduled",
     "running succeeded",
     "late",
@@ -134,7 +134,7 @@ test("lists pending and running jobs before finished ones", async () => {
     "tag:u",
   ];
   const ids: string[] = [];
-  for (const words of found) ids.push(await shop.ids(words));
+  for (const words of queries) ids.push(await shop.ids(words));
   assert.equal(ids, ["hourly", "runs done", "waits", "retries", "runs", "runs", "runs", ""]);
 });
 
@@ -171,9 +171,9 @@ test("a tenant's search never matches another tenant's jobs", async () => {
     "id:other␟*",
   ];
   for (const tenant of ["", "acme"]) {
-    const own = await shop.page({ tenant, tags: ["t"] });
+    const tenantPage = await shop.page({ tenant, tags: ["t"] });
     assert.equal(
-      own.items.map((item) => item.tenant),
+      tenantPage.items.map((item) => item.tenant),
       [tenant || null, tenant || null],
     );
     assert.is(await shop.ids("id:done", tenant), "done");
@@ -219,7 +219,7 @@ test("ends a page with a cursor at its time or size limit, and yields to the eve
   const fetchPage = (input: InputOf<"search">) => {
     assert.ok(pageCount++ < 100, "every page makes progress");
     setImmediate(() => turnCount++);
-    return search(shop.runtime, input, never, slow);
+    return search(shop.runtime, input, neverAborted, slow);
   };
   const { items, searchedToMs } = await fillPage(fetchPage, { words: "j0" });
   assert.equal([items.length, searchedToMs], [1, items[0]?.atMs]);

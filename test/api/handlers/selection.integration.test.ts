@@ -53,17 +53,17 @@ async function shop() {
 
 test("a timer must match every selection field, and finished timers match only by ID or state", async () => {
   const { service } = await shop();
-  const found = (input: Omit<Input, "action">) => changedIds(service, { action: "trigger", dryRun: true, ...input });
-  equal(await found({ all: true }), ["mail:later", "report:a", "report:b"]);
-  equal(await found({ prefix: "report:" }), ["report:a", "report:b"]);
-  equal(await found({ tags: ["night", "report:b"] }), ["report:b"]);
-  equal(await found({ ids: ["mail:fine", "report:a"], tags: ["night"] }), ["report:a"]);
-  equal(await found({ task: "mail" }), ["mail:later"]);
-  equal(await found({ state: ["dead", "completed"] }), ["mail:dns", "mail:fine", "mail:smtp"]);
-  equal(await found({ state: ["dead"], error: "ROUTE to smtp" }), ["mail:smtp"]);
-  equal(await found({ ids: ["report:b", "mail:fine", "report:b"] }), ["report:b", "mail:fine"]);
-  equal(await found({ ids: ["report:b", "mail:fine", "mail:dns"], task: "mail", error: "dns" }), ["mail:dns"]);
-  equal(await found({ all: true, tenant: "acme" }), []);
+  const matching = (input: Omit<Input, "action">) => changedIds(service, { action: "trigger", dryRun: true, ...input });
+  equal(await matching({ all: true }), ["mail:later", "report:a", "report:b"]);
+  equal(await matching({ prefix: "report:" }), ["report:a", "report:b"]);
+  equal(await matching({ tags: ["night", "report:b"] }), ["report:b"]);
+  equal(await matching({ ids: ["mail:fine", "report:a"], tags: ["night"] }), ["report:a"]);
+  equal(await matching({ task: "mail" }), ["mail:later"]);
+  equal(await matching({ state: ["dead", "completed"] }), ["mail:dns", "mail:fine", "mail:smtp"]);
+  equal(await matching({ state: ["dead"], error: "ROUTE to smtp" }), ["mail:smtp"]);
+  equal(await matching({ ids: ["report:b", "mail:fine", "report:b"] }), ["report:b", "mail:fine"]);
+  equal(await matching({ ids: ["report:b", "mail:fine", "mail:dns"], task: "mail", error: "dns" }), ["mail:dns"]);
+  equal(await matching({ all: true, tenant: "acme" }), []);
 });
 
 test("a tenant-qualified prefix selects that tenant's timers", async () => {
@@ -71,11 +71,11 @@ test("a tenant-qualified prefix selects that tenant's timers", async () => {
   for (const tenant of ["acme", "globex"]) {
     await service.call("job.enqueue", { jobs: [{ id: "mail:own", task: "nobody" }], tenant });
   }
-  const found = async (input: Omit<Input, "action">) =>
+  const matching = async (input: Omit<Input, "action">) =>
     (await changedIds(service, { action: "cancel", dryRun: true, ...input })).length;
-  equal(await found({ prefix: "mail:o" }), 2);
-  equal(await found({ prefix: "acme␟mail:" }), 1);
-  equal(await found({ prefix: "acme␟", tenant: "globex" }), 0);
+  equal(await matching({ prefix: "mail:o" }), 2);
+  equal(await matching({ prefix: "acme␟mail:" }), 1);
+  equal(await matching({ prefix: "acme␟", tenant: "globex" }), 0);
 });
 
 test("a dry run writes nothing and lists the same timers as the real change", async () => {

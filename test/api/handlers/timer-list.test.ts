@@ -146,12 +146,12 @@ test("stops scanning when the client disconnects", async () => {
 test("in-process results share identical options objects, but not across different at values", async () => {
   const service = await withTimers(501);
   for (const year of [2090, 2091]) await service.rig.add(`at ${year}`, { at: `${year}-01-01T00:00:00.000Z` });
-  const own = await listAll(service.runtime, "timer.list", {});
-  const [first, second, ...others] = own.map(({ timer }) => timer.options);
+  const localRows = await listAll(service.runtime, "timer.list", {});
+  const [first, second, ...others] = localRows.map(({ timer }) => timer.options);
   equal([first?.at, second?.at], ["2090-01-01T00:00:00.000Z", "2091-01-01T00:00:00.000Z"]);
   is(new Set(others).size, 1);
   ok(Object.isFrozen(others[0]?.retry));
-  equal(rowsOf(await list(service)), own);
+  equal(rowsOf(await list(service)), localRows);
 });
 
 function nextTick(): Promise<void> {

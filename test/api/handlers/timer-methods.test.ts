@@ -59,8 +59,8 @@ test("pause, resume and cancel change existing timers", async () => {
 test("a change sent right after a timer's creation waits for the creation", async () => {
   const service = new ServiceRig();
   const options = { every: "1h", command: ["true"] };
-  const responses = ["schedule", "pause"].map((what) =>
-    service.call(`timer.${what}`, what === "pause" ? { id: "a" } : { id: "a", options }),
+  const responses = ["schedule", "pause"].map((operation) =>
+    service.call(`timer.${operation}`, operation === "pause" ? { id: "a" } : { id: "a", options }),
   );
   equal(await Promise.all(responses), [
     { timerId: "a", action: "created" },

@@ -58,11 +58,11 @@ test("events streams only new events of the requested types", async () => {
   });
   await service.rig.add("b", { every: "1m" });
   const all = service.open("events");
-  const some = service.open("events", { types: ["RUN_SUCCEEDED", "TIMER_PAUSED"], timerId: "a" });
+  const filtered = service.open("events", { types: ["RUN_SUCCEEDED", "TIMER_PAUSED"], timerId: "a" });
   await service.rig.clock.advance("61s");
   await service.rig.settle(service.rig.commands.pause("a"));
-  equal(typesOf(some.items), ["RUN_SUCCEEDED", "TIMER_PAUSED"]);
-  const [succeeded] = some.items as { readonly name: string; readonly event: Record<string, unknown> }[];
+  equal(typesOf(filtered.items), ["RUN_SUCCEEDED", "TIMER_PAUSED"]);
+  const [succeeded] = filtered.items as { readonly name: string; readonly event: Record<string, unknown> }[];
   equal([succeeded?.name, succeeded?.event.timerId, succeeded?.event.result], ["run", "a", "done"]);
   is(typesOf(all.items).filter((type) => type === "RUN_SUCCEEDED").length, 2);
   ok(typesOf(all.items).includes("TIMER_PAUSED"));
@@ -105,11 +105,11 @@ test("sends log lines and progress even if their fields can't be serialized", ()
     events.emit("log", { ...base, level: "warn", message: "plain", fields: { at: [1] } });
     events.emit("progress", { ...base, fraction: 0.5, note: "\udc00" });
     events.emit("writable", false);
-    const [odd, plain, progress, writable] = (stream.items as { readonly event: Record<string, unknown> }[]).map(
-      ({ event }) => event,
-    );
-    is(odd?.message, "half \ufffd");
-    ok(/circular reference/.test(String(odd?.fieldsNote)), String(odd?.fieldsNote));
+    const [unserializable, plain, progress, writable] = (
+      stream.items as { readonly event: Record<string, unknown> }[]
+    ).map(({ event }) => event);
+    is(unserializable?.message, "half \ufffd");
+    ok(/circular reference/.test(String(unserializable?.fieldsNote)), String(unserializable?.fieldsNote));
     equal(plain?.fields, { at: [1] });
     is(progress?.note, "\ufffd");
     equal(writable, { atMs: service.rig.clock.nowMs(), isWritable: false });

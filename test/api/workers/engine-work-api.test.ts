@@ -38,11 +38,11 @@ test("claim() long-polls, and a due run goes straight to the longest-waiting wor
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "10s", task: "mail" });
   const responses: string[] = [];
-  const ask = (name: string, tasks: string[]) =>
+  const poll = (name: string, tasks: string[]) =>
     work.requestWork(name, { waitMs: 60_000, tasks }).then((claims) => {
       responses.push(`${name} ${claims.length}@${(rig.clock.nowMs() - Date.parse("2026-01-01")) / 1_000}`);
     });
-  const all = [ask("other", ["print"]), ask("first", ["print", "mail"]), ask("second", ["mail"])];
+  const all = [poll("other", ["print"]), poll("first", ["print", "mail"]), poll("second", ["mail"])];
   await rig.clock.advance("10s");
   assert.equal(responses, ["first 1@10"]);
   await rig.clock.advance("60s");
@@ -108,11 +108,11 @@ test("a worker with an expired lease gets no runs from its pending poll", async 
   await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 2, backoff: "fixed", base: "1s" } });
   await rig.clock.advance("1s");
   await work.claimOne("frozen");
-  const frozen = work.requestWork("frozen", { waitMs: 60_000 });
-  const alive = work.requestWork("alive", { waitMs: 60_000 });
+  const suspendedPoll = work.requestWork("frozen", { waitMs: 60_000 });
+  const healthyPoll = work.requestWork("alive", { waitMs: 60_000 });
   await rig.clock.advance("40s");
-  assert.is((await frozen).length, 0);
-  assert.is((await alive)[0]?.attempt, 2);
+  assert.is((await suspendedPoll).length, 0);
+  assert.is((await healthyPoll)[0]?.attempt, 2);
 });
 
 test("re-registering with a shorter lease also applies to a worker's current runs", async () => {
@@ -172,9 +172,9 @@ test("runs claimed by a disconnected worker go to other workers", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "10s", task: "mail" });
-  const gone = new AbortController();
-  const waiting = work.requestWork("gone", { waitMs: 60_000, signal: gone.signal });
-  gone.abort();
+  const disconnect = new AbortController();
+  const waiting = work.requestWork("gone", { waitMs: 60_000, signal: disconnect.signal });
+  disconnect.abort();
   assert.equal(await rig.settle(waiting), []);
   await rig.clock.advance("10s");
   const late = new AbortController();

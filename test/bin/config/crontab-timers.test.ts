@@ -35,12 +35,12 @@ const settings: CrontabSettings = {
 const recurrences = new Recurrences(systemZones());
 const check: ValidateTimer = (id, options) => parseRegistration(id, options, recurrences, 0);
 
-function convert(text: string, more: Partial<CrontabSettings> = {}, isSystem = false): CrontabTimers {
-  return convertCrontab(parseCrontab(text, isSystem).entries, { ...settings, ...more }, check);
+function convert(text: string, overrides: Partial<CrontabSettings> = {}, isSystem = false): CrontabTimers {
+  return convertCrontab(parseCrontab(text, isSystem).entries, { ...settings, ...overrides }, check);
 }
 
-function onlyOptions(text: string, more: Partial<CrontabSettings> = {}, isSystem = false): ScheduleOptions {
-  const { timers, problems } = convert(text, more, isSystem);
+function onlyOptions(text: string, overrides: Partial<CrontabSettings> = {}, isSystem = false): ScheduleOptions {
+  const { timers, problems } = convert(text, overrides, isSystem);
   assert.equal(problems, []);
   const [timer] = timers;
   assert.ok(timer !== undefined && timers.length === 1);
@@ -122,27 +122,29 @@ test("rejects, ignores, or switches to a system crontab's users, depending on --
 
 test("an entry keeps its timer ID when its schedule, arguments, or position change", () => {
   type Known = NonNullable<Parameters<typeof convertCrontab>[3]>;
-  const made = (text: string, known?: Known, taken?: ReadonlySet<string>): Known => {
+  const converted = (text: string, known?: Known, taken?: ReadonlySet<string>): Known => {
     const { timers, problems } = convertCrontab(parseCrontab(text, false).entries, settings, check, known, taken);
     assert.equal(problems, []);
     return new Map(timers.map(({ id, options }) => [id, check(id, options)]));
   };
-  const times = (known: Known): string[] =>
+  const schedulesOf = (known: Known): string[] =>
     [...known].map(
       ([id, { definition }]) => `${id} ${"expression" in definition.schedule ? definition.schedule.expression : ""}`,
     );
-  const before = made("0 1 * * * /x/play a\n0 2 * * * /x/play a\n0 3 * * * /x/play a");
-  assert.equal(times(before), ["cron:play 0 1 * * *", "cron:play-2 0 2 * * *", "cron:play-3 0 3 * * *"]);
-  assert.equal(times(made("0 3 * * * /x/play a\n0 2 * * * /x/play a", before)), [
+  const before = converted("0 1 * * * /x/play a\n0 2 * * * /x/play a\n0 3 * * * /x/play a");
+  assert.equal(schedulesOf(before), ["cron:play 0 1 * * *", "cron:play-2 0 2 * * *", "cron:play-3 0 3 * * *"]);
+  assert.equal(schedulesOf(converted("0 3 * * * /x/play a\n0 2 * * * /x/play a", before)), [
     "cron:play-3 0 3 * * *",
     "cron:play-2 0 2 * * *",
   ]);
-  assert.equal(times(made("0 1 * * * /x/play b\n5 2 * * * /x/play a", before)), [
+  assert.equal(schedulesOf(converted("0 1 * * * /x/play b\n5 2 * * * /x/play a", before)), [
     "cron:play 0 1 * * *",
     "cron:play-2 5 2 * * *",
   ]);
-  assert.equal(times(made("0 1 * * * /x/play a", undefined, new Set(["cron:play"]))), ["cron:play-2 0 1 * * *"]);
-  assert.equal(times(made("0 9 * * * /x/other", before)), ["cron:other 0 9 * * *"]);
+  assert.equal(schedulesOf(converted("0 1 * * * /x/play a", undefined, new Set(["cron:play"]))), [
+    "cron:play-2 0 1 * * *",
+  ]);
+  assert.equal(schedulesOf(converted("0 9 * * * /x/other", before)), ["cron:other 0 9 * * *"]);
 });
 
 test("matches cron where its parsing differs from Kron's, or reports the difference", () => {
@@ -152,10 +154,10 @@ test("matches cron where its parsing differs from Kron's, or reports the differe
   const text =
     "0 0 31 2 * off\n0 0 * * 5#2 a\n0 0 * * fri-sun b\n0 0 * * mon-fri c\n* * * * * echo d\n@daily e &\n@daily f >>/x 2>&1\n@daily g >/dev/null";
   const crontab = parseCrontab(text, false);
-  const made = convertCrontab(crontab.entries, settings, check);
-  assert.is(made.timers.length, 7);
+  const converted = convertCrontab(crontab.entries, settings, check);
+  assert.is(converted.timers.length, 7);
   const lines = Object.fromEntries(
-    crontabDifferences(crontab, made, settings).map((difference) => [difference.code, difference.lines]),
+    crontabDifferences(crontab, converted, settings).map((difference) => [difference.code, difference.lines]),
   );
   assert.equal(lines["never-due"], [1]);
   assert.equal(lines["parsed-differently"], [2, 3]);
@@ -243,9 +245,9 @@ test("lists the affected lines for each difference", () => {
     "0 0 * * * a%b",
   ].join("\n");
   const crontab = parseCrontab(text, false);
-  const made = convertCrontab(crontab.entries, settings, check);
+  const converted = convertCrontab(crontab.entries, settings, check);
   const lines = Object.fromEntries(
-    crontabDifferences(crontab, made, settings).map((difference) => [difference.code, difference.lines]),
+    crontabDifferences(crontab, converted, settings).map((difference) => [difference.code, difference.lines]),
   );
   for (const code of ["time-zone", "clock-changes", "overlap", "missed", "failure", "output", "environment"]) {
     assert.equal(lines[code], [], code);
@@ -263,8 +265,8 @@ test("reports how other users' entries will run", () => {
   const crontab = parseCrontab("@daily ada a\n@daily www-data b", true);
   for (const users of ["same", "runuser"] as const) {
     const userSettings = { ...settings, users };
-    const made = convertCrontab(crontab.entries, userSettings, check);
-    const difference = crontabDifferences(crontab, made, userSettings).find(({ code }) => code === "user");
+    const converted = convertCrontab(crontab.entries, userSettings, check);
+    const difference = crontabDifferences(crontab, converted, userSettings).find(({ code }) => code === "user");
     assert.equal(difference?.lines, [2]);
     assert.match(difference?.message ?? "", users === "same" ? /as ada/ : /runuser/);
   }

@@ -25,8 +25,8 @@ function createFixture(text: string): Fixture {
   return { file, dataDir: join(directory, "data") };
 }
 
-const importArgs = ({ dataDir }: Fixture, ...more: string[]): string[] => [
-  ...["import", "crontab", "--data-dir", dataDir, "--home", "/srv", "--tz", "Europe/Riga", ...more],
+const importArgs = ({ dataDir }: Fixture, ...extraArgs: string[]): string[] => [
+  ...["import", "crontab", "--data-dir", dataDir, "--home", "/srv", "--tz", "Europe/Riga", ...extraArgs],
 ];
 
 test("imports entries as timers, reports differences from cron, and is idempotent", () => {
@@ -58,8 +58,8 @@ test("reimporting updates and prunes timers to match the crontab", () => {
   const fixture = createFixture(crontab);
   kron(importArgs(fixture, fixture.file));
   writeFileSync(fixture.file, crontab.replace("*/7", "*/5").replace(/@reboot.*\n/, ""));
-  const kept = kron(importArgs(fixture, fixture.file, "--no-prune", "--dry-run"));
-  assert.match(kept.stdout, /keep\s+cron:echo /);
+  const noPrune = kron(importArgs(fixture, fixture.file, "--no-prune", "--dry-run"));
+  assert.match(noPrune.stdout, /keep\s+cron:echo /);
   const fromStdin = kron(importArgs(fixture, "-", "--dry-run"), {}, "@daily other\n");
   assert.not.match(fromStdin.stdout, /prune/, "stdin may be a different crontab each time");
   const changed = kron(importArgs(fixture, fixture.file));

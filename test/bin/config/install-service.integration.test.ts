@@ -21,7 +21,7 @@ import { KronProcess } from "../kron-process.ts";
 const test = suite("kron install-service");
 
 /** Creates a config in a directory whose name is full of characters that are special to systemd. */
-function createOddDirectory(): { readonly directory: string; readonly file: string } {
+function createSpecialCharDirectory(): { readonly directory: string; readonly file: string } {
   const directory = join(scratchDirectory(), `a b%n $HOME "q" 'x' back\\slash;d`);
   mkdirSync(directory);
   const file = join(directory, "kron.config.json");
@@ -30,7 +30,7 @@ function createOddDirectory(): { readonly directory: string; readonly file: stri
 }
 
 test("--dry-run prints a system unit without writing it", () => {
-  const { file } = createOddDirectory();
+  const { file } = createSpecialCharDirectory();
   const printed = kron(["install-service", "--dry-run", "--config", file, "--run-as", "jobs"]);
   assert.is(printed.exitCode, 0, printed.stderr);
   assert.match(printed.stdout, /^ExecStart=\S*node\S* \S*kron\.js runtime start --config ".*%%n \$\$HOME .*\\\\slash/m);
@@ -42,7 +42,7 @@ test("--dry-run prints a system unit without writing it", () => {
 });
 
 test("doesn't overwrite an existing unit without --force", () => {
-  const { file } = createOddDirectory();
+  const { file } = createSpecialCharDirectory();
   const env = { XDG_CONFIG_HOME: scratchDirectory() };
   const path = join(env.XDG_CONFIG_HOME, "systemd", "user", "kron.service");
   const written = kron(["install-service", "--user", "--config", file], env);
@@ -59,8 +59,8 @@ test("doesn't overwrite an existing unit without --force", () => {
 });
 
 test("rejects invalid options before writing anything", () => {
-  const { directory, file } = createOddDirectory();
-  for (const [args, told] of [
+  const { directory, file } = createSpecialCharDirectory();
+  for (const [args, output] of [
     [["--name", "a/b"], /--name to contain only letters/],
     [["--exec", "kron"], /absolute path/],
     [["--user", "--run-as", "x"], /--run-as/],
@@ -71,7 +71,7 @@ test("rejects invalid options before writing anything", () => {
   ] as const) {
     const result = kron(["install-service", "--dry-run", "--config", file, ...args]);
     assert.ok(result.exitCode === 2 || result.exitCode === 3, result.stderr);
-    assert.match(result.stderr, told);
+    assert.match(result.stderr, output);
   }
   const quoted = kron(["install-service", "--dry-run", "--config", file, "--exec", `/opt/"x"/kron`]);
   assert.match(quoted.stderr, /an executable path without quotes/);
@@ -80,7 +80,7 @@ test("rejects invalid options before writing anything", () => {
 });
 
 test("disables the sandbox for a data directory with imported crontab timers", () => {
-  const { directory } = createOddDirectory();
+  const { directory } = createSpecialCharDirectory();
   const crontab = join(directory, "crontab.txt");
   const dataDir = join(scratchDirectory(), "data");
   writeFileSync(crontab, "@daily date > /srv/today\n");
@@ -92,10 +92,10 @@ test("disables the sandbox for a data directory with imported crontab timers", (
 });
 
 test("honors the config's data directory and --app", () => {
-  const { directory, file } = createOddDirectory();
+  const { directory, file } = createSpecialCharDirectory();
   writeFileSync(file, JSON.stringify({ dataDir: "data" }));
-  const own = kron(["install-service", "--dry-run", "--config", file]).stdout;
-  assert.match(own, /^ReadWritePaths=".*data"$/m);
+  const customUnit = kron(["install-service", "--dry-run", "--config", file]).stdout;
+  assert.match(customUnit, /^ReadWritePaths=".*data"$/m);
   const app = join(directory, "app.js");
   writeFileSync(app, "");
   const supervised = kron(["install-service", "--dry-run", "--app", app, "--run-as", "shop"]).stdout;
@@ -131,10 +131,10 @@ test("an app's unit can write to the project directory and forwards supervise op
   const command = kron(["install-service", "--dry-run", "--user", "--app", "npm", "start"]).stdout;
   assert.match(command, / supervise npm --data-dir \S+ -- start$/m);
   writeFileSync(join(projectDirectory, "pnpm"), "");
-  const own = kron(["install-service", "--dry-run", "--user", "--app", "pnpm", "start"], {
+  const customUnit = kron(["install-service", "--dry-run", "--user", "--app", "pnpm", "start"], {
     PATH: projectDirectory,
   }).stdout;
-  assert.match(own, `\nEnvironment=PATH=${dirname(process.execPath)}:${projectDirectory}:/usr/`);
+  assert.match(customUnit, `\nEnvironment=PATH=${dirname(process.execPath)}:${projectDirectory}:/usr/`);
 });
 
 test("an app's unit keeps the current-release symlink and can write to future releases", async () => {
@@ -152,7 +152,7 @@ test("an app's unit keeps the current-release symlink and can write to future re
 
 test("runs an app as its directory's owner, and as root only with --run-as root", () => {
   const { projectDirectory, app } = createProject();
-  const unit = (...more: string[]) => kron(["install-service", "--dry-run", "--app", app, ...more]);
+  const unit = (...extraArgs: string[]) => kron(["install-service", "--dry-run", "--app", app, ...extraArgs]);
   if (statSync(projectDirectory).uid === 0) {
     const rejected = unit();
     assert.equal([rejected.exitCode, /--run-as root/.test(rejected.stderr)], [2, true]);
@@ -163,7 +163,7 @@ test("runs an app as its directory's owner, and as root only with --run-as root"
 });
 
 test("commands default to the installed service's data directory and print a note", async () => {
-  const { directory, file } = createOddDirectory();
+  const { directory, file } = createSpecialCharDirectory();
   const env = { XDG_CONFIG_HOME: scratchDirectory(), XDG_STATE_HOME: directory };
   const dataDir = join(directory, "kron");
   assert.match(kron(["install-service", "--user", "--config", file], env).stdout, `data directory: ${dataDir}\n`);
@@ -202,27 +202,27 @@ const hasAnalyzer = spawnSync("systemd-analyze", ["--version"]).status === 0;
 if (!hasAnalyzer) test.skip("systemd accepts the units", "systemd-analyze is not installed");
 else {
   test("systemd accepts units with special characters in their paths", () => {
-    const { directory, file } = createOddDirectory();
+    const { directory, file } = createSpecialCharDirectory();
     // systemd rejects executable paths that contain quotes or backslashes.
     const tools = join(scratchDirectory(), "a b%n $HOME;d");
     mkdirSync(tools);
     const exec = join(tools, "kron");
     writeFileSync(exec, "#!/bin/sh\n");
     chmodSync(exec, 0o755);
-    for (const [more, isUser] of [
+    for (const [extraArgs, isUser] of [
       [["--exec", exec], false],
       [["--exec", exec, "--data-dir", join(directory, "data")], false],
       [["--user"], true],
       [["--app", programPath, "--run-as", "root", "-i", "2", "--", "--a", "b c"], false],
     ] as const) {
       const unit = join(scratchDirectory(), "kron.service");
-      writeFileSync(unit, kron(["install-service", "--dry-run", "--config", file, ...more]).stdout);
+      writeFileSync(unit, kron(["install-service", "--dry-run", "--config", file, ...extraArgs]).stdout);
       const { status, stderr, stdout } = spawnSync("systemd-analyze", ["verify", ...(isUser ? ["--user"] : []), unit], {
         encoding: "utf8",
         env: { ...process.env, XDG_RUNTIME_DIR: scratchDirectory(), SYSTEMD_COLORS: "0" },
       });
-      const told = `${stdout}${stderr}`.split("\n").filter((line) => line.includes("kron.service"));
-      assert.equal([status, told], [0, []], `${stderr}${readFileSync(unit, "utf8")}`);
+      const output = `${stdout}${stderr}`.split("\n").filter((line) => line.includes("kron.service"));
+      assert.equal([status, output], [0, []], `${stderr}${readFileSync(unit, "utf8")}`);
     }
   });
 

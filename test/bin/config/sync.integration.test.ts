@@ -12,12 +12,12 @@ import { kronAsync } from "../kron-process.ts";
 
 const test = suite("kron sync");
 
-interface Place {
+interface Fixture {
   readonly dataDir: string;
   readonly file: string;
 }
 
-function place(config: object): Place {
+function createFixture(config: object): Fixture {
   const directory = scratchDirectory();
   const file = join(directory, "kron.config.json");
   writeFileSync(file, JSON.stringify(config));
@@ -26,24 +26,24 @@ function place(config: object): Place {
 
 const backup = { cron: "0 3 * * *", timezone: "Europe/Riga", command: ["pg_dump"], env: { PGPASSWORD: "hunter2" } };
 
-function sync({ dataDir, file }: Place, ...more: string[]): Result {
-  return kron(["sync", "--config", file, "--data-dir", dataDir, ...more]);
+function sync({ dataDir, file }: Fixture, ...extraArgs: string[]): Result {
+  return kron(["sync", "--config", file, "--data-dir", dataDir, ...extraArgs]);
 }
 
-const states = ({ dataDir }: Place): string[] =>
+const states = ({ dataDir }: Fixture): string[] =>
   (kronJson(["timer", "list", "--data-dir", dataDir]).timers as { id: string; state: string }[]).map(
     ({ id, state }) => `${id} ${state}`,
   );
 
 test("config print shows each option's source and redacts secrets", () => {
-  const { file } = place({ concurrency: 5, drain: "1m", timers: { backup } });
-  const shown = kron(["config", "print", "--config", file, "--drain", "10s"], { KRON_CONCURRENCY: "7" });
-  assert.is(shown.exitCode, 0, shown.stderr);
-  assert.match(shown.stdout, /concurrency\s+7\s+KRON_CONCURRENCY/);
-  assert.match(shown.stdout, /drain\s+10s\s+--drain/);
-  assert.match(shown.stdout, /durability\s+always\s+default/);
-  assert.match(shown.stdout, /backup .*"PGPASSWORD":"\[redacted\]"/);
-  assert.not.match(shown.stdout, /hunter2/);
+  const { file } = createFixture({ concurrency: 5, drain: "1m", timers: { backup } });
+  const printed = kron(["config", "print", "--config", file, "--drain", "10s"], { KRON_CONCURRENCY: "7" });
+  assert.is(printed.exitCode, 0, printed.stderr);
+  assert.match(printed.stdout, /concurrency\s+7\s+KRON_CONCURRENCY/);
+  assert.match(printed.stdout, /drain\s+10s\s+--drain/);
+  assert.match(printed.stdout, /durability\s+always\s+default/);
+  assert.match(printed.stdout, /backup .*"PGPASSWORD":"\[redacted\]"/);
+  assert.not.match(printed.stdout, /hunter2/);
   const json = kronJson(["config", "print", "--config", file]);
   assert.equal((json.options as Record<string, object>).concurrency, {
     value: 5,
@@ -53,7 +53,7 @@ test("config print shows each option's source and redacts secrets", () => {
 });
 
 test("config print reports every error, as text or JSON", () => {
-  const { file } = place({ concurrensy: 5, timers: { a: { cron: "bad", command: ["x"] } } });
+  const { file } = createFixture({ concurrensy: 5, timers: { a: { cron: "bad", command: ["x"] } } });
   const result = kron(["config", "print", "--config", file]);
   assert.is(result.exitCode, 2);
   assert.match(result.stderr, /^concurrensy: .*Did you mean concurrency/m);
@@ -71,7 +71,7 @@ test("config print reports every error, as text or JSON", () => {
 
 test("timer add reschedules a one-time timer, but sync doesn't", () => {
   const once = { after: "1h", http: "https://example.org/" };
-  const at = place({ timers: { once } });
+  const at = createFixture({ timers: { once } });
   const dueMs = (): number =>
     (kronJson(["timer", "list", "--data-dir", at.dataDir]).timers as [{ nextRunAtMs: number }])[0].nextRunAtMs;
   sync(at);
@@ -85,7 +85,7 @@ test("timer add reschedules a one-time timer, but sync doesn't", () => {
 });
 
 test("creates, updates, and prunes timers", () => {
-  const at = place({ timers: { backup, poll: { every: "5m", http: "https://example.org/" } } });
+  const at = createFixture({ timers: { backup, poll: { every: "5m", http: "https://example.org/" } } });
   const dry = sync(at, "--dry-run");
   assert.is(dry.exitCode, 0, dry.stderr);
   assert.match(dry.stdout, /create\s+backup\s+0 3 \* \* \* Europe\/Riga/);
@@ -110,7 +110,7 @@ test("creates, updates, and prunes timers", () => {
 });
 
 test("an empty config prunes only with --allow-empty", () => {
-  const at = place({ timers: { backup } });
+  const at = createFixture({ timers: { backup } });
   sync(at);
   writeFileSync(at.file, "{}");
   const rejected = sync(at, "--prune");
@@ -125,7 +125,7 @@ test("an empty config prunes only with --allow-empty", () => {
 });
 
 test("never changes an app's timers, or a directory whose runtime is unreachable", async () => {
-  const at = place({ timers: { mine: backup } });
+  const at = createFixture({ timers: { mine: backup } });
   const runtime = new Kron({ dataDir: at.dataDir, logger: quiet, ipc: false });
   await runtime.schedule("code", { every: "1h" }, () => undefined);
   await runtime.start();
@@ -142,7 +142,7 @@ test("never changes an app's timers, or a directory whose runtime is unreachable
 });
 
 test("leaves paused timers paused and accounts for a pruned timer's due occurrences", async () => {
-  const at = place({ timers: { a: { every: "10ms", overlap: "skip", command: ["true"] }, b: backup } });
+  const at = createFixture({ timers: { a: { every: "10ms", overlap: "skip", command: ["true"] }, b: backup } });
   sync(at);
   const runtime = new Kron({ dataDir: at.dataDir, logger: quiet });
   await runtime.start();
@@ -157,12 +157,12 @@ test("leaves paused timers paused and accounts for a pruned timer's due occurren
 });
 
 test("applies changes through a live runtime", async () => {
-  const at = place({ timers: { backup, poll: { every: "1h", command: ["true"], payload: { n: 1 } } } });
+  const at = createFixture({ timers: { backup, poll: { every: "1h", command: ["true"], payload: { n: 1 } } } });
   const runtime = new Kron({ dataDir: at.dataDir, logger: quiet });
   await runtime.start();
   try {
-    const syncLive = async (...more: string[]): Promise<Result> =>
-      await kronAsync(["sync", "--config", at.file, "--data-dir", at.dataDir, ...more]);
+    const syncLive = async (...extraArgs: string[]): Promise<Result> =>
+      await kronAsync(["sync", "--config", at.file, "--data-dir", at.dataDir, ...extraArgs]);
     assert.match((await syncLive("--dry-run")).stdout, /nothing was changed: 2 to create/);
     assert.is((await runtime.list()).length, 0);
     assert.is((await syncLive("--offline")).exitCode, 5, "--offline can't bypass the runtime");

@@ -61,8 +61,8 @@ const text = fc.string({ maxLength: 30, unit: fc.constantFrom(..."ab/ .%$\"\\'\t
 
 test("command arguments survive a round trip", () => {
   fc.assert(
-    fc.property(fc.array(text, { maxLength: 5 }), text, (args, any) => {
-      const program = any.replace(/[\p{Cc}"'\\]/gu, "_");
+    fc.property(fc.array(text, { maxLength: 5 }), text, (args, rawProgram) => {
+      const program = rawProgram.replace(/[\p{Cc}"'\\]/gu, "_");
       const line = [quoteExecWord(`/${program}`, true), ...args.map((word) => quoteExecWord(word, false))].join(" ");
       assert.not.match(line, /[\n\r]/, "one line");
       assert.not.match(line, /\\$/, "no line continuation");
@@ -144,11 +144,11 @@ test("a unit with crontab timers is as permissive as cron", () => {
 });
 
 test("a custom data directory is writable, and a user unit has no sandbox", () => {
-  const own = renderSystemdUnit({ ...options, dataDir: "/srv/my data" });
-  assert.match(own, /--data-dir "\/srv\/my data"\n/);
-  assert.match(own, /^ReadWritePaths="\/srv\/my data"$/m);
-  assert.not.match(own, /StateDirectory/);
-  assert.match(own, /^NotifyAccess=main$/m);
+  const customUnit = renderSystemdUnit({ ...options, dataDir: "/srv/my data" });
+  assert.match(customUnit, /--data-dir "\/srv\/my data"\n/);
+  assert.match(customUnit, /^ReadWritePaths="\/srv\/my data"$/m);
+  assert.not.match(customUnit, /StateDirectory/);
+  assert.match(customUnit, /^NotifyAccess=main$/m);
   const user = renderSystemdUnit({ ...options, isUser: true });
   assert.match(user, /--data-dir \/\S*\/kron$/m);
   assert.match(user, /^WantedBy=default\.target$/m);

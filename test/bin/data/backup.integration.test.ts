@@ -37,15 +37,15 @@ function describeDirectory(dataDir: string): string {
   return parts.map(({ stdout }) => stdout).join("\n");
 }
 
-async function runtime(dataDir: string, options: KronOptions = {}): Promise<Kron> {
+async function startKron(dataDir: string, options: KronOptions = {}): Promise<Kron> {
   const started = new Kron({ dataDir, logger: quiet, ...options });
   await started.start();
   return started;
 }
 
-function backUp(dataDir: string, ...more: string[]): string {
+function backUp(dataDir: string, ...extraArgs: string[]): string {
   const path = join(scratchDirectory(), "backup");
-  const { exitCode, stderr } = kron(["backup", path, "--data-dir", dataDir, ...more]);
+  const { exitCode, stderr } = kron(["backup", path, "--data-dir", dataDir, ...extraArgs]);
   assert.equal([exitCode, stderr], [0, ""]);
   return path;
 }
@@ -108,7 +108,7 @@ test("a restored directory can be backed up and restored again", () => {
 
 test("after restoring a live backup, doctor only notes the unclean shutdown", async () => {
   const dataDir = fresh();
-  const source = await runtime(dataDir);
+  const source = await startKron(dataDir);
   const payload = "x".repeat(250_000);
   // Over 4 MiB, the size at which Kron switches to LMDB snapshots.
   await Promise.all(Array.from({ length: 20 }, (_, i) => source.schedule(`t${i}`, { every: "1h", payload }, noop)));
@@ -125,7 +125,7 @@ test("after restoring a live backup, doctor only notes the unclean shutdown", as
 
 test("restores an active run with its payload, marks the attempt lost, and retries it", async () => {
   const dataDir = fresh();
-  const source = await runtime(dataDir, { orphanAfter: 60_000 });
+  const source = await startKron(dataDir, { orphanAfter: 60_000 });
   const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), large: "x".repeat(100_000) };
   await source.schedule("endless", { after: 0, payload, retry: { base: "10ms" } }, () => new Promise(noop));
   await new Promise<void>((resolve) => {
@@ -158,7 +158,7 @@ test("restores an active run with its payload, marks the attempt lost, and retri
 test("includes the snapshot and later journal entries, with either backend", async () => {
   for (const snapshot of ["lmdb", "file"] as const) {
     const dataDir = fresh();
-    const source = await runtime(dataDir, { snapshot });
+    const source = await startKron(dataDir, { snapshot });
     await source.schedule("kept", { every: "1h", payload: 1 }, noop);
     await source.schedule("changed", { every: "1h", payload: 1 }, noop);
     await source.schedule("cancelled", { every: "1h" }, noop);
@@ -172,7 +172,7 @@ test("includes the snapshot and later journal entries, with either backend", asy
     await source.shutdown();
     const restored = fresh();
     assert.is(kron(["restore", path, "--data-dir", restored]).exitCode, 0);
-    const target = await runtime(restored, { orphanAfter: 60_000 });
+    const target = await startKron(restored, { orphanAfter: 60_000 });
     assert.equal(
       (await target.list()).map(({ id, state, options, payload }) => ({ id, state, options, payload })),
       list.map(({ id, state, options, payload }) => ({ id, state, options, payload })),
@@ -183,7 +183,7 @@ test("includes the snapshot and later journal entries, with either backend", asy
 
 test("backup, history, and doctor report damaged history, and journal compact rebuilds it", async () => {
   const dataDir = fresh();
-  const source = await runtime(dataDir, { snapshot: "lmdb" });
+  const source = await startKron(dataDir, { snapshot: "lmdb" });
   await source.schedule("t", { every: "1d" }, () => "needle");
   const ran = new Promise<void>((resolve) => {
     source.on("run", ({ type }) => type === "RUN_SUCCEEDED" && resolve());
@@ -304,11 +304,11 @@ test("restore rejects truncated or corrupt backups and leaves no files behind", 
     corruptBackups.push([`flipped at ${at}`, flipped]);
   }
   const path = join(scratchDirectory(), "b");
-  for (const [what, bytes] of corruptBackups) {
+  for (const [description, bytes] of corruptBackups) {
     writeFileSync(path, bytes);
     const { exitCode, stderr } = kron(["restore", path, "--data-dir", dataDir]);
-    assert.is(exitCode, 6, `${what}: ${stderr}`);
-    assert.equal(readdirSync(parent), [], what);
+    assert.is(exitCode, 6, `${description}: ${stderr}`);
+    assert.equal(readdirSync(parent), [], description);
   }
   assert.is(kron(["restore", join(parent, "nowhere"), "--data-dir", dataDir]).exitCode, 3);
   assert.is(kron(["restore", parent, "--data-dir", dataDir]).exitCode, 3);

@@ -217,8 +217,8 @@ test("rereads a journal that's compacted while doctor is running", async () => {
   await runtime.shutdown();
   const context = createContext({ dataDir: early });
   let isChanged = false;
-  const begin = (what: string): void => {
-    if (what !== "verifying snapshots" || isChanged) return;
+  const begin = (phase: string): void => {
+    if (phase !== "verifying snapshots" || isChanged) return;
     isChanged = true;
     rmSync(early, { recursive: true });
     copyDirectory(dataDir, early);

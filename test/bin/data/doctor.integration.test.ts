@@ -87,22 +87,22 @@ else {
   test("reports a full or nearly full disk, unless it's read-only", async () => {
     const directory = join(disk, "data");
     copyDirectory(await exampleDirectory(), directory);
-    const found = () => {
+    const diskFinding = () => {
       const { exitCode, stdout } = kron(["doctor", "--data-dir", directory, "--now", exampleNow]);
       return [exitCode, /disk-(?:full|nearly).*/.exec(stdout)?.[0]];
     };
-    assert.equal(found(), [0, undefined]);
+    assert.equal(diskFinding(), [0, undefined]);
     const { bavail, bsize } = statfsSync(disk);
     writeFileSync(join(disk, "other"), Buffer.alloc(bavail * bsize - 2 * 1024 * 1024));
-    const [nearly, note] = found();
-    assert.is(nearly, 0);
+    const [nearlyFullExitCode, note] = diskFinding();
+    assert.is(nearlyFullExitCode, 0);
     assert.match(String(note), /^disk-nearly-full: The disk has only \d.* MiB left, /);
     fillDisk(disk);
-    const [full, problem] = found();
-    assert.is(full, 6);
+    const [fullExitCode, problem] = diskFinding();
+    assert.is(fullExitCode, 6);
     assert.match(String(problem), /^disk-full: /);
     execFileSync("mount", ["-o", "remount,ro", disk]);
-    assert.equal(found(), [0, undefined]);
+    assert.equal(diskFinding(), [0, undefined]);
     assert.is(kronJson(["doctor", "--data-dir", directory, "--now", exampleNow]).disk, null);
   });
 }

@@ -22,8 +22,8 @@ const linesOf = (text: string): Line[] =>
     .split("\n")
     .map((line) => JSON.parse(line) as Line);
 const timersOf = (text: string): Line[] => linesOf(text).filter(({ kind }) => kind === "timer");
-const exportOf = (dataDir: string, ...more: string[]): string =>
-  kron(["export", "--data-dir", dataDir, ...more]).stdout;
+const exportOf = (dataDir: string, ...extra: string[]): string =>
+  kron(["export", "--data-dir", dataDir, ...extra]).stdout;
 
 function fileOf(text: string): string {
   const path = join(scratchDirectory(), "export.jsonl");
@@ -31,16 +31,16 @@ function fileOf(text: string): string {
   return path;
 }
 
-function header(more: object = {}): string {
-  return JSON.stringify({ kind: "export", format: 1, ...more });
+function header(extra: object = {}): string {
+  return JSON.stringify({ kind: "export", format: 1, ...extra });
 }
 
-function timer(id: string, options: object, more: object = {}): string {
-  return JSON.stringify({ kind: "timer", id, options, ...more });
+function timer(id: string, options: object, extra: object = {}): string {
+  return JSON.stringify({ kind: "timer", id, options, ...extra });
 }
 
-function importText(dataDir: string, text: string, ...more: string[]): ReturnType<typeof kron> {
-  return kron(["import", fileOf(text), "--data-dir", dataDir, ...more]);
+function importText(dataDir: string, text: string, ...extra: string[]): ReturnType<typeof kron> {
+  return kron(["import", fileOf(text), "--data-dir", dataDir, ...extra]);
 }
 
 test.before(async () => {
@@ -149,7 +149,7 @@ test("import reads stdin and preserves timer definitions exactly", async () => {
   await source.start();
   for (const [id, options] of Object.entries(timers)) await source.schedule(id, options, noop);
   await source.pause("rate");
-  const nexts = await Promise.all(Object.keys(timers).map((id) => source.nextRuns(id, 3)));
+  const nextRuns = await Promise.all(Object.keys(timers).map((id) => source.nextRuns(id, 3)));
   await source.shutdown();
   const { dataDir: from = "" } = await source.runtime();
   const piped = kron(["import", "--data-dir", dataDir], {}, exportOf(from));
@@ -166,7 +166,7 @@ test("import reads stdin and preserves timer definitions exactly", async () => {
         .filter((id) => id !== "reboot")
         .map((id) => target.nextRuns(id, 3)),
     ),
-    nexts.slice(0, -1),
+    nextRuns.slice(0, -1),
   );
   await target.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
@@ -293,25 +293,25 @@ test("--on-conflict fails, skips, or replaces existing timers", () => {
   const dataDir = fresh();
   assert.is(importText(dataDir, exported).exitCode, 0);
   const before = exportOf(dataDir).split("\n").slice(1).join("\n");
-  const more = [
+  const extra = [
     header(),
     timer("nightly", { cron: "30 3 * * *", timezone: "Europe/Riga", payload: "other" }, { nextAtMs: 5_000 }),
     timer("fixed", { cron: "0 0 * * *" }),
     timer("paused", { every: "1h" }),
     timer("new", { every: "1h" }),
   ].join("\n");
-  const failed = importText(dataDir, more);
+  const failed = importText(dataDir, extra);
   assert.is(failed.exitCode, 1);
   assert.match(failed.stderr, /3 timers already exist: "nightly", "fixed", "paused"; nothing was changed\nhint: /);
   assert.is(exportOf(dataDir).split("\n").slice(1).join("\n"), before);
-  const dry = importText(dataDir, more, "--on-conflict", "replace", "--dry-run");
+  const dry = importText(dataDir, extra, "--on-conflict", "replace", "--dry-run");
   assert.equal([dry.exitCode, dry.stdout], [0, "would be imported: 1 created, 3 replaced, 0 skipped\n"]);
   assert.is(exportOf(dataDir).split("\n").slice(1).join("\n"), before);
-  assert.is(importText(dataDir, more, "--dry-run").exitCode, 1);
+  assert.is(importText(dataDir, extra, "--dry-run").exitCode, 1);
 
-  const skipped = importText(dataDir, more, "--on-conflict", "skip");
+  const skipped = importText(dataDir, extra, "--on-conflict", "skip");
   assert.is(skipped.stdout, "imported: 1 created, 0 replaced, 3 skipped\n");
-  const replaced = importText(dataDir, more, "--on-conflict", "replace");
+  const replaced = importText(dataDir, extra, "--on-conflict", "replace");
   assert.is(replaced.stdout, "imported: 0 created, 3 replaced, 1 skipped\n");
   const [fixed, , , nightly, paused] = timersOf(exportOf(dataDir));
   assert.equal((fixed?.options as ScheduleOptions | undefined)?.cron, "0 0 * * *");
@@ -321,7 +321,7 @@ test("--on-conflict fails, skips, or replaces existing timers", () => {
   assert.is(nightly?.nextAtMs, Date.parse("2026-03-31T00:30:00Z"));
   assert.is(paused?.status, "active");
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
-  assert.is(importText(dataDir, more, "--on-conflict", "merge").exitCode, 2);
+  assert.is(importText(dataDir, extra, "--on-conflict", "merge").exitCode, 2);
 });
 
 test("import doesn't rerun an occurrence that has already run", async () => {

@@ -27,7 +27,7 @@ test.before(async () => {
 });
 
 /** Returns a copy of the example directory that's safe to damage. */
-function copy(): string {
+function copyExample(): string {
   const directory = join(scratchDirectory(), "data");
   copyDirectory(example, directory);
   // Some Node.js versions don't preserve the mode when copying.
@@ -111,7 +111,7 @@ test("dump exits quietly when stdout is closed", async () => {
 });
 
 test("commands show the entries before the damage and exit with 6", () => {
-  const directory = copy();
+  const directory = copyExample();
   rmSync(join(directory, "kron.snapshot.pages"));
   const { index, last } = damage(directory);
   const before = fingerprint(directory);
@@ -137,7 +137,7 @@ test("commands show the entries before the damage and exit with 6", () => {
 });
 
 test("repair requires --accept-loss, then moves the damaged bytes to a separate file", () => {
-  const directory = copy();
+  const directory = copyExample();
   rmSync(join(directory, "kron.snapshot.pages"));
   const { index, last } = damage(directory);
   const unconfirmed = kron(["journal", "repair", "--data-dir", directory]);
@@ -159,7 +159,7 @@ test("repair requires --accept-loss, then moves the damaged bytes to a separate 
 });
 
 test("commands and startup skip damaged entries that the snapshot covers, with a warning", async () => {
-  const directory = copy();
+  const directory = copyExample();
   const { last } = damage(directory);
   const damageNote = /the journal is damaged at kron\.aof:\d+ \(.*\), but that part is no longer needed/;
   const file = join(scratchDirectory(), "backup");
@@ -194,7 +194,7 @@ test("commands and startup skip damaged entries that the snapshot covers, with a
 });
 
 test("a torn write at the end isn't treated as damage", () => {
-  const directory = copy();
+  const directory = copyExample();
   const entry = dump(directory).at(-1) as DumpedEntry;
   const path = join(directory, entry.segment);
   const bytes = readFileSync(path);

@@ -61,7 +61,7 @@ test("never exceeds the available width", () => {
   }
 });
 
-function onScreen(width: number | undefined) {
+function createProgressLine(width: number | undefined) {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const written: string[] = [];
   const write = (text: string): void => {
@@ -71,7 +71,7 @@ function onScreen(width: number | undefined) {
 }
 
 test("in a terminal, stays hidden for short work, and otherwise updates in place and clears", async () => {
-  const { clock, written, line } = onScreen(40);
+  const { clock, written, line } = createProgressLine(40);
   line.begin("reading", "bytes", 100);
   await clock.advance(299);
   line.add(50, "bytes");
@@ -93,7 +93,7 @@ test("in a terminal, stays hidden for short work, and otherwise updates in place
 });
 
 test("draws nothing after end(), even for new work", async () => {
-  const { clock, written, line } = onScreen(40);
+  const { clock, written, line } = createProgressLine(40);
   line.begin("reading", "bytes", 100);
   await clock.advance(1_000);
   line.end();
@@ -103,7 +103,7 @@ test("draws nothing after end(), even for new work", async () => {
 });
 
 test("redraws from add() when the work blocks the event loop", async () => {
-  const { clock, written, line } = onScreen(40);
+  const { clock, written, line } = createProgressLine(40);
   line.begin("reading", "bytes");
   line.clear();
   await clock.advance(400);
@@ -113,7 +113,7 @@ test("redraws from add() when the work blocks the event loop", async () => {
 });
 
 test("prints a full line periodically when there's no terminal", async () => {
-  const { clock, written, line } = onScreen(undefined);
+  const { clock, written, line } = createProgressLine(undefined);
   line.begin("reading", "bytes", 100);
   line.add(25, "bytes");
   await clock.advance(4_100);
@@ -146,8 +146,8 @@ if (hasTmux()) {
 
 test("shows no progress on a pipe or with --json", async () => {
   const dataDir = await exampleDirectory();
-  for (const more of [[], ["--json", "--progress"]]) {
-    assert.is(kron(["journal", "verify", "--data-dir", dataDir, ...more]).stderr, "");
+  for (const extraArgs of [[], ["--json", "--progress"]]) {
+    assert.is(kron(["journal", "verify", "--data-dir", dataDir, ...extraArgs]).stderr, "");
   }
 });
 

@@ -62,14 +62,18 @@ test("shrinks the widest columns first, then drops the least important ones", ()
 });
 
 test("wraps the rest of the row instead of truncating an ID", () => {
-  const own: readonly Column[] = [{ heading: "DO" }, { heading: "ID", minWidth: 4, isId: true }, { heading: "N" }];
+  const idColumns: readonly Column[] = [
+    { heading: "DO" },
+    { heading: "ID", minWidth: 4, isId: true },
+    { heading: "N" },
+  ];
   const long = [
     ["add", "a-long-id", "1"],
     ["add", "b", "2"],
     ["add", "another-long-id", ""],
   ];
   assert.equal(
-    [...tableLines({ columns: own, rows: long }, 14)],
+    [...tableLines({ columns: idColumns, rows: long }, 14)],
     ["DO   ID      N", "add  a-long-id", "             1", "add  b       2", "add  another-long-id"],
   );
 });

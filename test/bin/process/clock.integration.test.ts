@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { VirtualClock } from "../../../src/testing.ts";
-import { freshDirectory, make, noop, removeDirectories } from "../../support/runtimes.ts";
+import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
 import { spawnKronAndWait } from "../live-process.ts";
@@ -16,12 +16,12 @@ test("status and doctor report a clock that's behind the log, and trust-clock ac
   const dataDir = freshDirectory();
   const json = async (...args: string[]) =>
     JSON.parse((await spawnKronAndWait([...args, "--json", "--data-dir", dataDir])).stdout);
-  const ahead = make({ dataDir, clock: skewedClock(365 * dayMs) });
+  const ahead = createKron({ dataDir, clock: skewedClock(365 * dayMs) });
   await ahead.schedule("daily", { every: "1d" }, noop);
   await ahead.start();
   await ahead.shutdown();
 
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.schedule("daily", { every: "1d" }, noop);
   await kron.start();
   const daysUntil = (ms: unknown): number => Math.round((Number(ms) - Date.now()) / dayMs);
@@ -38,7 +38,7 @@ test("status and doctor report a clock that's behind the log, and trust-clock ac
 
 test("a delay is preserved if the clock is corrected between schedule() and start()", async () => {
   const clock = new VirtualClock("1970-01-01T00:00:20Z");
-  const kron = make({ clock });
+  const kron = createKron({ clock });
   await kron.schedule("later", { after: "30d" }, noop);
   clock.set("2026-06-10T06:30:00Z");
   await kron.start();

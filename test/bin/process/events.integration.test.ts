@@ -9,7 +9,7 @@ import { spawnKron, startRuntime } from "../live-process.ts";
 
 const test = suite("kron events");
 const batch = new KronBatch();
-let past: readonly string[] = [];
+let exampleArgs: readonly string[] = [];
 
 interface PrintedEvent {
   readonly index: number;
@@ -19,7 +19,7 @@ interface PrintedEvent {
 }
 
 test.before(async () => {
-  past = ["--data-dir", await exampleDirectory(), "--now", exampleNow];
+  exampleArgs = ["--data-dir", await exampleDirectory(), "--now", exampleNow];
 });
 
 test.after(() => batch.end());
@@ -34,18 +34,18 @@ async function listEvents(...args: readonly string[]): Promise<PrintedEvent[]> {
 }
 
 test("shows the last 20 events by default, including those covered by the snapshot", async () => {
-  const last = await listEvents(...past);
-  const all = await listEvents("--after", "0", ...past);
+  const last = await listEvents(...exampleArgs);
+  const all = await listEvents("--after", "0", ...exampleArgs);
   assert.is(last.length, 20);
   assert.equal(last, all.slice(-20));
   assert.equal([all[0]?.type, all[0]?.index], ["TIMER_CREATED", 2]);
-  assert.equal(await listEvents("-n", "3", "--after", "0", ...past), all.slice(-3));
+  assert.equal(await listEvents("-n", "3", "--after", "0", ...exampleArgs), all.slice(-3));
 });
 
 test("filters by type, kron.on() event name, timer, time, and entry index", async () => {
-  const all = await listEvents("--after", "0", ...past);
+  const all = await listEvents("--after", "0", ...exampleArgs);
   const filtered = async (...args: readonly string[]): Promise<PrintedEvent[]> =>
-    await listEvents("--after", "0", ...args, ...past);
+    await listEvents("--after", "0", ...args, ...exampleArgs);
   assert.equal(
     await filtered("--type", "run"),
     all.filter(({ type }) => type.startsWith("RUN_")),
@@ -61,21 +61,21 @@ test("filters by type, kron.on() event name, timer, time, and entry index", asyn
   const since = Date.parse(exampleNow) - 7_200_000;
   const recent = all.filter(({ atMs }) => atMs >= since);
   assert.ok(recent.length > 0 && recent.length < all.length);
-  assert.equal(await listEvents("--since", "2h", ...past), recent);
-  assert.equal(await listEvents("--since", new Date(since).toISOString(), ...past), recent);
+  assert.equal(await listEvents("--since", "2h", ...exampleArgs), recent);
+  assert.equal(await listEvents("--since", new Date(since).toISOString(), ...exampleArgs), recent);
   const index = all[10]?.index ?? 0;
   assert.equal(
-    await listEvents("--after", String(index), ...past),
+    await listEvents("--after", String(index), ...exampleArgs),
     all.filter((event) => event.index > index),
   );
 });
 
 test("reports entries that have been pruned from the journal", async () => {
   const dataDir = join(scratchDirectory(), "data");
-  const at = ["--data-dir", dataDir];
-  for (const id of ["a", "b"]) await batch.run(["timer", "add", id, "--every", "1h", ...at, "--", "true"]);
+  const commonArgs = ["--data-dir", dataDir];
+  for (const id of ["a", "b"]) await batch.run(["timer", "add", id, "--every", "1h", ...commonArgs, "--", "true"]);
   const backup = join(dataDir, "../backup");
-  await batch.run(["backup", backup, ...at]);
+  await batch.run(["backup", backup, ...commonArgs]);
   const restored = ["--data-dir", join(dataDir, "../restored")];
   await batch.run(["restore", backup, ...restored]);
   await batch.run(["timer", "add", "c", "--every", "1h", ...restored, "--", "true"]);
@@ -102,9 +102,9 @@ test("reports entries that have been pruned from the journal", async () => {
 
 test("-f resumes after a restart and prints each event exactly once", async () => {
   const dataDir = join(scratchDirectory(), "data");
-  const at = ["--data-dir", dataDir, "--timer", "ticker", "--type", "RUN_SUCCEEDED", "--jsonl"];
+  const commonArgs = ["--data-dir", dataDir, "--timer", "ticker", "--type", "RUN_SUCCEEDED", "--jsonl"];
   const first = await startRuntime(dataDir);
-  const feed = spawnKron(["events", "-f", "--after", "1", ...at]);
+  const feed = spawnKron(["events", "-f", "--after", "1", ...commonArgs]);
   await feed.line(/RUN_SUCCEEDED/);
   await first.kill();
   const second = await startRuntime(dataDir);
@@ -113,7 +113,7 @@ test("-f resumes after a restart and prints each event exactly once", async () =
   };
   await waitForLines(feed.lines.length + 5);
   await second.kill();
-  const all = (await batch.run(["events", "--after", "1", ...at])).stdout.trimEnd().split("\n");
+  const all = (await batch.run(["events", "--after", "1", ...commonArgs])).stdout.trimEnd().split("\n");
   await feed.kill();
   assert.ok(feed.lines.length >= 6);
   assert.equal(feed.lines, all.slice(0, feed.lines.length));

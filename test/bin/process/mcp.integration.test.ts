@@ -6,7 +6,7 @@ import { equal, is, match, ok } from "uvu/assert";
 import { maxResultChars } from "../../../bin/commands/process/mcp-results.ts";
 import { operations } from "../../../src/api/contract/operations.ts";
 import { quiet } from "../../support/quiet.ts";
-import { freshDirectory, make } from "../../support/runtimes.ts";
+import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { programPath } from "../command-line.ts";
 
@@ -29,7 +29,7 @@ async function connectAgent(dataDir: string, ...flags: string[]) {
 
 test("without --allow-changes, allows only reads and dry runs", async () => {
   const dataDir = freshDirectory();
-  await using kron = make({ dataDir });
+  await using kron = createKron({ dataDir });
   await kron.start();
   await kron.schedule("a", { every: "1h", command: [process.execPath, "--print", "6 * 7"], env: { TOKEN: "hidden" } });
   await kron.task("mail", () => undefined).schedule("b", { every: "1h" });
@@ -90,7 +90,7 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but nev
   );
   match((await call("timer_trigger", { id: "double" })).error.message, "Kron isn't running");
 
-  await using kron = make({ dataDir });
+  await using kron = createKron({ dataDir });
   kron.task<number>("double", ({ payload }) => 2 * payload);
   await kron.start();
   const { runId } = await call("timer_trigger", { id: "double" });
@@ -112,7 +112,7 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but nev
 
 test("caps result sizes and pages through everything with cursors", async () => {
   const dataDir = freshDirectory();
-  await using kron = make({ dataDir, logger: quiet });
+  await using kron = createKron({ dataDir, logger: quiet });
   kron.task("mail", { retry: false }, () => Promise.reject(new Error("550 no such mailbox")));
   await kron.start();
   const bodyOf = (n: number) => (n === 7 ? "x".repeat(200_000) : "lorem ".repeat(200));

@@ -26,8 +26,12 @@ function createFixture(config: object): Fixture {
 }
 
 /** Starts Kron in the directory that holds the config file. */
-function start({ directory }: Fixture, env: Readonly<Record<string, string>> = {}, ...more: string[]): KronProcess {
-  return new KronProcess(["runtime", "start", ...more], { cwd: directory, env });
+function start(
+  { directory }: Fixture,
+  env: Readonly<Record<string, string>> = {},
+  ...extraArgs: string[]
+): KronProcess {
+  return new KronProcess(["runtime", "start", ...extraArgs], { cwd: directory, env });
 }
 
 const often = { every: "50ms", overlap: "skip" };
@@ -169,11 +173,11 @@ test("a second SIGINT exits immediately, and the next start marks the run as los
 });
 
 test("fails to start if the config is invalid or the directory is locked", async () => {
-  const wrong = createFixture({ timers: { a: { cron: "x", command: ["true"] }, b: {} } });
-  const rejected = start(wrong);
+  const invalid = createFixture({ timers: { a: { cron: "x", command: ["true"] }, b: {} } });
+  const rejected = start(invalid);
   assert.is((await rejected.exited()).exitCode, 2);
   assert.match(rejected.stderr, /timers\.a\.cron: .*\ntimers\.b: /);
-  assert.not(existsSync(wrong.dataDir));
+  assert.not(existsSync(invalid.dataDir));
 
   const held = createFixture({});
   const holder = new Kron({ dataDir: held.dataDir, logger: quiet });
@@ -185,8 +189,8 @@ test("fails to start if the config is invalid or the directory is locked", async
 
 test("without a config, runs existing timers and accepts commands", async () => {
   const fixture = createFixture({ timers: { made: { every: "1h", command: ["true"] } } });
-  const made = kron(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir]);
-  assert.is(made.exitCode, 0, made.stderr);
+  const initialSync = kron(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir]);
+  assert.is(initialSync.exitCode, 0, initialSync.stderr);
   const elsewhere = { ...fixture, directory: scratchDirectory() };
   const run = start(elsewhere, { KRON_HOME: fixture.dataDir });
   await run.waitForStderr(ready);

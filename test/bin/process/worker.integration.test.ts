@@ -61,10 +61,10 @@ test("runs a module's tasks and drains active runs on SIGTERM", async () => {
   writeFileSync(join(directory, "go"), "");
   assert.equal(await worker.exited(), { exitCode: 0, signal: null });
   assert.match(worker.stderr, "Worker stopped");
-  const sent = (path: string): unknown => server.asked.find((request) => request.path === path)?.body;
+  const sent = (path: string): unknown => server.received.find((request) => request.path === path)?.body;
   assert.equal((sent("/v1/workers/register") as { tasks: unknown }).tasks, ["mail", "other"]);
   assert.is((sent("/v1/runs/complete") as { runs: { result: unknown }[] }).runs[0]?.result, false);
-  assert.is(server.asked[0]?.token, "Bearer secret");
+  assert.is(server.received[0]?.token, "Bearer secret");
   await server.close();
 });
 
@@ -72,9 +72,9 @@ test("each startup failure has a message and an exit code", () => {
   const directory = scratchDirectory();
   writeFileSync(join(directory, "empty.mjs"), "export const answer = 42;");
   const path = join(directory, "empty.mjs");
-  const alone = kron(["worker", "start", path, "--data-dir", directory]);
-  assert.is(alone.exitCode, 4);
-  assert.match(alone.stderr, "No server is running in");
+  const noServer = kron(["worker", "start", path, "--data-dir", directory]);
+  assert.is(noServer.exitCode, 4);
+  assert.match(noServer.stderr, "No server is running in");
   const empty = kron(["worker", "start", path, "--server", "127.0.0.1:1"]);
   assert.is(empty.exitCode, 1);
   assert.match(empty.stderr, "it exports no function");

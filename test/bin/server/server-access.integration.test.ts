@@ -16,7 +16,7 @@ const batch = new KronBatch();
 test.after(() => batch.end());
 
 const directory = scratchDirectory();
-const here = ["--data-dir", directory];
+const dataDirArgs = ["--data-dir", directory];
 let server: KronProcess;
 let port = 0;
 
@@ -30,18 +30,18 @@ async function statusOf(
 }
 
 /** Polls until a request returns this status. The server reloads its tokens once a second. */
-async function untilStatus(token: string, wanted: number): Promise<void> {
-  await until(async () => (await statusOf(token)) === wanted, `the status is ${wanted}`);
+async function untilStatus(token: string, expected: number): Promise<void> {
+  await until(async () => (await statusOf(token)) === expected, `the status is ${expected}`);
 }
 
 async function createToken(...args: string[]): Promise<string> {
-  const { stdout, stderr, exitCode } = await batch.run(["token", "create", ...args, ...here]);
+  const { stdout, stderr, exitCode } = await batch.run(["token", "create", ...args, ...dataDirArgs]);
   assert.is(exitCode, 0, stderr);
   return stdout.trim();
 }
 
 test("token changes take effect on a running server, and requests are audited", async () => {
-  server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", ...here]);
+  server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", ...dataDirArgs]);
   while (!/token: .*\n/.test(server.stdout)) await new Promise((resolve) => server.child.stdout.once("data", resolve));
   port = Number(/http:\/\/127\.0\.0\.1:(\d+)/.exec(server.stdout)?.[1]);
   const cluster = readFileSync(/token: (.*)\n/.exec(server.stdout)?.[1] ?? "", "utf8").trim();
@@ -56,7 +56,7 @@ test("token changes take effect on a running server, and requests are audited", 
   assert.is((await send(port, "GET", "/v1/timers", { token: operator })).text, "[]");
   assert.is(await statusOf(operator, "POST", "/v1/timers", timer), 200);
 
-  assert.is((await batch.run(["token", "revoke", "watcher", ...here])).exitCode, 0);
+  assert.is((await batch.run(["token", "revoke", "watcher", ...dataDirArgs])).exitCode, 0);
   await untilStatus(reader, 401);
   const path = join(directory, "kron.tokens.json");
   const good = readFileSync(path);
@@ -75,8 +75,11 @@ test("token changes take effect on a running server, and requests are audited", 
   server.child.kill("SIGTERM");
   assert.is((await server.exited()).exitCode, 0, server.stderr);
 
-  assert.match((await batch.run(["audit", "verify", ...here])).stdout, /^Audit chain verified: \d+ records OK\n$/);
-  const { stdout } = await batch.run(["audit", "query", ...here]);
+  assert.match(
+    (await batch.run(["audit", "verify", ...dataDirArgs])).stdout,
+    /^Audit chain verified: \d+ records OK\n$/,
+  );
+  const { stdout } = await batch.run(["audit", "query", ...dataDirArgs]);
   const records = stdout
     .trimEnd()
     .split("\n")

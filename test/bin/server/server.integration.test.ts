@@ -19,13 +19,15 @@ interface RunningServer {
 }
 
 /** Starts a server on a free port and resolves once it's listening. */
-async function serve(...more: string[]): Promise<RunningServer> {
-  return serveWith({}, ...more);
+async function serve(...extraArgs: string[]): Promise<RunningServer> {
+  return serveWith({}, ...extraArgs);
 }
 
-async function serveWith(env: Readonly<Record<string, string>>, ...more: string[]): Promise<RunningServer> {
+async function serveWith(env: Readonly<Record<string, string>>, ...extraArgs: string[]): Promise<RunningServer> {
   const dataDir = join(scratchDirectory(), ".kron");
-  const run = new KronProcess(["server", "start", "--data-dir", dataDir, "--http", "127.0.0.1:0", ...more], { env });
+  const run = new KronProcess(["server", "start", "--data-dir", dataDir, "--http", "127.0.0.1:0", ...extraArgs], {
+    env,
+  });
   const port = Number(await run.waitForStdout(/listening on https?:\/\/[\w.]+:(\d+)\n/));
   return { dataDir, run, port };
 }

@@ -107,10 +107,10 @@ test("supports @reboot and H", () => {
 });
 
 test("underlines the error in an invalid expression and exits with 2", () => {
-  const wrong = kron(["explain", "0 25 * * *"]);
-  assert.equal([wrong.exitCode, wrong.stdout], [2, ""]);
+  const invalid = kron(["explain", "0 25 * * *"]);
+  assert.equal([invalid.exitCode, invalid.stdout], [2, ""]);
   assert.is(
-    wrong.stderr,
+    invalid.stderr,
     text(
       "  0 25 * * *",
       "    ^^",

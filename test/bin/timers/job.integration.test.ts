@@ -58,9 +58,9 @@ test("timer list --state filters by state", () => {
     /^TIMER.*\nonce .*\npaused .*\n$/,
   );
   assert.is(kron(exampleArgs("timer", "list", "--state", "dead")).stdout, "(no timers in that state)\n");
-  const wrong = kron(exampleArgs("timer", "list", "--state", "payed"));
-  assert.equal([wrong.exitCode, wrong.stdout], [2, ""]);
-  assert.match(wrong.stderr, /^kron: Expected --state to be one of scheduled, .*, got "payed"\n$/);
+  const invalid = kron(exampleArgs("timer", "list", "--state", "payed"));
+  assert.equal([invalid.exitCode, invalid.stdout], [2, ""]);
+  assert.match(invalid.stderr, /^kron: Expected --state to be one of scheduled, .*, got "payed"\n$/);
 });
 
 test("timer list --json includes every field", () => {
@@ -138,9 +138,9 @@ test("timer history --since and --before accept instants and durations", () => {
   assert.is(count("--before", "2h"), 2);
   assert.is(count("--since", "2026-03-29T00:00Z", "--before", "2026-03-30T00:30:00.000Z"), 2);
   assert.is(count("--since", "2026-03-30T00:30:00Z"), 1);
-  const wrong = kron(exampleArgs("timer", "history", "nightly", "--since", "lately"));
-  assert.is(wrong.exitCode, 2);
-  assert.match(wrong.stderr, /Expected --since to be an instant/);
+  const invalid = kron(exampleArgs("timer", "history", "nightly", "--since", "lately"));
+  assert.is(invalid.exitCode, 2);
+  assert.match(invalid.stderr, /Expected --since to be an instant/);
   assert.is(kron(exampleArgs("timer", "history", "nightly", "--limit", "0")).exitCode, 2);
 });
 
@@ -151,8 +151,8 @@ test("timer next shows upcoming due times", () => {
   );
   assert.equal(kronJson(exampleArgs("timer", "next", "paused")).next, [], "a paused timer has no due times");
   assert.is((kronJson(exampleArgs("timer", "next", "nightly")).next as unknown[]).length, 10);
-  const nightly = (env: Record<string, string>, ...more: string[]): string => {
-    const args = ["timer", "next", "nightly", "-n", "1", "--data-dir", dataDir, "--now", exampleNow, ...more];
+  const nightly = (env: Record<string, string>, ...extraArgs: string[]): string => {
+    const args = ["timer", "next", "nightly", "-n", "1", "--data-dir", dataDir, "--now", exampleNow, ...extraArgs];
     return kron(args, env).stdout;
   };
   assert.is(nightly({ TZ: "America/New_York" }), "2026-03-30 20:30:00 EDT  in 22h 30m\n");
@@ -171,8 +171,11 @@ test("an unknown ID exits with 3 and suggests the closest match", () => {
     assert.equal([exitCode, stdout], [3, ""]);
     assert.is(stderr, text('kron: Timer "nighly" not found', 'hint: Did you mean "nightly"?'));
   }
-  const far = kron(exampleArgs("timer", "status", "\u001b[2J"));
-  assert.is(far.stderr, text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron timer list` to see all timer IDs"));
+  const noMatch = kron(exampleArgs("timer", "status", "\u001b[2J"));
+  assert.is(
+    noMatch.stderr,
+    text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron timer list` to see all timer IDs"),
+  );
 });
 
 test("a missing or empty directory exits with 3 and is left untouched", () => {
@@ -216,8 +219,8 @@ test("read-only commands don't change any contents, timestamps, or permissions",
   ];
   commands.push(["doctor"], ["journal", "verify"], ["journal", "dump"]);
   for (const args of commands) {
-    for (const more of [[], ["--json"]]) {
-      const { exitCode, stderr } = kron(exampleArgs(...args, ...more));
+    for (const extraArgs of [[], ["--json"]]) {
+      const { exitCode, stderr } = kron(exampleArgs(...args, ...extraArgs));
       assert.is(exitCode, 0, `${args.join(" ")}: ${stderr}`);
     }
   }

@@ -33,10 +33,10 @@ function timer(id: string): Record<string, unknown> {
 }
 
 test("pause and resume are durable and idempotent", () => {
-  const { runtime: seen, dataDir: given, ...paused } = json("timer", "pause", "quick");
+  const { runtime: runtimeInfo, dataDir: reportedDataDir, ...paused } = json("timer", "pause", "quick");
   assert.equal(paused, { version: 1, command: "timer pause", timerId: "quick", changed: true });
-  assert.is(given, dataDir);
-  const { state, pid, via } = seen as Record<string, unknown>;
+  assert.is(reportedDataDir, dataDir);
+  const { state, pid, via } = runtimeInfo as Record<string, unknown>;
   assert.equal([state, pid, via], ["running", runtime.child.pid, "socket"]);
   assert.is(timer("quick").state, "paused");
   const again = kron(["timer", "pause", "quick", ...at]);
@@ -78,13 +78,13 @@ test("--wait-timeout stops waiting without cancelling the run", () => {
 });
 
 test("--wait survives a runtime crash and restart", async () => {
-  const own = join(scratchDirectory(), "data");
-  const first = await startRuntime(own);
-  const waiting = new KronProcess(["enqueue", "nobody", "--id", "lonely", "--wait", "--data-dir", own]);
-  await until(() => kron(["timer", "status", "lonely", "--data-dir", own]).exitCode === 0, "the job exists");
+  const crashDir = join(scratchDirectory(), "data");
+  const first = await startRuntime(crashDir);
+  const waiting = new KronProcess(["enqueue", "nobody", "--id", "lonely", "--wait", "--data-dir", crashDir]);
+  await until(() => kron(["timer", "status", "lonely", "--data-dir", crashDir]).exitCode === 0, "the job exists");
   await first.kill();
-  const second = await startRuntime(own);
-  assert.is(kronJson(["timer", "cancel", "lonely", "--data-dir", own]).changed, true);
+  const second = await startRuntime(crashDir);
+  assert.is(kronJson(["timer", "cancel", "lonely", "--data-dir", crashDir]).changed, true);
   assert.is((await waiting.exited()).exitCode, 1);
   assert.is(waiting.stdout, "lonely: CANCELLED (the timer was cancelled)\n");
   await second.kill();
@@ -133,9 +133,12 @@ test("enqueue stores only the given job options and leaves the rest to the task"
 test("task list shows each task's processes, and enqueue warns if there are none", async () => {
   const enqueued = kron(["enqueue", "duoble", "4", ...at]);
   assert.is(enqueued.exitCode, 0);
-  const why = 'no process handles task "duoble"';
-  assert.is(enqueued.stderr, `note: the run can't start yet: ${why}. Did you mean "double"?\n`);
-  assert.equal([json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy], [why, null]);
+  const delayReason = 'no process handles task "duoble"';
+  assert.is(enqueued.stderr, `note: the run can't start yet: ${delayReason}. Did you mean "double"?\n`);
+  assert.equal(
+    [json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy],
+    [delayReason, null],
+  );
   const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];
   await until(
     () => tasks().some(({ task, waitingCount }) => task === "duoble" && waitingCount === 2),
@@ -160,9 +163,12 @@ test("task list shows each task's processes, and enqueue warns if there are none
     () => /^state: +orphaned \(no running process has registered its task\)$/m.test(status()),
     "the timer is orphaned",
   );
-  assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run can't start yet: ${why}. Did you`);
-  assert.is(json("timer", "trigger", "later").delayedBy, why);
-  assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${why}$`, "m"));
+  assert.match(
+    kron(["timer", "trigger", "later", ...at]).stderr,
+    `note: the run can't start yet: ${delayReason}. Did you`,
+  );
+  assert.is(json("timer", "trigger", "later").delayedBy, delayReason);
+  assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${delayReason}$`, "m"));
   kron(["timer", "cancel", "later", ...at]);
 });
 

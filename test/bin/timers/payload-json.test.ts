@@ -7,8 +7,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("JSON payload encoding");
 
-const throughJson = (value: unknown): unknown =>
-  decodePayloadJson(JSON.parse(JSON.stringify(encodePayloadJson(value))));
+const roundTrip = (value: unknown): unknown => decodePayloadJson(JSON.parse(JSON.stringify(encodePayloadJson(value))));
 
 const key = fc.oneof(fc.constantFrom("$int64", "$bytes", "$object", "a"), fc.string());
 const payloads = fc.letrec<{ value: unknown }>((tie) => ({
@@ -28,7 +27,7 @@ const payloads = fc.letrec<{ value: unknown }>((tie) => ({
 test("any payload survives a JSON round trip", () => {
   fc.assert(
     fc.property(payloads, (payload) => {
-      assert.ok(isEqualPayload(throughJson(payload), payload));
+      assert.ok(isEqualPayload(roundTrip(payload), payload));
     }),
     { numRuns: 1_000 },
   );
@@ -44,7 +43,7 @@ test("tags values that JSON can't represent and wraps objects that look like tag
 });
 
 test("rejects a tag with invalid content", () => {
-  for (const wrong of [
+  for (const invalid of [
     { $int64: 5 },
     { $int64: "five" },
     { $int64: "1".repeat(30) },
@@ -57,10 +56,10 @@ test("rejects a tag with invalid content", () => {
     { deep: [{ $int64: "" }] },
   ]) {
     try {
-      decodePayloadJson(wrong);
-      assert.unreachable(JSON.stringify(wrong));
+      decodePayloadJson(invalid);
+      assert.unreachable(JSON.stringify(invalid));
     } catch (error) {
-      assert.ok(isKronError(error, "KRON_PAYLOAD_INVALID"), JSON.stringify(wrong));
+      assert.ok(isKronError(error, "KRON_PAYLOAD_INVALID"), JSON.stringify(invalid));
     }
   }
 });

@@ -7,10 +7,10 @@ import * as assert from "uvu/assert";
 import { createLogRenderer } from "../../../bin/commands/process/app-logs.ts";
 import { Output } from "../../../bin/format/output.ts";
 import { TerminalSanitizer } from "../../../bin/format/printable.ts";
-import { encodeMark, type RunLogMark } from "../../../src/logs/run-log-format.ts";
+import { encodeMarker, type RunLogMarker } from "../../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../../src/logs/run-log-paths.ts";
 import { until } from "../../support/deadline.ts";
-import { freshDirectory, make, nextRun, removeDirectories } from "../../support/runtimes.ts";
+import { createKron, freshDirectory, nextRun, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { exampleDirectory, kron, programPath } from "../command-line.ts";
 import { plainOutput } from "../plain-output.ts";
@@ -23,7 +23,7 @@ test.after(removeDirectories);
 /** Creates a data directory in which `command` has run twice. Run IDs are oldest first. */
 async function commandDirectory(command: string): Promise<{ dataDir: string; runIds: string[] }> {
   const dataDir = freshDirectory();
-  const runtime = make({ dataDir });
+  const runtime = createKron({ dataDir });
   await runtime.start();
   await runtime.schedule("Sends:mail", { every: "1h", command, shell: true });
   for (let run = 0; run < 2; run += 1) {
@@ -81,8 +81,8 @@ test("handles a timer with no output, an unknown timer, and an unknown run", asy
   const run = kron(["run", "logs", "fixed", "--run", "run_0000000001", "--data-dir", dataDir]);
   assert.is(run.exitCode, 3);
   assert.match(run.stderr, /No output found for run_0000000001/);
-  const wrong = kron(["run", "logs", "fixed", "--run", "../../x", "--data-dir", dataDir]);
-  assert.is(wrong.exitCode, 2);
+  const invalid = kron(["run", "logs", "fixed", "--run", "../../x", "--data-dir", dataDir]);
+  assert.is(invalid.exitCode, 2);
   assert.is(kron(["run", "logs", "fixed", "--data-dir", join(dataDir, "nowhere")]).exitCode, 3);
 });
 
@@ -105,7 +105,7 @@ test("still shows a removed timer's output", async () => {
 test("-f follows every attempt until the run finishes", async () => {
   const dataDir = freshDirectory();
   const gate = join(dataDir, "..", "gate");
-  const runtime = make({ dataDir });
+  const runtime = createKron({ dataDir });
   await runtime.start();
   const text = `echo "begun $KRON_ATTEMPT"; while [ ! -e "${gate}" ]; do sleep 0.05; done; echo over; exit $((2 - KRON_ATTEMPT))`;
   await runtime.schedule("t", { after: "1h", command: text, shell: true, retry: { base: 1 } });
@@ -178,7 +178,7 @@ class TextOutput extends Output {
   }
 }
 
-const marks: readonly RunLogMark[] = [
+const marks: readonly RunLogMarker[] = [
   { kind: "attempt", attempt: 1, atMs: 1 },
   { kind: "truncated", maxBytes: 9 },
   { kind: "lost", bytes: 7 },
@@ -233,8 +233,8 @@ test("shows a placeholder for a marker's out-of-range time", async () => {
   const dataDir = await exampleDirectory();
   const path = runLogPath(dataDir, "strange", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(path, encodeMark({ kind: "attempt", attempt: 1, atMs: Number.MAX_SAFE_INTEGER }));
-  appendFileSync(path, encodeMark({ kind: "truncated", maxBytes: 9 }));
+  writeFileSync(path, encodeMarker({ kind: "attempt", attempt: 1, atMs: Number.MAX_SAFE_INTEGER }));
+  appendFileSync(path, encodeMarker({ kind: "truncated", maxBytes: 9 }));
   const { exitCode, stderr } = kron(["run", "logs", "strange", "--data-dir", dataDir]);
   assert.is(exitCode, 0);
   assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output truncated at 9 bytes\n");

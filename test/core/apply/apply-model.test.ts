@@ -76,7 +76,7 @@ class Model {
     });
     const isRejected = applied.outcomes.every((outcome) => outcome.kind === "refused");
     if (isRejected && applied.outcomes.length > 0) this.#expectUnchanged(before);
-    if (entry.length === 2) this.#expectDueTimesGrow(entry[1] as LogRecord, dueTimes);
+    if (entry.length === 2) this.#expectMonotonicDueTimes(entry[1] as LogRecord, dueTimes);
     assert.equal(
       Array.from(state.runs.values(), ({ id }) => id).sort(byNumber),
       this.#liveRuns(),
@@ -103,7 +103,7 @@ class Model {
     return dueTimes;
   }
 
-  #expectDueTimesGrow(record: LogRecord, dueTimes: ReadonlyMap<number, number>): void {
+  #expectMonotonicDueTimes(record: LogRecord, dueTimes: ReadonlyMap<number, number>): void {
     // These records may legitimately move a due time backward.
     if (
       record[0] === Kind.TIMER_CREATED ||
@@ -156,9 +156,9 @@ class Model {
     const { timers, definitions } = this.state;
     const latest = this.#consumed.get(timerIndex) ?? 0;
     const number = timers.definition.get(timerIndex);
-    const repeats = number !== 0 && !isOneShot(definitions.get(number));
+    const isRecurring = number !== 0 && !isOneShot(definitions.get(number));
     // A later record in the same entry may have changed the definition, so the check only applies to single-record entries.
-    const isNew = repeats ? firstMs > latest : firstMs !== latest;
+    const isNew = isRecurring ? firstMs > latest : firstMs !== latest;
     this.#expect(isNew || !this.#isSingleRecordEntry, `occurrence ${firstMs} comes after ${latest}`);
     this.#consumed.set(timerIndex, Math.max(latest, lastMs));
   }
@@ -236,7 +236,7 @@ test("the random logs cover every common run record and rejection code", () => {
   for (const numbers of draws) {
     const model = new Model({ maxRetired: 1, maxTimers: 3 });
     model.prelude(new Draw(numbers[0] ?? []));
-    for (const each of numbers) model.step(new Draw(each), false);
+    for (const stepNumbers of numbers) model.step(new Draw(stepNumbers), false);
     const state = new State(model.limits);
     model.log.forEach((entry, index) => {
       apply(state, index + 1, 0, entry).outcomes.forEach((outcome, at) => {

@@ -95,8 +95,8 @@ test("limits running attempts only by concurrency when overlap is allowed", () =
   lab.succeed(first);
   lab.run([Kind.RUN_STARTED, third.id, 1]);
   assert.is(fourth.state, "waiting");
-  const free = lab.create("free", definitionOf({ overlap: "allow" }), 11_000);
-  for (let i = 11; i < 20; i++) lab.due(free, i * 1_000, (i + 1) * 1_000);
+  const unlimited = lab.create("free", definitionOf({ overlap: "allow" }), 11_000);
+  for (let i = 11; i < 20; i++) lab.due(unlimited, i * 1_000, (i + 1) * 1_000);
   assert.is(lab.state.runningCount, 11);
 });
 

@@ -15,7 +15,12 @@ function createRecord(id: string, definition: TimerDefinition, nextAtMs: number)
   return [Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, null];
 }
 
-function change(timer: number, definition: TimerDefinition, nextAtMs: number, payload: unknown = null): LogRecord {
+function updateRecord(
+  timer: number,
+  definition: TimerDefinition,
+  nextAtMs: number,
+  payload: unknown = null,
+): LogRecord {
   return [Kind.TIMER_UPDATED, timer, encodeDefinition(definition), 7, nextAtMs, payload];
 }
 
@@ -47,11 +52,15 @@ test("rejects a schedule change or cancellation until the due occurrence has an 
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.atMs = 11_000;
   const every2s = definitionOf({ schedule: { kind: "every", everyMs: 2_000 } });
-  lab.rejected(change(timer, every2s, 13_000), "KRON_CONFLICT");
+  lab.rejected(updateRecord(timer, every2s, 13_000), "KRON_CONFLICT");
   lab.rejected([Kind.TIMER_CANCELLED, timer], "KRON_CONFLICT");
-  assert.is(lab.do(change(timer, definitionOf({ retry: noRetry }), -1)).kind, "timer", "the due time is unchanged");
+  assert.is(
+    lab.do(updateRecord(timer, definitionOf({ retry: noRetry }), -1)).kind,
+    "timer",
+    "the due time is unchanged",
+  );
   lab.do([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "updated"]);
-  assert.is(lab.do(change(timer, every2s, 13_000)).kind, "timer");
+  assert.is(lab.do(updateRecord(timer, every2s, 13_000)).kind, "timer");
   assert.is(lab.do([Kind.TIMER_CANCELLED, timer]).kind, "timer");
 });
 
@@ -111,7 +120,7 @@ test("an interval timer with no due time and no live run is due one period from 
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 0);
   assert.is(lab.nextAtMs("a"), 11_000);
-  lab.do(change(timer, definitionOf({ schedule: { kind: "every", everyMs: 5_000 } }), 0));
+  lab.do(updateRecord(timer, definitionOf({ schedule: { kind: "every", everyMs: 5_000 } }), 0));
   assert.is(lab.nextAtMs("a"), 15_000);
   lab.do([Kind.RUN_MISSED, timer, 15_000, 15_000, 1, 0, "late"]);
   assert.is(lab.nextAtMs("a"), 20_000);
@@ -138,7 +147,7 @@ test("TIMER_UPDATED with -1 changes the definition and payload, but not the due 
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000, "old");
   lab.do([Kind.TIMER_PAUSED, timer]);
-  lab.do(change(timer, definitionOf({ retry: noRetry }), -1, "new"));
+  lab.do(updateRecord(timer, definitionOf({ retry: noRetry }), -1, "new"));
   const timerIndex = lab.timerIndex("a");
   assert.is(lab.nextAtMs("a"), 11_000);
   assert.is(lab.state.timers.anchorMs.get(timerIndex), 0);
@@ -146,7 +155,7 @@ test("TIMER_UPDATED with -1 changes the definition and payload, but not the due 
   assert.is(lab.state.timers.payload(timerIndex), "new");
   assert.is(lab.state.definitions.get(lab.state.timers.definition.get(timerIndex)).retry.maxAttempts, 1);
   assert.is(lab.state.definitions.size, 1);
-  lab.do(change(timer, definitionOf({ retry: noRetry }), -1));
+  lab.do(updateRecord(timer, definitionOf({ retry: noRetry }), -1));
   assert.is(lab.state.timers.payload(timerIndex), undefined);
 });
 
@@ -155,13 +164,13 @@ test("TIMER_UPDATED with a due time reactivates a finished job but doesn't resum
   const once = lab.create("once", onceOf(), 10_000);
   lab.succeed(lab.due(once, 10_000, 0));
   assert.is(lab.status("once"), Status.COMPLETED);
-  lab.do(change(once, onceOf(), 20_000));
+  lab.do(updateRecord(once, onceOf(), 20_000));
   assert.is(lab.status("once"), Status.ACTIVE);
   assert.is(lab.state.retired.size, 0);
   assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("once")), 7);
   const paused = lab.create("paused", definitionOf(), 11_000);
   lab.do([Kind.TIMER_PAUSED, paused]);
-  lab.do(change(paused, definitionOf(), 15_000));
+  lab.do(updateRecord(paused, definitionOf(), 15_000));
   assert.is(lab.status("paused"), Status.PAUSED);
   assert.is(lab.nextAtMs("paused"), 15_000);
 });
@@ -170,14 +179,14 @@ test("TIMER_UPDATED can't move a recurring timer back to a consumed occurrence",
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.succeed(lab.due(timer, 11_000, 12_000));
-  lab.rejected(change(timer, cronOf("* * * * *"), 11_000), "KRON_CONFLICT");
+  lab.rejected(updateRecord(timer, cronOf("* * * * *"), 11_000), "KRON_CONFLICT");
   assert.is(lab.state.definitions.size, 1);
-  lab.do(change(timer, cronOf("* * * * *"), 11_001));
+  lab.do(updateRecord(timer, cronOf("* * * * *"), 11_001));
   const once = lab.create("once", onceOf(), 10_000);
   lab.succeed(lab.due(once, 10_000, 0));
-  lab.rejected(change(once, onceOf(), 0), "KRON_OPTION_INVALID");
+  lab.rejected(updateRecord(once, onceOf(), 0), "KRON_OPTION_INVALID");
   // For a one-time timer, an earlier time is a new occurrence. The misfire policy decides whether it's too late.
-  lab.do(change(once, onceOf(), 9_000));
+  lab.do(updateRecord(once, onceOf(), 9_000));
   assert.is(lab.nextAtMs("once"), 9_000);
 });
 
@@ -186,23 +195,23 @@ test("TIMER_UPDATED to a one-time occurrence that already ran completes the time
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.succeed(lab.due(timer, 11_000, 12_000));
   lab.do([Kind.TIMER_PAUSED, timer]);
-  lab.do(change(timer, onceOf(), 11_000));
+  lab.do(updateRecord(timer, onceOf(), 11_000));
   assert.is(lab.status("a"), Status.COMPLETED);
   assert.is(lab.nextAtMs("a"), 0);
   assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("a")), 7);
   assert.equal([...lab.state.retired.keys()], [lab.timerIndex("a")]);
   const dead = lab.create("dead", onceOf({ retry: noRetry }), 10_000);
   lab.fail(lab.due(dead, 10_000, 0), 0);
-  lab.do(change(dead, onceOf(), 10_000));
+  lab.do(updateRecord(dead, onceOf(), 10_000));
   assert.is(lab.status("dead"), Status.DEAD, "the final status is unchanged");
 });
 
 test("TIMER_UPDATED can keep the due time only if the schedule is unchanged", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
-  lab.rejected(change(timer, definitionOf(), -1), "KRON_CONFLICT");
+  lab.rejected(updateRecord(timer, definitionOf(), -1), "KRON_CONFLICT");
   assert.is(lab.state.definitions.size, 1);
-  lab.do(change(timer, definitionOf(), 12_000));
+  lab.do(updateRecord(timer, definitionOf(), 12_000));
   assert.is(lab.nextAtMs("a"), 12_000);
 });
 
@@ -210,7 +219,7 @@ test("a timer switched to a fixed delay during a manual run is due again once th
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const run = lab.run([Kind.RUN_TRIGGERED, timer, 1, null]);
-  lab.do(change(timer, definitionOf({ overlap: "delay" }), 0));
+  lab.do(updateRecord(timer, definitionOf({ overlap: "delay" }), 0));
   assert.is(lab.nextAtMs("a"), 0);
   lab.succeed(run);
   assert.is(lab.nextAtMs("a"), 11_000);
@@ -238,7 +247,7 @@ test("a cancelled timer rejects cancellations, updates, and new runs", () => {
   assert.is(lab.nextAtMs("a"), 0);
   assert.ok(lab.state.retired.has(lab.timerIndex("a")));
   lab.rejected([Kind.TIMER_CANCELLED, timer], "KRON_TIMER_STATE");
-  lab.rejected(change(timer, definitionOf(), 12_000), "KRON_TIMER_STATE");
+  lab.rejected(updateRecord(timer, definitionOf(), 12_000), "KRON_TIMER_STATE");
   lab.rejected([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_TIMER_STATE");
   lab.rejected([Kind.RUN_TRIGGERED, timer, 1, null], "KRON_TIMER_STATE");
   lab.rejected([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "late"], "KRON_CONFLICT");
@@ -325,9 +334,9 @@ test("evicting a timer keeps its history and invalidates its reference", () => {
   assert.is(lab.state.timers.indexOf("a"), undefined);
   assert.is(lab.history("a").length, 1);
   lab.rejected([Kind.TIMER_CANCELLED, timers[0] as number], "KRON_TIMER_NOT_FOUND");
-  const again = lab.create("d", onceOf(), 20_000);
+  const reused = lab.create("d", onceOf(), 20_000);
   assert.is(lab.timerIndex("d"), timerIndex);
-  assert.is.not(again, timers[0]);
+  assert.is.not(reused, timers[0]);
   assert.is(lab.state.timers.lastScheduledAtMs.get(timerIndex), 0);
   for (const record of [
     [Kind.TIMER_PAUSED, timers[0]],

@@ -66,16 +66,19 @@ test("an attached app can run callbacks, isn't counted as a worker, and is remov
   const local = lab.create("b", definitionOf(), 10_000);
   const command = lab.create("c", definitionOf({ target: commandTarget }), 10_000);
   for (const id of ["␟one", "␟other"]) lab.do([Kind.WORKER_REGISTERED, id, [], 10_000]);
-  const [one = 0, other = 0] = ["␟one", "␟other"].map((id) => workers.withId(id)?.number);
+  const [firstApp = 0, other = 0] = ["␟one", "␟other"].map((id) => workers.withId(id)?.number);
   assert.match(lab.rejected([Kind.RUN_TRIGGERED, local, 1, null, worker], "KRON_CONFLICT"), /workers can't execute/);
-  assert.match(lab.rejected([Kind.RUN_TRIGGERED, command, 1, null, one], "KRON_CONFLICT"), /workers can't execute/);
-  const run = lab.run([Kind.RUN_TRIGGERED, local, 1, null, one]);
-  assert.equal([run.worker, workers.aliveCount, workers.runningCount], [one, 1, 0]);
-  for (const number of [one, other]) lab.do([Kind.WORKER_LOST, number]);
-  assert.equal([workers.get(one)?.isLost, workers.get(other), workers.aliveCount], [true, undefined, 1]);
+  assert.match(
+    lab.rejected([Kind.RUN_TRIGGERED, command, 1, null, firstApp], "KRON_CONFLICT"),
+    /workers can't execute/,
+  );
+  const run = lab.run([Kind.RUN_TRIGGERED, local, 1, null, firstApp]);
+  assert.equal([run.worker, workers.aliveCount, workers.runningCount], [firstApp, 1, 0]);
+  for (const number of [firstApp, other]) lab.do([Kind.WORKER_LOST, number]);
+  assert.equal([workers.get(firstApp)?.isLost, workers.get(other), workers.aliveCount], [true, undefined, 1]);
   const idle = lab.create("d", definitionOf(), 10_000);
-  for (const gone of [one, other])
-    assert.match(lab.rejected([Kind.RUN_TRIGGERED, idle, 1, null, gone], "KRON_CONFLICT"), /unknown or was lost/);
+  for (const lostApp of [firstApp, other])
+    assert.match(lab.rejected([Kind.RUN_TRIGGERED, idle, 1, null, lostApp], "KRON_CONFLICT"), /unknown or was lost/);
   lab.succeed(run);
   assert.is(lab.history("b")[0]?.detail, undefined);
 });
@@ -137,7 +140,7 @@ test("RUN_LEASE_EXPIRED counts as a failure and records the attempt's worker", (
   lab.run([Kind.RUN_LEASE_EXPIRED, run.id, run.token, 5, 12_000, 0, boom]);
   assert.equal([run.state, run.retryAtMs], ["retrying", 12_000]);
   assert.equal(
-    run.failures?.map(({ outcome, worker: had }) => [outcome, had]),
+    run.failures?.map(({ outcome, worker: workerId }) => [outcome, workerId]),
     [["LOST", "w"]],
   );
   lab.run([Kind.RUN_CLAIMED, run.id, 2, worker]);
@@ -237,10 +240,10 @@ test("a duplicate request is rejected with its original result and changes nothi
     [Kind.RUN_TRIGGERED, timer, 0, null],
     [Kind.TIMER_RESUMED, timer],
   );
-  const [, refused, after] = again.outcomes;
-  assert.ok(refused?.kind === "refused");
+  const [, rejection, after] = again.outcomes;
+  assert.ok(rejection?.kind === "refused");
   // One run ID and token pair, even though two records referred to that run.
-  assert.equal(refused.originalRuns, [4, 5]);
+  assert.equal(rejection.originalRuns, [4, 5]);
   assert.is(after?.kind, "timer");
   assert.is(lab.state.runs.size, 1);
 });

@@ -65,10 +65,13 @@ test("an entry with a corrupt definition changes nothing", () => {
 test("throws on an unknown record kind", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const nothing = { outcomes: [], slots: [], runs: [], retired: [], forgotten: [] };
+  const emptyResult = { outcomes: [], slots: [], runs: [], retired: [], forgotten: [] };
   assert.throws(() => lab.do([99] as unknown as LogRecord), /Unexpected value 99/);
-  assert.throws(() => applyRun(lab.state, 5, [99] as unknown as RunRecord, nothing), /Unexpected value 99/);
-  assert.throws(() => applyTimer(lab.state, 5, [99, timer] as unknown as TimerRecord, nothing), /Unexpected value 99/);
+  assert.throws(() => applyRun(lab.state, 5, [99] as unknown as RunRecord, emptyResult), /Unexpected value 99/);
+  assert.throws(
+    () => applyTimer(lab.state, 5, [99, timer] as unknown as TimerRecord, emptyResult),
+    /Unexpected value 99/,
+  );
 });
 
 test("tracks the latest runtime and whether it stopped cleanly", () => {

@@ -36,10 +36,10 @@ function scene(): Fixture {
 }
 
 /** Corrupts a valid state and asserts that `checkState` reports a problem matching `message`. */
-function assertDetects(message: RegExp, damage: (scene: Fixture) => unknown): void {
+function assertDetects(message: RegExp, corrupt: (scene: Fixture) => unknown): void {
   const fixture = scene();
   assert.equal(checkState(fixture.state), []);
-  damage(fixture);
+  corrupt(fixture);
   const problems = checkState(fixture.state);
   assert.ok(
     problems.some((problem) => message.test(problem)),

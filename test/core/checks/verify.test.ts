@@ -84,7 +84,7 @@ test("reports no problems for a healthy log, and tallies its records", () => {
   lab.entry([Kind.RUN_TRIGGERED, 1, 0, null], [Kind.RUN_CANCELLED, 14, "requested", 0]);
   lab.entry([Kind.RUN_CANCELLED, 14, "requested", 0], [Kind.CLOCK_STEPPED, 5], [Kind.RUNTIME_STARTED, "b"]);
   assert.equal(lab.codes(), []);
-  const { runs, timers, refused: rejected, records, startCount, crashCount } = lab.verifier;
+  const { runs, timers, rejected, records, startCount, crashCount } = lab.verifier;
   assert.equal(runs.tally, {
     scheduled: 1,
     manual: 2,
@@ -112,8 +112,8 @@ test("reports skipped and off-schedule occurrences", () => {
     timerId: "a",
     message: "The schedule's next due time is 1970-01-01T00:02:00.000Z, but the record has 1970-01-01T00:03:00.000Z",
   });
-  const endedEarly = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 0, 0, 0]);
-  assert.equal(endedEarly.codes(), ["occurrence-missing"]);
+  const exhaustedEarly = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 0, 0, 0]);
+  assert.equal(exhaustedEarly.codes(), ["occurrence-missing"]);
   const extra = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, minuteMs + 1, 0, 0]);
   assert.equal(extra.codes(), ["occurrence-off-schedule"]);
   const beyond = new Lab().create("a", cronOf("0 0 1 1 * 2"), 0).entry();
@@ -146,12 +146,12 @@ test("reports a change that drops a due occurrence, unless the same entry accoun
   const updated: LogRecord = [Kind.TIMER_UPDATED, 0, 1, 5 * minuteMs, 6 * minuteMs, null];
   const { lab, findings, timers } = createDetachedVerifiers();
   const created: LogRecord = [Kind.TIMER_CREATED, "a", everyMinute, 0, 2 * minuteMs, null];
-  const onTimer = { kind: "timer", timerIndex: lab.timerIndex("a") } as const;
+  const timerOutcome = { kind: "timer", timerIndex: lab.timerIndex("a") } as const;
   const changes: LogRecord[] = [updated, [Kind.TIMER_CANCELLED, 0]];
   for (const change of changes) {
     for (const atMs of [2 * minuteMs, 2 * minuteMs - 1]) {
-      timers.onRecord(1, 0, created, onTimer);
-      timers.onRecord(2, atMs, change, onTimer);
+      timers.onRecord(1, 0, created, timerOutcome);
+      timers.onRecord(2, atMs, change, timerOutcome);
     }
   }
   assert.equal(codesOf(findings), ["occurrence-dropped", "occurrence-dropped"]);
@@ -247,7 +247,7 @@ test("verifies a log whose first entries are missing", () => {
   const lab = new Lab();
   lab.verifier.verify(17, 0, [5, [Kind.TIMER_PAUSED, 3]]);
   assert.equal(lab.codes(), []);
-  assert.equal([...lab.verifier.refused], [["TIMER_PAUSED", 1]]);
+  assert.equal([...lab.verifier.rejected], [["TIMER_PAUSED", 1]]);
 });
 
 test("allows a released attempt to restart after maxAttempts is lowered", () => {
@@ -256,10 +256,10 @@ test("allows a released attempt to restart after maxAttempts is lowered", () => 
   const lab = new Lab().entry([Kind.WORKER_REGISTERED, "w", ["mail"], 1_000]).create("a", once, minuteMs, minuteMs);
   lab.entry([Kind.RUN_DUE, 0, minuteMs, 0, 0, 0], [Kind.RUN_CLAIMED, 0, 1, 1]);
   lab.entry([Kind.RUN_FAILED, 3, 4, 500, hourMs, 0, boom], [Kind.RUN_CLAIMED, 3, 2, 1]);
-  const fewer = encodeDefinition({ ...once, retry: { ...defaultRetry, maxAttempts: 1 } });
-  lab.entry([Kind.TIMER_UPDATED, 0, fewer, 0, -1, null], [Kind.RUN_RELEASED, 3, 6]);
+  const loweredLimit = encodeDefinition({ ...once, retry: { ...defaultRetry, maxAttempts: 1 } });
+  lab.entry([Kind.TIMER_UPDATED, 0, loweredLimit, 0, -1, null], [Kind.RUN_RELEASED, 3, 6]);
   lab.entry([Kind.RUN_CLAIMED, 3, 2, 1], [Kind.RUN_SUCCEEDED, 3, 9, 500, 0, null, null]);
-  assert.equal([...lab.verifier.refused], []);
+  assert.equal([...lab.verifier.rejected], []);
   assert.equal(lab.codes(), []);
 });
 
@@ -291,11 +291,11 @@ test("reports out-of-order attempts, excess attempts, and non-increasing fencing
   runs.verify(3, due, run);
   runs.verify(4, due, run);
   assert.equal(codesOf(findings).slice(2), ["token-not-increasing", "token-not-increasing"]);
-  const many = { ...run, attempt: defaultRetry.maxAttempts + 1, token: run.token + 1 };
-  runs.verify(5, [Kind.RUN_STARTED, run.id, many.attempt], many);
+  const overLimit = { ...run, attempt: defaultRetry.maxAttempts + 1, token: run.token + 1 };
+  runs.verify(5, [Kind.RUN_STARTED, run.id, overLimit.attempt], overLimit);
   assert.equal(codesOf(findings).slice(4), ["attempt-out-of-order", "attempts-exceeded"]);
-  runs.verify(6, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], many);
-  runs.verify(7, [Kind.RUN_STARTED, run.id, many.attempt], { ...many, token: many.token + 1 });
+  runs.verify(6, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], overLimit);
+  runs.verify(7, [Kind.RUN_STARTED, run.id, overLimit.attempt], { ...overLimit, token: overLimit.token + 1 });
   assert.equal(codesOf(findings).slice(6), ["attempt-out-of-order", "attempt-out-of-order", "attempts-exceeded"]);
 });
 
@@ -357,7 +357,7 @@ test("caps the findings it stores, but counts them all", () => {
 });
 
 test("the verifier agrees with the state for any log", () => {
-  const scheduleFaults = new Set([
+  const scheduleProblemCodes = new Set([
     ...["occurrence-missing", "occurrence-off-schedule", "occurrence-dropped", "wrong-count", "timer-stuck"],
   ]);
   const numbers = fc.array(fc.nat(1_000_000), { minLength: 50, maxLength: 400 });
@@ -378,8 +378,8 @@ test("the verifier agrees with the state for any log", () => {
         step(hostile ? generator.hostile(draw) : generator.plausible(draw));
       }
       lab.verifier.finish();
-      const others = lab.verifier.findings.problems.filter(({ code }) => !scheduleFaults.has(code));
-      assert.equal(others, []);
+      const unexpected = lab.verifier.findings.problems.filter(({ code }) => !scheduleProblemCodes.has(code));
+      assert.equal(unexpected, []);
     }),
     { numRuns: 300 },
   );

@@ -166,7 +166,7 @@ test("definitionKey() is equal exactly when definitions are equal", () => {
 test("decodeDefinition() rejects malformed data", () => {
   const good = encodeDefinition({ ...plain, schedule: cron }) as unknown[];
   const withField = (index: number, value: unknown): unknown[] => good.map((old, at) => (at === index ? value : old));
-  const wrong: readonly unknown[] = [
+  const malformed: readonly unknown[] = [
     null,
     undefined,
     {},
@@ -208,7 +208,7 @@ test("decodeDefinition() rejects malformed data", () => {
     withField(11, [0, 2]),
     withField(12, undefined),
   ];
-  for (const value of wrong)
+  for (const value of malformed)
     assert.throws(
       () => decodeDefinition(value),
       (error: unknown) => isKronError(error, "KRON_JOURNAL_CORRUPT"),
@@ -237,8 +237,8 @@ test("round-trips a history policy with any combination of fields", () => {
 
 test("round-trips maxInterruptions for any target", () => {
   const retry = { ...defaultRetry, maxInterruptions: 0 };
-  for (const more of [{}, { target: { kind: "task", task: "mail" } as const }, { history: { count: 5 } }]) {
-    const definition: TimerDefinition = { ...plain, ...more, retry };
+  for (const overrides of [{}, { target: { kind: "task", task: "mail" } as const }, { history: { count: 5 } }]) {
+    const definition: TimerDefinition = { ...plain, ...overrides, retry };
     assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
   }
 });
@@ -249,8 +249,8 @@ test("round-trips which options are inherited from the task", () => {
     const definition: TimerDefinition = { ...plain, target, retry, timeoutMs: 5, graceMs: 6, inheritedOptions: 7 };
     assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
     assert.not.equal(definitionKey(definition), definitionKey({ ...definition, inheritedOptions: 3 }));
-    const { retry: own, timeoutMs, graceMs } = ownDefinition(definition);
-    assert.equal([own, timeoutMs, graceMs], [defaultRetry, 0, 0]);
+    const { retry: ownRetry, timeoutMs, graceMs } = ownDefinition(definition);
+    assert.equal([ownRetry, timeoutMs, graceMs], [defaultRetry, 0, 0]);
     assert.equal(ownDefinition({ ...definition, inheritedOptions: 2 }), {
       ...definition,
       inheritedOptions: 2,

@@ -29,9 +29,9 @@ test("a logged error round-trips unchanged", () => {
   assert.ok(plain instanceof Error && !(plain instanceof KronError));
   assert.equal(toLoggedError(plain), ["TypeError", "bad", "TypeError: bad\n    at x", "E_BAD"]);
   assert.equal(toLoggedError(fromLoggedError(["Error", "x", null, null])), ["Error", "x", null, null]);
-  const own = fromLoggedError(["KronError", "late", null, "KRON_RUN_TIMEOUT"]);
-  assert.ok(own instanceof KronError && own.code === "KRON_RUN_TIMEOUT");
-  assert.equal(toLoggedError(own), ["KronError", "late", null, "KRON_RUN_TIMEOUT"]);
+  const kronError = fromLoggedError(["KronError", "late", null, "KRON_RUN_TIMEOUT"]);
+  assert.ok(kronError instanceof KronError && kronError.code === "KRON_RUN_TIMEOUT");
+  assert.equal(toLoggedError(kronError), ["KronError", "late", null, "KRON_RUN_TIMEOUT"]);
   for (const code of ["KRON_CONFLICT", "E_BAD", null]) {
     const detailed = ["Error", "x", "stack", code, { exitCode: 1 }] as const;
     assert.equal(toLoggedError(fromLoggedError(detailed)), detailed);
@@ -44,11 +44,14 @@ test("appends the cause to the message if it's an Error", () => {
 });
 
 test("appends an AggregateError's errors to the message, even when it's the cause", () => {
-  const refused = [new Error("connect ECONNREFUSED ::1:80"), new Error("connect ECONNREFUSED 127.0.0.1:80")];
-  const both = "connect ECONNREFUSED ::1:80; connect ECONNREFUSED 127.0.0.1:80";
-  const cause = new AggregateError(refused);
-  assert.is(toLoggedError(new TypeError("fetch failed", { cause }))[1], `fetch failed (cause: ${both})`);
-  assert.is(toLoggedError(new AggregateError([refused[0], 7], "All failed"))[1], `All failed; ${refused[0]?.message}`);
+  const connectErrors = [new Error("connect ECONNREFUSED ::1:80"), new Error("connect ECONNREFUSED 127.0.0.1:80")];
+  const joinedMessages = "connect ECONNREFUSED ::1:80; connect ECONNREFUSED 127.0.0.1:80";
+  const cause = new AggregateError(connectErrors);
+  assert.is(toLoggedError(new TypeError("fetch failed", { cause }))[1], `fetch failed (cause: ${joinedMessages})`);
+  assert.is(
+    toLoggedError(new AggregateError([connectErrors[0], 7], "All failed"))[1],
+    `All failed; ${connectErrors[0]?.message}`,
+  );
 });
 
 test("recognizes errors from another realm", () => {

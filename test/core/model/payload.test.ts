@@ -120,9 +120,12 @@ test("checkPayload() distinguishes a cycle from deep nesting", () => {
   assert.ok(checkPayload(nested(maxPayloadDepth), "payload") > 0);
   const tooDeep = validationError(nested(maxPayloadDepth + 1)).message;
   assert.match(tooDeep, /to be nested at most 28 levels deep$/);
-  const own: Record<string, unknown> = { name: "x" };
-  own.own = own;
-  assert.is(validationError({ list: [own] }).message, "Expected payload.list[0].own not to be a circular reference");
+  const circular: Record<string, unknown> = { name: "x" };
+  circular.own = circular;
+  assert.is(
+    validationError({ list: [circular] }).message,
+    "Expected payload.list[0].own not to be a circular reference",
+  );
   const list: unknown[] = [1];
   list.push({ list });
   assert.is(validationError(list).message, "Expected payload[1].list not to be a circular reference");

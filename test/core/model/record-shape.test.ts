@@ -161,7 +161,7 @@ test("the termination method is optional, but must be a known value", () => {
     assertRejects([5, [...record, "given-up", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
   }
   assertRejects([5, [...cancelled, null]], /bad ending/);
-  for (const more of [[null], [null, 1], ["given-up", 0]]) checkEntry([5, [...failed, ...more]], "here");
+  for (const extraFields of [[null], [null, 1], ["given-up", 0]]) checkEntry([5, [...failed, ...extraFields]], "here");
   assertRejects([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
 });
 
@@ -174,11 +174,11 @@ test("error details must be a small object of plain data", () => {
 });
 
 test("both validation and apply() reject a newer format, leaving the state unchanged", () => {
-  const later: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, maxFormat + 1]];
-  assertRejects(later, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
-  assert.throws(() => rejectNewerVersion(1, 0, later), /can't read format/);
+  const newerEntry: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, maxFormat + 1]];
+  assertRejects(newerEntry, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
+  assert.throws(() => rejectNewerVersion(1, 0, newerEntry), /can't read format/);
   const state = new State();
-  assert.throws(() => apply(state, 1, 0, later), /can't read format/);
+  assert.throws(() => apply(state, 1, 0, newerEntry), /can't read format/);
   assert.is(digest(state), digest(new State()));
   state.format += 1;
   assert.is.not(digest(state), digest(new State()));

@@ -9,9 +9,9 @@ test("recognizes NonRetriableError and RetryAfterError in their logged form", ()
   const cause = new Error("stolen");
   assert.ok(isNonRetriable(toLoggedError(new NonRetriableError("The card is stolen", { cause }))));
   assert.not.ok(isNonRetriable(toLoggedError(cause)));
-  const later = toLoggedError(new RetryAfterError("Busy", "90s", { cause }));
-  assert.is(later[0], "RetryAfterError");
-  assert.is(retryDelayMs(later, 30_000), 90_000);
+  const retryAfterError = toLoggedError(new RetryAfterError("Busy", "90s", { cause }));
+  assert.is(retryAfterError[0], "RetryAfterError");
+  assert.is(retryDelayMs(retryAfterError, 30_000), 90_000);
   assert.throws(() => new RetryAfterError("Busy", "soon"), /delay/);
 });
 
@@ -34,15 +34,21 @@ test("subclasses keep their retry behavior even with a custom name and details",
 });
 
 test("a Retry-After header in seconds sets a minimum delay, capped at one day", () => {
-  const after = (details?: object): number =>
+  const delayFor = (details?: object): number =>
     retryDelayMs(toLoggedError(Object.assign(new Error("429"), { details })), 30_000);
   assert.equal(
-    [after(), after({ retryAfter: "120" }), after({ retryAfter: "5" }), after({ retryAfter: "999999999" })],
+    [delayFor(), delayFor({ retryAfter: "120" }), delayFor({ retryAfter: "5" }), delayFor({ retryAfter: "999999999" })],
     [30_000, 120_000, 30_000, 86_400_000],
   );
-  assert.equal([after({ retryAfter: "9".repeat(400) }), after({ retryAfter: "0000000060" })], [86_400_000, 60_000]);
+  assert.equal(
+    [delayFor({ retryAfter: "9".repeat(400) }), delayFor({ retryAfter: "0000000060" })],
+    [86_400_000, 60_000],
+  );
   // HTTP dates and invalid delays fall back to the retry policy.
-  assert.equal([after({ retryAfter: "Sun, 06 Nov 2026 08:49:37 GMT" }), after({ retryAfterMs: -1 })], [30_000, 30_000]);
+  assert.equal(
+    [delayFor({ retryAfter: "Sun, 06 Nov 2026 08:49:37 GMT" }), delayFor({ retryAfterMs: -1 })],
+    [30_000, 30_000],
+  );
 });
 
 test.run();

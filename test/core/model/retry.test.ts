@@ -32,9 +32,9 @@ test("the default delay starts at 30 s and doubles up to one hour", () => {
 });
 
 test("an interrupted run restarts immediately twice, then backs off exponentially", () => {
-  const after = (policy: RetryPolicy) => [1, 2, 3, 4, 5].map((count) => interruptionDelayMs(policy, count, 1));
-  assert.equal(after(defaultRetry), [0, 0, 30_000, 60_000, 120_000]);
-  assert.equal(after({ ...defaultRetry, backoff: "fixed", baseMs: 10 }), [0, 0, 10, 20, 40]);
+  const delaysFor = (policy: RetryPolicy) => [1, 2, 3, 4, 5].map((count) => interruptionDelayMs(policy, count, 1));
+  assert.equal(delaysFor(defaultRetry), [0, 0, 30_000, 60_000, 120_000]);
+  assert.equal(delaysFor({ ...defaultRetry, backoff: "fixed", baseMs: 10 }), [0, 0, 10, 20, 40]);
 });
 
 test("the interruption limit defaults to 10, or to 0 when retries are disabled", () => {

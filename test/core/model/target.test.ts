@@ -27,12 +27,12 @@ test("targets round-trip through MessagePack", () => {
 test("definition keys are equal exactly when targets are, for arbitrary strings", () => {
   fc.assert(
     fc.property(targets, targets, (a, b) => {
-      const [one, other] = [definitionOf({ target: a }), definitionOf({ target: b })];
+      const [definitionA, definitionB] = [definitionOf({ target: a }), definitionOf({ target: b })];
       const isSame = JSON.stringify(encodeTarget(a)) === JSON.stringify(encodeTarget(b));
-      assert.is(definitionKey(one) === definitionKey(other), isSame);
-      assert.is(definitionKey(one), definitionKey(structuredClone(one)));
-      const other2 = definitionOf({ target: a, schedule: { kind: "every", everyMs: 7 } });
-      assert.is.not(definitionKey(one), definitionKey(other2));
+      assert.is(definitionKey(definitionA) === definitionKey(definitionB), isSame);
+      assert.is(definitionKey(definitionA), definitionKey(structuredClone(definitionA)));
+      const rescheduled = definitionOf({ target: a, schedule: { kind: "every", everyMs: 7 } });
+      assert.is.not(definitionKey(definitionA), definitionKey(rescheduled));
     }),
     { numRuns: 500 },
   );

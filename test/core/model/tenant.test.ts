@@ -51,7 +51,7 @@ test("the ID length limit applies to the tenant and name combined", () => {
 
 test("withoutTenant() strips the tenant from a result's timer ID, and passes other values through", () => {
   assert.equal(withoutTenant({ timerId: "acme\u241fdigest" }), { timerId: "digest" });
-  for (const other of [undefined, null, {}, { timerId: "digest" }]) assert.is(withoutTenant(other), other);
+  for (const value of [undefined, null, {}, { timerId: "digest" }]) assert.is(withoutTenant(value), value);
 });
 
 test.run();

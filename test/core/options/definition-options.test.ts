@@ -57,8 +57,8 @@ const options: fc.Arbitrary<ScheduleOptions> = fc
     concurrency: maybe(fc.integer({ min: 1, max: 9 })),
     target: targetOptions,
   })
-  .map(({ rule: own, concurrency, target, ...rest }) => ({
-    ...own,
+  .map(({ rule: scheduleOptions, concurrency, target, ...rest }) => ({
+    ...scheduleOptions,
     ...target,
     ...rest,
     concurrency: rest.overlap === "allow" ? concurrency : undefined,
@@ -68,12 +68,12 @@ test("scheduleOptionsOf() round-trips a definition through JSON", () => {
   fc.assert(
     fc.property(options, (input) => {
       const { definition, atMs } = parse(input);
-      const written = JSON.parse(JSON.stringify(scheduleOptionsOf(definition, atMs ?? 5))) as ScheduleOptions;
-      const read = parse(written);
-      assert.equal(read.definition, definition);
-      assert.is(definitionKey(read.definition), definitionKey(definition));
+      const exported = JSON.parse(JSON.stringify(scheduleOptionsOf(definition, atMs ?? 5))) as ScheduleOptions;
+      const reparsed = parse(exported);
+      assert.equal(reparsed.definition, definition);
+      assert.is(definitionKey(reparsed.definition), definitionKey(definition));
       assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
-      assert.is(read.atMs, atMs);
+      assert.is(reparsed.atMs, atMs);
     }),
     { numRuns: 500 },
   );
@@ -97,9 +97,9 @@ test("scheduleOptionsOf() includes all defaults", () => {
 
 test("scheduleOptionsOf() includes a task timer's task", () => {
   const { definition } = parse({ every: 60_000, task: "mail" });
-  const written = scheduleOptionsOf(definition, 5);
-  assert.is(written.task, "mail");
-  assert.equal(parse(written).definition, definition);
+  const exported = scheduleOptionsOf(definition, 5);
+  assert.is(exported.task, "mail");
+  assert.equal(parse(exported).definition, definition);
 });
 
 test.run();

@@ -6,8 +6,8 @@ import { suite } from "../../support/suite.ts";
 const test = suite("job options");
 const random = { bytes: (count: number) => Uint8Array.from({ length: count }, (_, index) => index * 21) };
 
-function assertRejects(read: () => unknown, message: RegExp, hint = /./): void {
-  throws(read, (error: unknown) => {
+function assertRejects(parse: () => unknown, message: RegExp, hint = /./): void {
+  throws(parse, (error: unknown) => {
     match((error as Error).message, message);
     return isKronError(error, "KRON_OPTION_INVALID") && hint.test(error.hint ?? "-");
   });

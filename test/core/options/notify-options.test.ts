@@ -71,9 +71,9 @@ test("expect, heartbeat, and onDead round-trip as part of a definition", () => {
 
 test("redaction hides every part of a webhook URL", () => {
   const rules = [{ http, headers: { "x-own": "s3cret" } }, { command: ["curl", "-d@-", http] }];
-  const shown = [...rules.map(definitionOf), parse({ heartbeat: http })].map(redactDefinition);
-  assert.not.match(JSON.stringify(shown), "s3cret");
-  assert.equal(redactedOptions({ kind: "callback" }, shown[2]?.heartbeat), ["heartbeat"]);
+  const redacted = [...rules.map(definitionOf), parse({ heartbeat: http })].map(redactDefinition);
+  assert.not.match(JSON.stringify(redacted), "s3cret");
+  assert.equal(redactedOptions({ kind: "callback" }, redacted[2]?.heartbeat), ["heartbeat"]);
   assert.is(redactDefinition(parse({ heartbeat: reference })).heartbeat, reference);
   const config = { notify: [{ ...rules[0], batchWindow: 5 }, rules[1]], timers: { t: { heartbeat: http } } };
   assert.not.match(JSON.stringify(redactValue(config)), "s3cret");

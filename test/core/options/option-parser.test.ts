@@ -11,8 +11,8 @@ test("trigger options reject a payload that isn't wrapped in the payload propert
     [{}, { payload: null }, { payload: [1] }].map((options) => parseTriggerOptions(options).payload),
     [undefined, null, [1]],
   );
-  for (const wrong of ["text", null, { to: "ada" }, { by: 5 }])
-    assert.throws(() => parseTriggerOptions(wrong), isInvalidOption);
+  for (const invalid of ["text", null, { to: "ada" }, { by: 5 }])
+    assert.throws(() => parseTriggerOptions(invalid), isInvalidOption);
 });
 
 test.run();

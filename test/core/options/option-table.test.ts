@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { decodeDefinition, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import { codeName } from "../../../src/core/options/option-parser.ts";
+import { identityLabel } from "../../../src/core/options/option-parser.ts";
 import { inheritedPolicies, optionalPolicies } from "../../../src/core/options/option-table.ts";
 import { type Codec, duration, integer, oneOf, string } from "../../../src/core/options/option-types.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -51,10 +51,10 @@ test("each value type round-trips valid input, and rejects invalid input and inv
     [oneOf("mode", ["on", "off"]), "off", "off", "auto"],
   ];
   for (const [type, valid, stored, invalid] of cases) {
-    assert.is(type.parse(valid, "option", codeName), stored);
+    assert.is(type.parse(valid, "option", identityLabel), stored);
     assert.is(type.format(type.decode(stored, "field")), valid);
     assert.throws(
-      () => type.parse(invalid, "option", codeName),
+      () => type.parse(invalid, "option", identityLabel),
       (error: unknown) => isKronError(error) && error.details?.option === "option",
     );
     assert.throws(() => type.decode(invalid, "field"), isCorrupt);

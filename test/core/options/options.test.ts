@@ -102,26 +102,34 @@ test("parses every policy option and the payload", () => {
 });
 
 test("fills in shorthand and partial options from the defaults", () => {
-  const read = (options: TimerOptions) => parse({ every: "1m", ...options } as ScheduleOptions).definition;
-  assert.is(read({ retry: false }).retry, noRetry);
-  assert.is(read({}).retry, defaultRetry);
-  assert.equal(read({ retry: {} }).retry, defaultRetry);
-  assert.equal(read({ maxAttempts: 5, retry: { maxDelay: "2h" } }).retry, {
+  const parseDefinition = (options: TimerOptions) => parse({ every: "1m", ...options } as ScheduleOptions).definition;
+  assert.is(parseDefinition({ retry: false }).retry, noRetry);
+  assert.is(parseDefinition({}).retry, defaultRetry);
+  assert.equal(parseDefinition({ retry: {} }).retry, defaultRetry);
+  assert.equal(parseDefinition({ maxAttempts: 5, retry: { maxDelay: "2h" } }).retry, {
     ...defaultRetry,
     maxAttempts: 5,
     maxDelayMs: 7_200_000,
   });
-  assert.equal(read({ retry: { base: "2h" } }).retry, { ...defaultRetry, baseMs: 7_200_000, maxDelayMs: 7_200_000 });
-  assert.equal(read({ retry: { maxDelay: "5s" } }).retry, { ...defaultRetry, baseMs: 5_000, maxDelayMs: 5_000 });
-  assert.equal(read({ misfire: "skip" }).misfire, { ...defaultMisfire, mode: "skip" });
-  assert.equal(read({ misfire: {} }).misfire, defaultMisfire);
-  assert.equal(read({ misfire: { within: 0 } }).misfire, { ...defaultMisfire, withinMs: 0 });
-  assert.equal(read({ misfire: { mode: "all" } }).misfire, { ...defaultMisfire, mode: "all" });
-  assert.is(read({ jitter: 500 }).jitterMs, 500);
-  assert.is(read({ jitter: "1m" }).jitterMs, 60_000);
-  assert.is(read({ jitter: { maxDelay: "1s" } }).jitterMode, "stable");
-  assert.is(read({ jitter: { maxDelay: 0, mode: "random" } }).jitterMode, "stable");
-  assert.is(read({ concurrency: 1 }).concurrency, 1);
+  assert.equal(parseDefinition({ retry: { base: "2h" } }).retry, {
+    ...defaultRetry,
+    baseMs: 7_200_000,
+    maxDelayMs: 7_200_000,
+  });
+  assert.equal(parseDefinition({ retry: { maxDelay: "5s" } }).retry, {
+    ...defaultRetry,
+    baseMs: 5_000,
+    maxDelayMs: 5_000,
+  });
+  assert.equal(parseDefinition({ misfire: "skip" }).misfire, { ...defaultMisfire, mode: "skip" });
+  assert.equal(parseDefinition({ misfire: {} }).misfire, defaultMisfire);
+  assert.equal(parseDefinition({ misfire: { within: 0 } }).misfire, { ...defaultMisfire, withinMs: 0 });
+  assert.equal(parseDefinition({ misfire: { mode: "all" } }).misfire, { ...defaultMisfire, mode: "all" });
+  assert.is(parseDefinition({ jitter: 500 }).jitterMs, 500);
+  assert.is(parseDefinition({ jitter: "1m" }).jitterMs, 60_000);
+  assert.is(parseDefinition({ jitter: { maxDelay: "1s" } }).jitterMode, "stable");
+  assert.is(parseDefinition({ jitter: { maxDelay: 0, mode: "random" } }).jitterMode, "stable");
+  assert.is(parseDefinition({ concurrency: 1 }).concurrency, 1);
   assert.is(parse({ cron: "* * * * *", jitter: "1h" }).definition.jitterMs, 3_600_000);
 });
 
@@ -331,7 +339,7 @@ test("any input yields either a definition that round-trips or a KronError", () 
     fc.constantFrom("1s", "all", "allow", "or", 5, 100, "random", "* * * * *", false),
     fc.anything({ maxDepth: 1 }),
   );
-  const some = fc.dictionary(
+  const nestedOptions = fc.dictionary(
     fc.constantFrom("maxAttempts", "base", "maxDelay", "backoff", "mode", "within", "max"),
     value,
   );
@@ -349,7 +357,7 @@ test("any input yields either a definition that round-trips or a KronError", () 
     "concurrency",
     "payload",
   ];
-  const anything = fc.dictionary(fc.constantFrom(...names, "other"), fc.oneof(value, some), { maxKeys: 4 });
+  const anything = fc.dictionary(fc.constantFrom(...names, "other"), fc.oneof(value, nestedOptions), { maxKeys: 4 });
   fc.assert(
     fc.property(anything, (options) => {
       try {
@@ -394,8 +402,16 @@ test("withTaskOptions() merges in the task's options, capping the retry delay at
 });
 
 test("a timer that overrides every task option inherits none", () => {
-  const own = { task: "t", after: 0, retry: false, timeout: "1s", grace: "1s", expect: { within: "1h" }, onDead: "d" };
-  assert.is(parseScheduleOptions("a", own, () => undefined).definition.inheritedOptions, undefined);
+  const overrides = {
+    task: "t",
+    after: 0,
+    retry: false,
+    timeout: "1s",
+    grace: "1s",
+    expect: { within: "1h" },
+    onDead: "d",
+  };
+  assert.is(parseScheduleOptions("a", overrides, () => undefined).definition.inheritedOptions, undefined);
 });
 
 test.run();

@@ -106,13 +106,13 @@ test("breaks remaining ties by item, regardless of insertion order", () => {
 test("remove() preserves heap order when the replacement comes from another branch", () => {
   // The heap's last item can be due before the parent of the hole it fills.
   const queue = new DueQueue();
-  const dues = [0, 100, 1, 2, 3, 101, 102, 103, 104, 4, 5, 6, 7];
-  for (const [item, dueMs] of dues.entries()) queue.set(item, dueMs);
+  const dueTimes = [0, 100, 1, 2, 3, 101, 102, 103, 104, 4, 5, 6, 7];
+  for (const [item, dueMs] of dueTimes.entries()) queue.set(item, dueMs);
   assert.is(queue.remove(5), true);
   assert.is(queue.remove(5), false);
   assert.is(queue.has(5), false);
   assert.equal(
-    drain(queue).map((item) => dues[item]),
+    drain(queue).map((item) => dueTimes[item]),
     [0, 1, 2, 3, 4, 5, 6, 7, 100, 102, 103, 104],
   );
 });
@@ -139,13 +139,13 @@ function isAssertion(error: unknown): boolean {
 }
 
 test("a large BacklogQueue is reusable after it's drained", () => {
-  const line = new BacklogQueue();
-  for (let item = 0; item < 100_000; item++) line.set(item, item >> 3);
-  assert.ok(drain(line).every((item, at) => item === at));
-  assert.equal([line.size, line.has(99_999), line.pop()], [0, false, -1]);
-  for (const item of [99_999, 5, 70]) line.set(item, 1_000 - item);
-  assert.equal(drain(line), [99_999, 70, 5]);
-  assert.throws(() => line.set(-1, 0), isAssertion);
+  const backlog = new BacklogQueue();
+  for (let item = 0; item < 100_000; item++) backlog.set(item, item >> 3);
+  assert.ok(drain(backlog).every((item, at) => item === at));
+  assert.equal([backlog.size, backlog.has(99_999), backlog.pop()], [0, false, -1]);
+  for (const item of [99_999, 5, 70]) backlog.set(item, 1_000 - item);
+  assert.equal(drain(backlog), [99_999, 70, 5]);
+  assert.throws(() => backlog.set(-1, 0), isAssertion);
 });
 
 test("DueQueue and BacklogQueue behave like a list sorted by due time, rank, and item", () => {
@@ -161,19 +161,19 @@ test("DueQueue and BacklogQueue behave like a list sorted by due time, rank, and
       fc.boolean(),
       fc.boolean(),
       fc.nat(20),
-      (steps, isRanked, isLine, pace) => {
-        const queue = isLine ? new BacklogQueue() : new DueQueue(1);
+      (steps, isRanked, isBacklog, pace) => {
+        const queue = isBacklog ? new BacklogQueue() : new DueQueue(1);
         const sorted = (items: ReadonlyMap<number, number>) => sortedBy(isRanked ? rankOf : () => 0, items);
         const firstOf = (items: ReadonlyMap<number, number>) => sorted(items)[0] ?? -1;
         const model = new Map<number, number>();
-        for (const [at, [verb, item, aheadMs]] of steps.entries()) {
+        for (const [at, [operation, item, aheadMs]] of steps.entries()) {
           // The higher the pace, the more items arrive already in due order.
           const dueMs = at * pace + aheadMs;
           const first = firstOf(model);
-          if (verb === "set") {
+          if (operation === "set") {
             queue.set(item, dueMs, isRanked ? rankOf(item) : undefined);
             model.set(item, dueMs);
-          } else if (verb === "remove") {
+          } else if (operation === "remove") {
             assert.is(queue.remove(item), model.delete(item));
           } else {
             assert.is(queue.pop(), first);

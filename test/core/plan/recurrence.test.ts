@@ -1,11 +1,11 @@
 import * as assert from "uvu/assert";
 import { defaultMisfire, type MisfirePolicy, type TimerDefinition } from "../../../src/core/model/definition.ts";
 import {
+  fixedDelayDueMs,
   lateGraceMs,
   type MisfirePlan,
   occurrencesUntil,
   planMisfires,
-  restartMs,
 } from "../../../src/core/plan/misfire.ts";
 import {
   countOccurrences,
@@ -80,8 +80,8 @@ function expectedPlan(recurrence: Recurrence, firstMs: number, nowMs: number): M
   const oldestMs = nowMs - (mode === "skip" ? lateGraceMs : withinMs);
   const all = listOccurrences(recurrence, firstMs, nowMs);
   const due = all.filter((at) => at <= nowMs);
-  const young = due.filter((at) => at >= oldestMs);
-  const runAtMs = mode === "all" ? young.slice(-max)[0] : young.at(-1);
+  const withinWindow = due.filter((at) => at >= oldestMs);
+  const runAtMs = mode === "all" ? withinWindow.slice(-max)[0] : withinWindow.at(-1);
   const missed = due.filter((at) => runAtMs === undefined || at < runAtMs);
   const handledMs = runAtMs ?? (due.at(-1) as number);
   return {
@@ -133,10 +133,10 @@ test("fixed-delay and one-time timers have only their pending occurrence", () =>
 });
 
 test("restartMs() is one period from now for a fixed delay, and 0 for any other schedule", () => {
-  assert.is(restartMs(every(1_000, 0, { overlap: "delay" }).definition, 5_000), 6_000);
-  assert.is(restartMs(every(1_000, 0).definition, 5_000), 0);
-  assert.is(restartMs(onceOf(), 5_000), 0);
-  assert.is(restartMs(cronOf("* * * * *"), 5_000), 0);
+  assert.is(fixedDelayDueMs(every(1_000, 0, { overlap: "delay" }).definition, 5_000), 6_000);
+  assert.is(fixedDelayDueMs(every(1_000, 0).definition, 5_000), 0);
+  assert.is(fixedDelayDueMs(onceOf(), 5_000), 0);
+  assert.is(fixedDelayDueMs(cronOf("* * * * *"), 5_000), 0);
 });
 
 test("next, previous, and count all skip occurrences that already ran early", () => {
@@ -215,9 +215,9 @@ test("plans misfires for a 10 s interval under each policy", () => {
   assert.equal(plan(two), { missed: missed(30_000, 3), runAtMs: 40_000, nextAtMs: 50_000 }, "keeps the last two");
   const four = { ...two, max: 4 };
   assert.equal(plan(four), { missed: missed(10_000, 1), runAtMs: 20_000, nextAtMs: 30_000 }, "drops the first");
-  const young = { ...two, withinMs: 20_000, max: 9 };
+  const withinWindow = { ...two, withinMs: 20_000, max: 9 };
   assert.equal(
-    plan(young),
+    plan(withinWindow),
     { missed: missed(30_000, 3), runAtMs: 40_000, nextAtMs: 50_000 },
     "drops those outside the window",
   );

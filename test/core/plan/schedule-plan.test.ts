@@ -4,7 +4,7 @@ import { definitionKey, encodeDefinition } from "../../../src/core/model/definit
 import { Kind } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
 import { jitterMs } from "../../../src/core/plan/recurrence.ts";
-import { missedBefore, type PlanContext, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
+import { type PlanContext, planMissedOccurrences, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
@@ -19,7 +19,7 @@ class Lab extends StateLab {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
     const key = definitionKey(definition);
     const request = { id: "a", definition, key, atMs, payload, requestedAtMs, isDeclared: true };
-    return planSchedule(this.planning, request, encodeDefinition(definition));
+    return planSchedule(this.planContext, request, encodeDefinition(definition));
   }
 
   schedule(definition: TimerDefinition, payload?: unknown): number {
@@ -30,7 +30,7 @@ class Lab extends StateLab {
     return this.nextAtMs("a");
   }
 
-  get planning(): PlanContext {
+  get planContext(): PlanContext {
     return { state: this.state, recurrences, nowMs: this.atMs };
   }
 }
@@ -63,7 +63,7 @@ test("a new schedule starts from now, after the old one's due occurrences are re
   const plan = lab.plan(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } }));
   assert.equal(plan?.missed, [Kind.RUN_MISSED, lab.reference("a"), 11_000, 13_000, 3, 14_000, "updated"]);
   assert.is(lab.schedule(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } })), 15_500);
-  assert.is(missedBefore(lab.planning, lab.timerIndex("a"), "cancelled"), undefined);
+  assert.is(planMissedOccurrences(lab.planContext, lab.timerIndex("a"), "cancelled"), undefined);
 });
 
 test("an occurrence isn't missed while jitter is still delaying it", () => {
@@ -71,9 +71,9 @@ test("an occurrence isn't missed while jitter is still delaying it", () => {
   const dueMs = lab.schedule(definitionOf({ jitterMs: 900 }));
   const jitter = jitterMs(definitionOf({ jitterMs: 900 }), "a", dueMs);
   lab.atMs = dueMs + jitter - 1;
-  assert.is(missedBefore(lab.planning, lab.timerIndex("a"), "paused"), undefined);
+  assert.is(planMissedOccurrences(lab.planContext, lab.timerIndex("a"), "paused"), undefined);
   lab.atMs += 1;
-  assert.ok(missedBefore(lab.planning, lab.timerIndex("a"), "paused"));
+  assert.ok(planMissedOccurrences(lab.planContext, lab.timerIndex("a"), "paused"));
 });
 
 test("a fixed delay changed during a run waits for that run to finish", () => {
@@ -89,12 +89,12 @@ test("a finished job runs again with a new due time if its payload changes", () 
   for (const schedule of [{ kind: "after", afterMs: 1_000 }, { kind: "at" }] as const) {
     const lab = new Lab();
     const dueMs = lab.schedule(definitionOf({ schedule }), 1);
-    const { atMs: askedAtMs } = lab;
+    const { atMs: firstRequestedAtMs } = lab;
     lab.atMs = dueMs;
     const run = lab.run([Kind.RUN_DUE, lab.reference("a"), dueMs, 0, 0, 1]);
     lab.do([Kind.RUN_SUCCEEDED, run.id, run.token, 0, 0, null, null]);
     assert.is(lab.plan(definitionOf({ schedule }), 1), undefined);
-    assert.is(lab.plan(definitionOf({ schedule }), 2, askedAtMs)?.change[4], dueMs + 1);
+    assert.is(lab.plan(definitionOf({ schedule }), 2, firstRequestedAtMs)?.change[4], dueMs + 1);
   }
 });
 

@@ -29,7 +29,7 @@ function recorded(id: string, options: ScheduleOptions, anchorMs = 0): StoredTim
   return { id, definition, anchorMs: atMs ?? anchorMs, payload };
 }
 
-function marked(timer: StoredTimer | DeclaredTimer): Mark {
+function markOf(timer: StoredTimer | DeclaredTimer): Mark {
   return { settled: fingerprint(timer.definition, "anchorMs" in timer ? timer.anchorMs : timer.atMs) };
 }
 
@@ -52,7 +52,7 @@ test("creates missing timers and leaves matching ones unchanged, in ID order", (
   const steps = plan({
     declared,
     there: [recorded("a", every)],
-    marks: new Map([["a", marked(recorded("a", every))]]),
+    marks: new Map([["a", markOf(recorded("a", every))]]),
   });
   assert.equal(
     steps.map(({ kind, id }) => [kind, id]),
@@ -115,19 +115,19 @@ test("detects changes to at and payload, and treats an HTTP body as a single opt
 test("prunes an undeclared timer only on request, and only if sync owns it and it's unmodified", () => {
   const owned = recorded("a", every);
   const other = recorded("a", { every: "2h" });
-  const marks = new Map([["a", marked(owned)]]);
+  const marks = new Map([["a", markOf(owned)]]);
   assert.equal(plan({ there: [owned], marks }), [{ kind: "keep", id: "a", why: "prune-disabled" }]);
   assert.equal(plan({ there: [owned], marks, prune: true }), [{ kind: "prune", id: "a" }]);
   assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
   assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "untrack", id: "a" }]);
   assert.equal(plan({ there: [owned], prune: true }), [], "the timer has no mark");
-  const pending = new Map([["a", { pending: marked(owned).settled ?? "" }]]);
+  const pending = new Map([["a", { pending: markOf(owned).settled ?? "" }]]);
   assert.equal(plan({ there: [owned], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
 });
 
 test("rejects a timer that has a callback or belongs to another config file", () => {
-  const code = recorded("a", { every: "1h", command: undefined });
-  assert.equal(plan({ declared: [declare("a", every)], there: [code] }), [
+  const callbackTimer = recorded("a", { every: "1h", command: undefined });
+  assert.equal(plan({ declared: [declare("a", every)], there: [callbackTimer] }), [
     { kind: "reject", id: "a", why: "callback", source: "" },
   ]);
   const otherMarks = new Map([["a", "/etc/other"]]);
@@ -139,7 +139,7 @@ test("rejects a timer that has a callback or belongs to another config file", ()
 
 test("doesn't recreate a one-time timer that finished and was evicted", () => {
   const once = declare("a", { after: "1h" });
-  const settled = new Map([["a", marked(once)]]);
+  const settled = new Map([["a", markOf(once)]]);
   assert.is(plan({ declared: [once], marks: settled })[0]?.kind, "finished");
   assert.is(
     plan({ declared: [declare("a", { after: "2h" })], marks: settled })[0]?.kind,
@@ -148,27 +148,27 @@ test("doesn't recreate a one-time timer that finished and was evicted", () => {
   );
   const pending = new Map([["a", { pending: settled.get("a")?.settled ?? "" }]]);
   assert.is(plan({ declared: [once], marks: pending })[0]?.kind, "create", "it may never have been created");
-  const repeating = declare("a", every);
-  assert.is(plan({ declared: [repeating], marks: new Map([["a", marked(repeating)]]) })[0]?.kind, "create");
+  const recurring = declare("a", every);
+  assert.is(plan({ declared: [recurring], marks: new Map([["a", markOf(recurring)]]) })[0]?.kind, "create");
 });
 
 test("compares the other options when secrets are redacted, and flags the result as uncertain", () => {
   const options = { ...every, env: { TOKEN: "old", A: "1" } };
   const { definition } = recorded("a", options);
   const there = { ...recorded("a", options), definition: redactDefinition(definition), hidesSecrets: true };
-  const marks = new Map([["a", marked(recorded("a", options))]]);
-  const of = (env: Record<string, string>): SyncStep | undefined =>
+  const marks = new Map([["a", markOf(recorded("a", options))]]);
+  const stepFor = (env: Record<string, string>): SyncStep | undefined =>
     plan({ declared: [declare("a", { ...every, env })], there: [there], marks })[0];
-  const unsure = of({ TOKEN: "new", A: "1" });
-  assert.equal([unsure?.kind, unsure?.kind === "unchanged" && unsure.isUncertain], ["unchanged", true]);
-  const changed = of({ TOKEN: "new", A: "1", B: "2" });
+  const uncertain = stepFor({ TOKEN: "new", A: "1" });
+  assert.equal([uncertain?.kind, uncertain?.kind === "unchanged" && uncertain.isUncertain], ["unchanged", true]);
+  const changed = stepFor({ TOKEN: "new", A: "1", B: "2" });
   assert.equal(changed?.kind === "update" && changed.changes, [
     { option: "env.B", before: undefined, after: "[redacted]" },
   ]);
   assert.is(changed?.kind === "update" && changed.adopts, false, "fingerprints ignore secrets");
-  const open = { ...recorded("b", every), hidesSecrets: true };
-  const [sure] = plan({ declared: [declare("b", every)], there: [open] });
-  assert.is(sure?.kind === "unchanged" && sure.isUncertain, false);
+  const withoutSecrets = { ...recorded("b", every), hidesSecrets: true };
+  const [certain] = plan({ declared: [declare("b", every)], there: [withoutSecrets] });
+  assert.is(certain?.kind === "unchanged" && certain.isUncertain, false);
 });
 
 test("fingerprints distinguish definitions and instants, and are stable", () => {
@@ -196,7 +196,7 @@ test("applying a plan creates the declared timers, and a second plan changes not
       const option = (at: number): ScheduleOptions => options[at] ?? every;
       const declared = wanted.map((id) => declare(id, option(ids.indexOf(id))));
       const before = there.map((id) => recorded(id, option(4 + ids.indexOf(id))));
-      const marks = new Map(markedIds.map((id) => [id, marked(recorded(id, option(8 + ids.indexOf(id))))]));
+      const marks = new Map(markedIds.map((id) => [id, markOf(recorded(id, option(8 + ids.indexOf(id))))]));
       const input = { declared, there: before, marks, prune };
       const steps = plan(input);
       const state = new Map(before.map((timer) => [timer.id, timer]));
@@ -209,7 +209,7 @@ test("applying a plan creates the declared timers, and a second plan changes not
           assert.ok(marks.has(step.id), "only marked timers are pruned");
           state.delete(step.id);
         }
-        if ("declared" in step) after.set(step.id, marked(step.declared));
+        if ("declared" in step) after.set(step.id, markOf(step.declared));
         if (step.kind === "keep") after.set(step.id, marks.get(step.id) ?? {});
       }
       for (const timer of declared) assert.equal(state.get(timer.id)?.definition, timer.definition);
@@ -224,7 +224,7 @@ test("applying a plan creates the declared timers, and a second plan changes not
 test("detects changed tags", () => {
   const [before, after] = [recorded("a", every), { ...declare("a", every), tags: ["mail"] }];
   assert.equal(optionChanges(before, after), [{ option: "tags", before: undefined, after: ["mail"] }]);
-  assert.is(plan({ declared: [after], there: [before], marks: new Map([["a", marked(before)]]) })[0]?.kind, "update");
+  assert.is(plan({ declared: [after], there: [before], marks: new Map([["a", markOf(before)]]) })[0]?.kind, "update");
 });
 
 test.run();

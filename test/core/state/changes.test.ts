@@ -48,9 +48,9 @@ test("a failed checkpoint marks its pages dirty again, without duplicates", () =
   changes.touch(0);
   changes.touchLargePayload(8);
   changes.thaw(frozen, false);
-  const again = changes.freeze(noop);
+  const refrozen = changes.freeze(noop);
   assert.equal(
-    [[...again.pages].sort(), [...again.largePayloads].sort()],
+    [[...refrozen.pages].sort(), [...refrozen.largePayloads].sort()],
     [
       [0, 1, 2],
       [7, 8],

@@ -39,7 +39,7 @@ test("hasReturned is true only when a backward step undoes an earlier forward st
     const history = new ClockHistory();
     history.recordStep(0, baseMs);
     for (const [beforeMs, atMs] of steps) history.recordStep(baseMs + beforeMs, baseMs + atMs);
-    return history.hasReturned;
+    return history.isStepUndone;
   };
   const ahead = [hourMs, 9 * dayMs] as const;
   assert.is(hasReturned(ahead, [9 * dayMs + hourMs, 2 * hourMs]), true);
@@ -54,7 +54,7 @@ test("hasReturned is true only when a backward step undoes an earlier forward st
     false,
     "earlier than the start of the log",
   );
-  assert.equal([hasReturned(), new ClockHistory().hasReturned], [false, false]);
+  assert.equal([hasReturned(), new ClockHistory().isStepUndone], [false, false]);
 });
 
 test("a forward step of a day or more isn't trusted until it has lasted a minute", () => {
@@ -71,7 +71,7 @@ test("a forward step of a day or more isn't trusted until it has lasted a minute
 });
 
 test("a step that was reverted within a minute doesn't make the same step trusted later", () => {
-  for (const [lastedMs, settledMs] of [
+  for (const [lastedMs, expectedMs] of [
     [stepConfirmMs - 1, dayMs + hourMs],
     [stepConfirmMs, 9 * dayMs + hourMs],
   ] as const) {
@@ -79,7 +79,7 @@ test("a step that was reverted within a minute doesn't make the same step truste
     history.recordStep(dayMs, 9 * dayMs);
     history.recordStep(9 * dayMs + lastedMs, dayMs + 5 * minuteMs);
     history.recordStep(dayMs + hourMs, 9 * dayMs + hourMs);
-    assert.is(history.trustedNowMs(9 * dayMs + hourMs, 9 * dayMs + hourMs), settledMs);
+    assert.is(history.trustedNowMs(9 * dayMs + hourMs, 9 * dayMs + hourMs), expectedMs);
   }
 });
 

@@ -46,7 +46,7 @@ test("asserts on an unknown definition number", () => {
 
 test("changes from a failed checkpoint carry over to the next, minus definitions no longer in use", () => {
   const table = new DefinitionTable();
-  const [kept, written] = [table.addUser(definitionOf()), table.addUser(onceOf())];
+  const [retained, written] = [table.addUser(definitionOf()), table.addUser(onceOf())];
   table.takeChanges();
   table.dropUser(written);
   const [fresh, dropped] = [table.addUser(cronOf("* * * * *")), table.addUser(cronOf("@reboot"))];
@@ -54,9 +54,9 @@ test("changes from a failed checkpoint carry over to the next, minus definitions
   assert.equal([taken.added.map(([number]) => number), taken.removed], [[fresh, dropped], [written]]);
   table.dropUser(dropped);
   table.returnChanges(taken);
-  const again = table.takeChanges();
-  assert.equal([again.added.map(([number]) => number), again.removed], [[fresh], [dropped, written]]);
-  assert.is(table.usersOf(kept), 1);
+  const nextChanges = table.takeChanges();
+  assert.equal([nextChanges.added.map(([number]) => number), nextChanges.removed], [[fresh], [dropped, written]]);
+  assert.is(table.usersOf(retained), 1);
 });
 
 test("restoreUser() succeeds only for a restored definition", () => {

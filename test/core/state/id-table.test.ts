@@ -28,10 +28,10 @@ test("maps IDs to indexes and back until they're removed", () => {
 
 test("partBefore() returns the prefix before a separator", () => {
   const table = new IdTable();
-  const mark = encoder.encode("␟");
+  const separator = encoder.encode("␟");
   for (const [timerIndex, id] of ["acme␟report", "report", "žurnāls␟a␟b", "x␞␟", "␞"].entries())
     table.insert(timerIndex, id);
-  const parts = [0, 1, 2, 3, 4, 5].map((timerIndex) => table.partBefore(timerIndex, viewOf(mark)));
+  const parts = [0, 1, 2, 3, 4, 5].map((timerIndex) => table.partBefore(timerIndex, viewOf(separator)));
   assert.equal(parts, ["acme", undefined, "žurnāls", "x␞", undefined, undefined]);
 });
 
@@ -130,14 +130,14 @@ test("garbage stays proportional to live data as 100,000 IDs churn", () => {
   const name = (timerIndex: number, round: number): string =>
     `timer-${round}-${timerIndex}`.padEnd(8 + (timerIndex % 60), ".");
   for (let timerIndex = 0; timerIndex < count; timerIndex++) table.insert(timerIndex, name(timerIndex, 0));
-  const full = table.textBytes;
+  const initialBytes = table.textBytes;
   for (let round = 1; round <= 3; round++) {
     for (let timerIndex = 0; timerIndex < count; timerIndex++) {
       if (timerIndex % 7 === 0) continue;
       table.remove([timerIndex]);
       table.insert(timerIndex, name(timerIndex, round));
     }
-    assert.ok(table.textBytes < full * 2.1, `${table.textBytes} bytes after ${full}`);
+    assert.ok(table.textBytes < initialBytes * 2.1, `${table.textBytes} bytes after ${initialBytes}`);
   }
   for (let timerIndex = 0; timerIndex < count; timerIndex++) {
     const id = name(timerIndex, timerIndex % 7 === 0 ? 0 : 3);
@@ -158,19 +158,19 @@ test("a table of ten IDs uses only 1 KiB of string storage", () => {
 
 test("finds IDs whose hashes collide in the low 10 bits", () => {
   const table = new IdTable();
-  const chosen: string[] = [];
-  for (let n = 0; chosen.length < 1_000; n++) {
+  const colliding: string[] = [];
+  for (let n = 0; colliding.length < 1_000; n++) {
     const bytes = encoder.encode(`id-${n}`);
-    if ((idHash(viewOf(bytes), 0, bytes.length) & 1_023) === 0) chosen.push(`id-${n}`);
+    if ((idHash(viewOf(bytes), 0, bytes.length) & 1_023) === 0) colliding.push(`id-${n}`);
   }
-  chosen.forEach((id, timerIndex) => {
+  colliding.forEach((id, timerIndex) => {
     table.insert(timerIndex, id);
   });
-  chosen.forEach((id, timerIndex) => {
+  colliding.forEach((id, timerIndex) => {
     assert.is(table.indexOf(id), timerIndex);
   });
-  for (let timerIndex = 0; timerIndex < chosen.length; timerIndex += 2) table.remove([timerIndex]);
-  chosen.forEach((id, timerIndex) => {
+  for (let timerIndex = 0; timerIndex < colliding.length; timerIndex += 2) table.remove([timerIndex]);
+  colliding.forEach((id, timerIndex) => {
     assert.is(table.indexOf(id), timerIndex % 2 === 0 ? undefined : timerIndex);
   });
 });

@@ -41,11 +41,11 @@ test("remove() deletes a run without mutating previously returned lists", () => 
 
 test("remove() ignores an unknown run", () => {
   const table = new RunTable();
-  const held = [run(1, 7), run(2, 7), run(3, 8)];
-  for (const item of held) table.add(item);
+  const stored = [run(1, 7), run(2, 7), run(3, 8)];
+  for (const item of stored) table.add(item);
   for (const timerIndex of [7, 8, 9]) table.remove(run(99, timerIndex));
-  assert.equal(table.ofTimer(7), held.slice(0, 2));
-  assert.equal(table.ofTimer(8), held.slice(2));
+  assert.equal(table.ofTimer(7), stored.slice(0, 2));
+  assert.equal(table.ofTimer(8), stored.slice(2));
   assert.is(table.size, 3);
 });
 

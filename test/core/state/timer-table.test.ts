@@ -90,19 +90,19 @@ test("IDs, indexes, and references match a map under random inserts and removals
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.boolean(), fc.nat(20)), { maxLength: 200, size: "max" }), (steps) => {
       const table = new TimerTable();
-      const held = new Map<string, number>();
+      const model = new Map<string, number>();
       const stale: number[] = [];
-      for (const [inserts, n] of steps) {
+      for (const [isInsert, n] of steps) {
         const id = `t${n}`;
         const timerIndex = table.indexOf(id);
-        if (inserts && timerIndex === undefined) held.set(id, table.reference(table.insert(id)));
-        if (!inserts && timerIndex !== undefined) {
-          stale.push(held.get(id) as number);
-          held.delete(id);
+        if (isInsert && timerIndex === undefined) model.set(id, table.reference(table.insert(id)));
+        if (!isInsert && timerIndex !== undefined) {
+          stale.push(model.get(id) as number);
+          model.delete(id);
           table.remove([timerIndex]);
         }
-        assert.is(table.size, held.size);
-        for (const [name, reference] of held) assert.is(table.resolve(reference), table.indexOf(name));
+        assert.is(table.size, model.size);
+        for (const [name, reference] of model) assert.is(table.resolve(reference), table.indexOf(name));
         for (const reference of stale) assert.is(table.resolve(reference), undefined);
       }
     }),

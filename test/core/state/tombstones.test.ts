@@ -25,11 +25,11 @@ function tombstoneAt(lastRow: number): Tombstone {
     status: isDead ? Status.DEAD : Status.COMPLETED,
     lastOutcome,
     rowCount: 1,
-    taskCheck: lastRow % 4_096,
+    taskHash: lastRow % 4_096,
   };
 }
 
-function filled(count: number, secret = "secret"): Tombstones {
+function createFilledTable(count: number, secret = "secret"): Tombstones {
   const ids = new Tombstones();
   ids.add(
     Array.from({ length: count }, (_, at) => ({ id: `job:${at + 1}`, ...tombstoneAt(at + 1) })),
@@ -50,7 +50,7 @@ test("keyedHash() matches the HalfSipHash-2-4 test vectors", () => {
 });
 
 test("get() finds exactly the IDs that were added and not deleted", () => {
-  const ids = filled(40_000);
+  const ids = createFilledTable(40_000);
   for (let n = 1; n <= 40_000; n += 2) ids.delete(`job:${n}`);
   ids.delete("never");
   for (let n = 1; n <= 50_000; n++) {
@@ -64,20 +64,20 @@ test("get() finds exactly the IDs that were added and not deleted", () => {
 
 test("get() finds IDs in large partitions, which move their entries differently", () => {
   const count = 150_000;
-  const ids = filled(count);
+  const ids = createFilledTable(count);
   ok(ids.parts().some(([, bytes]) => bytes.length > 50 * 16));
   for (let n = 1; n <= count; n++) is(ids.get(`job:${n}`)?.lastRow, n);
 });
 
 test("an entry supports row numbers beyond 2^32, and is replaced by a newer one", () => {
-  const ids = filled(1);
+  const ids = createFilledTable(1);
   is(ids.get("other"), undefined);
   ids.add([{ id: "job:1", ...tombstoneAt(2 ** 47 + 2), rowCount: 300 }], "");
   equal([ids.size, ids.get("job:1")], [1, { ...tombstoneAt(2 ** 47 + 2), rowCount: 255 }]);
 });
 
 test("drop() has a separate cutoff for dead jobs, and neither cutoff moves backward", () => {
-  const ids = filled(20_000);
+  const ids = createFilledTable(20_000);
   ids.drop(15_001, 100);
   ids.drop(0, 0);
   const known = (...rows: number[]) => rows.map((n) => ids.get(`job:${n}`) !== undefined);
@@ -92,20 +92,20 @@ test("the layout depends on the secret and the IDs, not on insertion order", () 
   const reversed = new Tombstones();
   for (let n = 5_000; n > 0; n--) reversed.add([{ id: `job:${n}`, ...tombstoneAt(n) }], "secret");
   const serialize = (ids: Tombstones): string => ids.parts().join();
-  is(serialize(reversed), serialize(filled(5_000)));
-  ok(serialize(reversed) !== serialize(filled(5_000, "another")));
+  is(serialize(reversed), serialize(createFilledTable(5_000)));
+  ok(serialize(reversed) !== serialize(createFilledTable(5_000, "another")));
 });
 
 function groupsOf(changes: TombstoneChanges): NumberedBytes[] {
-  const gathering = buildGroups(changes);
-  let step = gathering.next();
-  while (step.done !== true) step = gathering.next();
+  const builder = buildGroups(changes);
+  let step = builder.next();
+  while (step.done !== true) step = builder.next();
   return step.value;
 }
 
 test("takeChanges() returns a snapshot that's unaffected by later changes and restores the table", () => {
   const createTable = (): Tombstones => {
-    const table = filled(10_000);
+    const table = createFilledTable(10_000);
     table.add([{ id: "far", ...tombstoneAt(2 ** 47 + 2) }], "");
     return table;
   };
@@ -130,7 +130,7 @@ test("takeChanges() returns a snapshot that's unaffected by later changes and re
 });
 
 test("a checkpoint writes only the groups that changed, however many partitions they span", () => {
-  const ids = filled(20_000);
+  const ids = createFilledTable(20_000);
   ids.takeChanges();
   const written = () => groupsOf(ids.takeChanges()).map(([number, bytes]) => `${number}: ${bytes.length / 16}`);
   for (let n = 20_001; n <= 21_000; n++) ids.add([{ id: `job:${n}`, ...tombstoneAt(n) }], "");

@@ -42,12 +42,12 @@ test("restore() preserves the order of values()", () => {
   const workers = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
   table.markLost(workers[2] as Worker);
   table.markLost(workers[0] as Worker);
-  const other = new WorkerTable();
-  other.restore(Array.from(table.values(), (worker) => ({ ...worker })));
-  assert.equal(idsOf(other), ["b", "c", "a"]);
-  for (const target of [table, other]) add(target, "a", 9);
-  assert.equal(idsOf(other), ["a", "b", "c"]);
-  assert.equal([...other.values()], [...table.values()]);
+  const restored = new WorkerTable();
+  restored.restore(Array.from(table.values(), (worker) => ({ ...worker })));
+  assert.equal(idsOf(restored), ["b", "c", "a"]);
+  for (const target of [table, restored]) add(target, "a", 9);
+  assert.equal(idsOf(restored), ["a", "b", "c"]);
+  assert.equal([...restored.values()], [...table.values()]);
 });
 
 test("register() leaves room for other tenants' workers", () => {

@@ -145,13 +145,13 @@ test("next() agrees with the cron package, except for the two cases in docs/migr
   const both = (expression: string, from: string): [ours: string[], theirs: string[]] => {
     const cron = compileCron(expression, { zone: newYork });
     const peer = new CronTime(expression, newYork.name);
-    let [our, their] = [Date.parse(from), new Date(from)];
+    let [ourMs, theirDate] = [Date.parse(from), new Date(from)];
     const times: [string[], string[]] = [[], []];
     for (let count = 0; count < occurrences; count += 1) {
-      our = cron.next(our) ?? 0;
-      their = peer.getNextDateFrom(their, newYork.name).toJSDate();
-      times[0].push(new Date(our).toISOString());
-      times[1].push(their.toISOString());
+      ourMs = cron.next(ourMs) ?? 0;
+      theirDate = peer.getNextDateFrom(theirDate, newYork.name).toJSDate();
+      times[0].push(new Date(ourMs).toISOString());
+      times[1].push(theirDate.toISOString());
     }
     return times;
   };

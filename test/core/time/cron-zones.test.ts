@@ -64,16 +64,22 @@ test("wildcard schedules keep their pace through every transition in every zone,
   for (const name of Intl.supportedValuesOf("timeZone")) {
     const zone = zones.get(name);
     const hourly = compileCron("0 * * * *", { zone });
-    const often = compileCron("*/5 * * * *", { zone });
+    const everyFiveMinutes = compileCron("*/5 * * * *", { zone });
     for (let span = zone.spanAt(fromMs / 1000); span.end < untilMs / 1000; span = zone.spanAt(span.end)) {
       const at = span.end * 1000;
-      const moved = zone.offsetMs(at) - span.offset * 1000;
-      if (moved === 0) continue;
+      const shiftMs = zone.offsetMs(at) - span.offset * 1000;
+      if (shiftMs === 0) continue;
       changes += 1;
       // A transition of less than an hour changes one hourly interval by at most its own length.
-      checkDueTimes(often, zone, at - 3 * hourMs, at + 3 * hourMs, 5 * 60_000);
-      const hours = checkDueTimes(hourly, zone, at - 6 * hourMs, at + 6 * hourMs, hourMs + (Math.abs(moved) % hourMs));
-      if (moved % hourMs === 0) assert.equal(hours, 12, `${name} ${new Date(at).toISOString()}`);
+      checkDueTimes(everyFiveMinutes, zone, at - 3 * hourMs, at + 3 * hourMs, 5 * 60_000);
+      const hours = checkDueTimes(
+        hourly,
+        zone,
+        at - 6 * hourMs,
+        at + 6 * hourMs,
+        hourMs + (Math.abs(shiftMs) % hourMs),
+      );
+      if (shiftMs % hourMs === 0) assert.equal(hours, 12, `${name} ${new Date(at).toISOString()}`);
     }
   }
   assert.ok(changes > 5000, `${changes} changes`);

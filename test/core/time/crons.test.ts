@@ -7,13 +7,13 @@ import { suite } from "../../support/suite.ts";
 const test = suite("cron cache");
 const zones = new Zones({ canonicalName: (name) => name, offsetMs: () => 0 });
 const zone = zones.get("UTC");
-const other = zones.get("Other");
+const otherZone = zones.get("Other");
 
 test("shares instances with the same expression, zone, and policies", () => {
   const crons = new CronCache();
   const cron = crons.get("*/5 * * * THU", { zone });
   assert.equal(crons.get("*/5 * * * THU", { zone, dst: "vixie", dayMatch: "or", hashSeed: 7 }), cron);
-  assert.notEqual(crons.get("*/5 * * * THU", { zone: other }), cron);
+  assert.notEqual(crons.get("*/5 * * * THU", { zone: otherZone }), cron);
   assert.notEqual(crons.get("*/5 * * * THU", { zone, dst: "skip" }), cron);
   assert.notEqual(crons.get("*/5 * * * THU", { zone, dayMatch: "and" }), cron);
   assert.equal(crons.get("@reboot", { zone }), crons.get("@reboot", { zone }));

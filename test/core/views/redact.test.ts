@@ -53,15 +53,15 @@ test("shows empty values and variable references", () => {
 
 test("hides variables and secret flags on a command line", () => {
   const text = `DB='a b' HOME="$HOME" dd if=/x --password hunter2; X=hunter2;ls`;
-  const shown = `DB=[redacted] HOME="$HOME" dd if=/x --password [redacted] X=[redacted];ls`;
-  assert.equal(command({ command: [text], shell: true }).command, [shown]);
-  assert.equal(command({ command: ["sh", "-ec", text] }).command, ["sh", "-ec", shown]);
+  const redacted = `DB=[redacted] HOME="$HOME" dd if=/x --password [redacted] X=[redacted];ls`;
+  assert.equal(command({ command: [text], shell: true }).command, [redacted]);
+  assert.equal(command({ command: ["sh", "-ec", text] }).command, ["sh", "-ec", redacted]);
   const { command: argv } = command({ command: ["env", "DB=a b", "curl", "--token", "hunter2", "--out", "x"] });
   assert.equal(argv, ["env", "DB=[redacted]", "curl", "--token", redactedPlaceholder, "--out", "x"]);
 });
 
 test("redacts URL credentials anywhere in a command", () => {
-  for (const [text, shown] of [
+  for (const [text, redacted] of [
     ["postgres://me:hunter2@db/x?y", "postgres://[redacted]@db/x?y"],
     ["see HTTPS://hunter2@a, b", "see HTTPS://[redacted]@a, b"],
     ["--url=redis://:p@ss@h:1", "--url=redis://[redacted]@h:1"],
@@ -72,8 +72,8 @@ test("redacts URL credentials anywhere in a command", () => {
     ["me@example.com", "me@example.com"],
     ["http://host?x=a@b", "http://host?x=a@b"],
   ] as const) {
-    assert.equal(command({ command: ["x", text] }).command, ["x", shown]);
-    assert.equal(command({ command: [text], shell: true }).command, [shown]);
+    assert.equal(command({ command: ["x", text] }).command, ["x", redacted]);
+    assert.equal(command({ command: [text], shell: true }).command, [redacted]);
   }
 });
 
@@ -100,11 +100,11 @@ test("redaction is idempotent, doesn't mutate its input, and leaves other values
   fc.assert(
     fc.property(targets, (target) => {
       const before = JSON.stringify(encodeTarget(target));
-      const shown = redactTarget(target);
+      const redacted = redactTarget(target);
       assert.is(JSON.stringify(encodeTarget(target)), before);
-      assert.equal(redactTarget(shown), shown);
-      if (redactedOptions(shown).length === 0) assert.equal(shown, target);
-      assert.equal(Object.keys(shown), Object.keys(target));
+      assert.equal(redactTarget(redacted), redacted);
+      if (redactedOptions(redacted).length === 0) assert.equal(redacted, target);
+      assert.equal(Object.keys(redacted), Object.keys(target));
     }),
   );
 });
@@ -124,8 +124,8 @@ test("returns targets that can't hold secrets as is, and freezes a copy of the H
   const definition = definitionOf({ target: module });
   assert.is(redactDefinition(definition), definition);
   const body = { list: [1] };
-  const shown = redactDefinition(definitionOf({ target: { ...http({}), body } }));
-  assert.throws(() => ((shown.target as { body: typeof body }).body.list[0] = 2));
+  const redacted = redactDefinition(definitionOf({ target: { ...http({}), body } }));
+  assert.throws(() => ((redacted.target as { body: typeof body }).body.list[0] = 2));
   assert.equal(body.list, [1]);
 });
 

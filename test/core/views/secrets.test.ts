@@ -59,7 +59,7 @@ test("redactValue() hides passwords in URLs and arguments", () => {
     [`x --token=${reference("T")} --verbose --out=/tmp/x`, `x --token=${reference("T")} --verbose --out=/tmp/x`],
     ["mail -s key x", "mail -s key x"],
   ];
-  for (const [text, shown] of texts) assert.is(redactValue(text), shown);
+  for (const [text, expected] of texts) assert.is(redactValue(text), expected);
 });
 
 test("redactValue() hides the argument after a secret flag", () => {

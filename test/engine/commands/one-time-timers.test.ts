@@ -280,8 +280,8 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
   ];
   for (const call of rejected) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
   assert.is(rig.engine.data.timers.indexOf("new"), undefined);
-  const together = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
-  assert.equal(await Promise.all(together.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
+  const concurrent = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
+  assert.equal(await Promise.all(concurrent.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
   const accepted = [
     () => enqueue(["42", "receipt"]),
     () => rig.add("nightly", { task: "receipt", every: "1d" }),
@@ -307,11 +307,11 @@ test("an imported timer keeps its original anchor, and reimporting a finished jo
   await importTimer("old", { at: nowMs - 7 * 86_400_000 });
   await rig.clock.advance("3s");
   assert.equal(work.startedAt, [0, 1, 2]);
-  const again = [
+  const reimported = [
     await importTimer("after", { after: "1h" }, nowMs - 3_599_000),
     await importTimer("after", { after: "1h" }),
   ];
-  assert.equal(again, ["unchanged", "unchanged"]);
+  assert.equal(reimported, ["unchanged", "unchanged"]);
   assert.is(await importTimer("after", { after: "1h" }, nowMs), "updated");
 });
 

@@ -19,17 +19,17 @@ const timers = {
 async function pauseOvernight(catchUp: boolean): Promise<{ readonly rig: EngineRig; readonly ran: string[] }> {
   const rig = new EngineRig();
   const { data } = rig.engine;
-  const works = Object.entries(timers).map(([id, options]) => ({ id, options, work: new Work(rig, 10) }));
-  for (const { id, options, work } of works) {
+  const entries = Object.entries(timers).map(([id, options]) => ({ id, options, work: new Work(rig, 10) }));
+  for (const { id, options, work } of entries) {
     await rig.add(id, options, work.run);
     await rig.settle(rig.commands.pause(id));
     const timerIndex = findTimer(data, id);
     assert.is(nextDueMs(data, timerIndex), undefined, "a paused timer reports no due time");
   }
   await rig.clock.advance("33h");
-  for (const { id } of works) await rig.settle(rig.commands.resume(id, catchUp));
+  for (const { id } of entries) await rig.settle(rig.commands.resume(id, catchUp));
   await rig.clock.advance("1h");
-  return { rig, ran: works.map(({ id, work }) => `${id} ${work.startedAt.length}`) };
+  return { rig, ran: entries.map(({ id, work }) => `${id} ${work.startedAt.length}`) };
 }
 
 test("occurrences during a pause are recorded as missed, but a one-time job still runs", async () => {

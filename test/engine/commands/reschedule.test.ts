@@ -13,11 +13,11 @@ test("the last of several concurrent calls wins, even if it restores the origina
   const rig = new EngineRig();
   const { commands } = rig;
   const both = (first: Promise<object>, last: Promise<object>) => rig.settle(Promise.all([first, last]));
-  const [often, seldom] = [{ every: "10s" }, { every: "20s" }];
-  await rig.add("t", often);
-  await both(commands.cancel("t", false), rig.schedule("t", often));
+  const [every10s, every20s] = [{ every: "10s" }, { every: "20s" }];
+  await rig.add("t", every10s);
+  await both(commands.cancel("t", false), rig.schedule("t", every10s));
   assert.is(rig.view("t").state, "scheduled");
-  await both(rig.schedule("t", seldom), rig.schedule("t", often));
+  await both(rig.schedule("t", every20s), rig.schedule("t", every10s));
   assert.equal(rig.row("t").definition.schedule, { kind: "every", everyMs: 10_000 });
   await both(commands.pause("t"), commands.resume("t"));
   assert.is(rig.view("t").state, "scheduled");
@@ -25,7 +25,7 @@ test("the last of several concurrent calls wins, even if it restores the origina
   await both(commands.resume("t"), commands.pause("t"));
   assert.is(rig.view("t").state, "paused");
   await rig.settle(commands.cancel("t", false));
-  await both(rig.schedule("t", often), commands.cancel("t", false));
+  await both(rig.schedule("t", every10s), commands.cancel("t", false));
   assert.is(rig.view("t").state, "cancelled");
   assert.equal(await rig.settle(commands.cancel("t", false)), { timerId: "t", changed: false });
 });

@@ -12,7 +12,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("attached apps");
 
-const once = ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"];
+const singleRunEvents = ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"];
 const hang = (): Promise<never> => new Promise(() => undefined);
 
 /** Starts an app that's running the job `t`, whose handler takes `ms`. */
@@ -61,7 +61,7 @@ test("an app isn't reported as a worker, and its handler names aren't written to
   await rig.clock.advance("1s");
   app.attempts.leave();
   await rig.clock.settle();
-  equal([rig.runEvents("t"), rig.eventsOf("worker"), workers.size], [once, [], 0]);
+  equal([rig.runEvents("t"), rig.eventsOf("worker"), workers.size], [singleRunEvents, [], 0]);
   ok([...rig.eventsOf("run"), ...rig.history("t")].every(({ workerId }) => workerId === undefined));
 });
 
@@ -82,15 +82,15 @@ test("an app's error keeps all its fields, and an idle app receives retries and 
 
 test("routes each run to the process with the most free slots, preferring the local one on a tie", async () => {
   const rig = new EngineRig({ concurrency: 2 });
-  const works = [0, 1, 2].map(() => new Work(rig, 1_000)) as [Work, Work, Work];
+  const workloads = [0, 1, 2].map(() => new Work(rig, 1_000)) as [Work, Work, Work];
   const options = { every: "1d", overlap: "allow" } as const;
-  await rig.add("t", options, works[0].run);
-  await (await RigApp.start(rig, { concurrency: 2 })).add("t", options, works[1].run);
-  await (await RigApp.start(rig, { concurrency: 3 })).add("t", options, works[2].run);
+  await rig.add("t", options, workloads[0].run);
+  await (await RigApp.start(rig, { concurrency: 2 })).add("t", options, workloads[1].run);
+  await (await RigApp.start(rig, { concurrency: 3 })).add("t", options, workloads[2].run);
   const shares: string[] = [];
   for (let run = 0; run < 9; run++) {
     await rig.settle(rig.commands.trigger("t", undefined, 0));
-    shares.push(works.map(({ executing }) => executing).join(""));
+    shares.push(workloads.map(({ executing }) => executing).join(""));
   }
   equal(shares, ["001", "101", "111", "112", "212", "222", "223", "223", "223"]);
   equal([rig.engine.concurrency, rig.engine.runningCount], [7, 7]);
@@ -100,18 +100,18 @@ test("routes each run to the process with the most free slots, preferring the lo
 
 test("supervised apps share the supervisor's slots evenly, without starving older work", async () => {
   const rig = new EngineRig({ concurrency: 4 });
-  const works = [new Work(rig, 1_000), new Work(rig, 1_000)];
-  for (const work of works) (await RigApp.start(rig, { isOwn: true })).task("mail", work.run);
+  const workloads = [new Work(rig, 1_000), new Work(rig, 1_000)];
+  for (const work of workloads) (await RigApp.start(rig, { isOwn: true })).task("mail", work.run);
   const add = (from: number) =>
     Array.from({ length: 8 }, (_, n) => rig.schedule(`j${from + n}`, { task: "mail", after: 0 }));
   await rig.settle(Promise.all(add(0)));
-  const own = new Work(rig, 1_000);
-  await rig.add("own", { after: 1 }, own.run);
+  const localWork = new Work(rig, 1_000);
+  await rig.add("own", { after: 1 }, localWork.run);
   await rig.clock.advance(2);
   await rig.settle(Promise.all(add(8)));
-  equal([works.map(({ executing }) => executing), rig.engine.concurrency], [[2, 2], 4]);
+  equal([workloads.map(({ executing }) => executing), rig.engine.concurrency], [[2, 2], 4]);
   await rig.clock.advance("10s");
-  equal([works.map(({ peakExecuting }) => peakExecuting), own.startedAt], [[2, 2], [2]]);
+  equal([workloads.map(({ peakExecuting }) => peakExecuting), localWork.startedAt], [[2, 2], [2]]);
 });
 
 test("a task's concurrency limit in an app includes abandoned handlers", async () => {
@@ -154,7 +154,7 @@ test("finished work isn't repeated after an engine crash, however long the app w
   rig.start();
   await rig.clock.advance("9s");
   await app.connect();
-  equal([rig.runEvents("t"), work.startedAt, app.attempts.tokens], [once, [0], []]);
+  equal([rig.runEvents("t"), work.startedAt, app.attempts.tokens], [singleRunEvents, [0], []]);
 });
 
 test("an app retains a result until it's committed, across reconnects and engine restarts", async () => {
@@ -167,7 +167,7 @@ test("an app retains a result until it's committed, across reconnects and engine
   is(app.attempts.tokens.length, 1);
   rig.restart();
   await app.connect();
-  equal([rig.runEvents("t"), work.startedAt], [once, [0]]);
+  equal([rig.runEvents("t"), work.startedAt], [singleRunEvents, [0]]);
 });
 
 test("a run continues while disconnected, and is aborted on reconnect if it was cancelled", async () => {
@@ -244,7 +244,7 @@ test("a new engine immediately detects a dead process and records its spooled re
   app.kill();
   rig.start();
   await rig.clock.settle();
-  equal([lastEvent(rig), rig.runEvents("short"), rig.engine.data.workers.size], ["RUN_RETRYING 2", once, 0]);
+  equal([lastEvent(rig), rig.runEvents("short"), rig.engine.data.workers.size], ["RUN_RETRYING 2", singleRunEvents, 0]);
 });
 
 test("a new engine doesn't wait for an app that already shut down, even if its process is alive", async () => {
@@ -278,11 +278,11 @@ for (const isRemote of [false, true]) {
   test(`a suspended process on ${where} machine gets no new runs, and loses its runs when its lease expires`, async () => {
     const { rig, app, work } = await startBusyApp(600_000, { isRemote });
     const [suspended, healthy] = [new Work(rig, 0), new Work(rig, 0)];
-    const other = new RigApp(rig, { concurrency: 1 });
-    other.callbacks.set("t", healthy.run);
-    await other.connect();
+    const otherApp = new RigApp(rig, { concurrency: 1 });
+    otherApp.callbacks.set("t", healthy.run);
+    await otherApp.connect();
     await app.add("tick", { after: "2001ms" }, suspended.run);
-    await other.add("tick", { after: "2001ms" }, healthy.run);
+    await otherApp.add("tick", { after: "2001ms" }, healthy.run);
     app.halt("stopped");
     await rig.clock.advance("12s");
     equal([healthy.startedAt[0], lastEvent(rig), app.closeReasons], [2.001, "RUN_SUCCEEDED 2", ["closed"]]);
@@ -302,7 +302,7 @@ for (const isRemote of [false, true]) {
     await rig.clock.advance("1s");
     equal(
       [rig.runEvents("t"), rig.history("hasty")[0]?.failures[0]?.outcome, app.closeReasons],
-      [once, "TIMED_OUT", []],
+      [singleRunEvents, "TIMED_OUT", []],
     );
   });
 
@@ -327,7 +327,7 @@ for (const isRemote of [false, true]) {
     equal(rig.runEvents("later"), []);
     await app.wake();
     await rig.clock.advance(1);
-    equal([rig.runEvents("t"), rig.runEvents("later")], [once, once]);
+    equal([rig.runEvents("t"), rig.runEvents("later")], [singleRunEvents, singleRunEvents]);
   });
 }
 
@@ -342,7 +342,7 @@ test("an idle local process isn't pinged, and gets no runs once it's suspended",
   equal(rig.runEvents("t"), []);
   await app.wake();
   await rig.clock.advance(1);
-  equal(rig.runEvents("t"), once);
+  equal(rig.runEvents("t"), singleRunEvents);
 });
 
 for (const [seconds, began] of [
@@ -386,7 +386,7 @@ test("an engine that was suspended reads an app's pending messages before declar
   await rig.clock.advance("1s");
   await app.wake();
   await rig.clock.advance("5s");
-  equal([rig.runEvents("t"), app.closeReasons], [once, []]);
+  equal([rig.runEvents("t"), app.closeReasons], [singleRunEvents, []]);
 });
 
 test("a handler that ignores cancellation is abandoned after its grace period", async () => {
@@ -403,15 +403,15 @@ test("when attempts are aborted for lack of an engine, a success counts and an e
   await app.add("stubborn", { after: 0 }, (context) => Promise.resolve(work.run(context)).catch(() => "done"));
   app.attempts.abortAll("lost");
   await rig.clock.settle();
-  equal([rig.runEvents("t")[2], rig.runEvents("stubborn")], ["RUN_LOST 1", once]);
+  equal([rig.runEvents("t")[2], rig.runEvents("stubborn")], ["RUN_LOST 1", singleRunEvents]);
 });
 
 test("a dead app's timers are orphaned unless another process has their handlers", async () => {
   const rig = new EngineRig();
-  const [first, other] = [await RigApp.start(rig), await RigApp.start(rig)];
+  const [first, otherApp] = [await RigApp.start(rig), await RigApp.start(rig)];
   const work = new Work(rig, 0);
   for (const id of ["alone", "both", "here"]) await first.add(id, { every: "1m" }, hang);
-  await other.add("both", { every: "1m" }, work.run);
+  await otherApp.add("both", { every: "1m" }, work.run);
   await rig.add("here", { every: "1m" }, work.run);
   is(rig.engine.apps.callbackCountOf(first.app), 3);
   first.kill();
@@ -441,7 +441,7 @@ test("an app starts receiving runs once the log has room for its registration", 
   await rig.clock.advance("5s");
   rig.log.isFull = false;
   await rig.clock.advance("3s");
-  equal(rig.runEvents("t"), once);
+  equal(rig.runEvents("t"), singleRunEvents);
 });
 
 test("queues messages in order while the connection is congested", async () => {
@@ -462,9 +462,9 @@ test("queues messages in order while the connection is congested", async () => {
 test("closes the connection on a malformed message, and ignores results with the wrong token or sender", async () => {
   const { rig, app } = await startBusyApp(60_000);
   const [, run, token] = app.received[0] as number[];
-  const other = await RigApp.start(rig);
+  const otherApp = await RigApp.start(rig);
   app.send([FromApp.SUCCEEDED, run, (token ?? 0) + 1, 0]);
-  other.send([FromApp.SUCCEEDED, run, token, 0]);
+  otherApp.send([FromApp.SUCCEEDED, run, token, 0]);
   for (const message of [
     [99],
     [FromApp.SUCCEEDED, "1", token, 0],
@@ -504,7 +504,10 @@ test("attempts outlive an engine that loses its log, and the next engine records
   }
   await app.connect();
   await rig.clock.advance("1m");
-  equal([rig.runEvents("t"), rig.runEvents("short"), rig.runEvents("module")], [once, once, once.slice(0, 2)]);
+  equal(
+    [rig.runEvents("t"), rig.runEvents("short"), rig.runEvents("module")],
+    [singleRunEvents, singleRunEvents, singleRunEvents.slice(0, 2)],
+  );
 });
 
 test("no run starts until the engine's own start is committed, or it would be assigned to the previous process", async () => {

@@ -139,7 +139,7 @@ function thenable(then: (done: (value: unknown) => void, fail: (error: unknown) 
 
 test("a handler can return any thenable", async () => {
   const rig = new EngineRig();
-  const fault = (message: string) => (): never => {
+  const throwing = (message: string) => (): never => {
     throw new Error(message);
   };
   const values = {
@@ -152,8 +152,8 @@ test("a handler can return any thenable", async () => {
       fail(new Error("2"));
     }),
     // biome-ignore lint/suspicious/noThenProperty: this test needs a thenable
-    throws: Object.defineProperty({}, "then", { get: fault("getter") }),
-    lateThrow: thenable(fault("late")),
+    throws: Object.defineProperty({}, "then", { get: throwing("getter") }),
+    lateThrow: thenable(throwing("late")),
   };
   const seen: Record<string, unknown> = {};
   for (const [id, value] of Object.entries(values)) await rig.add(id, { after: 0, retry: false }, () => value);

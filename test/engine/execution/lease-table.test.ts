@@ -11,7 +11,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("lease table");
 
 const success: ResultReport = { kind: "succeeded", tookUs: 1, result: undefined, note: undefined };
-const gone = new Error("gone");
+const lostError = new Error("gone");
 
 /** A table whose proposals are collected instead of committed. */
 function setUp(lostKind: LostKind = Kind.RUN_LOST) {
@@ -43,7 +43,7 @@ test("verify() accepts only the holder with the current fencing token, until a r
   is(table.verify("b", runNumber, fencingToken), "not-owner");
   is(table.verify("a", runNumber, fencingToken + 1), "stale-token");
   is(table.verify("a", runNumber + 1, fencingToken), "not-active");
-  table.revoke(lease, gone);
+  table.revoke(lease, lostError);
   is(table.verify("a", runNumber, fencingToken), "not-active");
 });
 
@@ -78,11 +78,11 @@ for (const [first, kind] of [
     const lease = grant("t");
     const finish = {
       complete: () => table.complete(lease, success),
-      revoke: () => table.revoke(lease, gone),
+      revoke: () => table.revoke(lease, lostError),
       release: () => table.release(lease),
     };
     finish[first]();
-    for (const again of Object.values(finish)) again();
+    for (const finishAgain of Object.values(finish)) finishAgain();
     equal(
       proposed.map((record) => record.slice(0, 3)),
       [[kind, lease.spec.runNumber, lease.spec.fencingToken]],
@@ -100,7 +100,7 @@ for (const [reason, kind] of [
     const { lab, table, proposed, grant } = setUp(Kind.RUN_LEASE_EXPIRED);
     const lease = grant("t");
     if (reason !== undefined) table.stop(lease, reason, 0);
-    table.revoke(lease, gone);
+    table.revoke(lease, lostError);
     equal([proposed[0]?.[0], lab.entry(...proposed).outcomes[0]?.kind], [kind, "run"]);
   });
 }
@@ -146,11 +146,11 @@ test("takeDue() returns each lease once, at its latest deadline", () => {
 
 test("a lease that's finishing or removed never comes due", () => {
   const { lab, table, grant } = setUp();
-  const [ending, removed] = [grant("ending"), grant("removed")];
-  for (const lease of [ending, removed]) table.setDeadline(lease, 1_000);
-  table.complete(ending, success);
+  const [finishing, removed] = [grant("ending"), grant("removed")];
+  for (const lease of [finishing, removed]) table.setDeadline(lease, 1_000);
+  table.complete(finishing, success);
   table.reconcile(lab.succeed(removed.spec.run));
-  for (const lease of [ending, removed]) table.setDeadline(lease, 2_000);
+  for (const lease of [finishing, removed]) table.setDeadline(lease, 2_000);
   is(table.nextDeadlineMs(), Number.POSITIVE_INFINITY);
 });
 

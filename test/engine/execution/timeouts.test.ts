@@ -24,10 +24,10 @@ class Threads {
     this.#rig = rig;
     this.#freeCount = count;
     this.#tookMs = tookMs;
-    rig.targets.onStart = (attempt) => this.#started(attempt);
+    rig.targets.onStart = (attempt) => this.#onStart(attempt);
   }
 
-  #started(attempt: RigAttempt): void {
+  #onStart(attempt: RigAttempt): void {
     const { timerId } = attempt.spec;
     attempt.executingMs = () => {
       const startedAtMs = this.startedAtMs.get(timerId);
@@ -40,25 +40,25 @@ class Threads {
       attempt.end({ kind: "failed", error: attempt.aborts[0] });
     };
     this.#waiting.push(attempt);
-    this.#next();
+    this.#startNext();
   }
 
-  #next(): void {
+  #startNext(): void {
     const attempt = this.#freeCount > 0 ? this.#waiting.shift() : undefined;
     if (attempt === undefined) return;
     this.#freeCount -= 1;
     this.startedAtMs.set(attempt.spec.timerId, this.#rig.clock.monotonicMs());
-    const end = (kind: "succeeded" | "failed"): void => {
+    const finish = (kind: "succeeded" | "failed"): void => {
       cancel();
       attempt.end(kind === "failed" ? { kind, error: attempt.aborts[0] } : { kind, result: undefined });
       this.#freeCount += 1;
-      this.#next();
+      this.#startNext();
     };
-    const cancel = this.#rig.clock.wakeAfter(this.#tookMs(attempt), () => end("succeeded"));
+    const cancel = this.#rig.clock.wakeAfter(this.#tookMs(attempt), () => finish("succeeded"));
     const { onAbort } = attempt;
     attempt.onAbort = () => {
       onAbort?.();
-      end("failed");
+      finish("failed");
     };
   }
 }

@@ -13,15 +13,15 @@ import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
-import { freshDirectory, make, noop } from "../../support/runtimes.ts";
+import { createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("tracing");
 const exporter = new InMemorySpanExporter();
 let isBroken = false;
-const broken = (): void => ok(!isBroken, "the processor is broken");
+const throwIfBroken = (): void => ok(!isBroken, "the processor is broken");
 const done = () => Promise.resolve();
-const breakable = { onStart: broken, onEnd: broken, forceFlush: done, shutdown: done };
+const breakable = { onStart: throwIfBroken, onEnd: throwIfBroken, forceFlush: done, shutdown: done };
 new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter), breakable] }).register();
 const tracer = trace.getTracer("test");
 
@@ -55,7 +55,7 @@ function untilAborted({ signal }: { readonly signal: AbortSignal }): Promise<nev
 
 test("each attempt gets a span with its outcome, linked to the span that enqueued it", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
-  await using kron = make({ clock });
+  await using kron = createKron({ clock });
   kron.task("mail", ({ attempt }) => within("query", async () => ok(attempt > 1, "No route")));
   await kron.start();
   await within("order", () => kron.tenant("acme").enqueue("mail", 1, { id: "job" }));
@@ -94,7 +94,7 @@ test("each attempt gets a span with its outcome, linked to the span that enqueue
 });
 
 test("a span's status and exception contain no secrets from the error", async () => {
-  await using kron = make({ logger: quiet });
+  await using kron = createKron({ logger: quiet });
   kron.task("login", { retry: false }, () => Promise.reject(new Error('Refused: {"password":"hunter2"}')));
   await kron.start();
   await (await kron.enqueue("login")).finished();
@@ -113,7 +113,7 @@ test("span links survive a restart from the journal or a snapshot", async () => 
   await first.schedule("c", { task: "late", after: "30m" });
   await first.shutdown();
   await options.clock.advance("2h");
-  await using second = make(options);
+  await using second = createKron(options);
   second.task("late", noop);
   await second.start();
   await options.clock.advance("1m");
@@ -127,7 +127,7 @@ test("span links survive a restart from the journal or a snapshot", async () => 
 test("span links propagate from attached apps and clients to apps and workers", async () => {
   const rig = new ServerRig();
   await rig.start();
-  const app = make({ dataDir: join(rig.directory, "data") });
+  const app = createKron({ dataDir: join(rig.directory, "data") });
   app.task("in-app", noop);
   await app.start({ attach: true });
   const worker = new Worker(rig.address, { token: adminToken, logger: quiet });
@@ -154,7 +154,7 @@ test("span links propagate from attached apps and clients to apps and workers", 
 });
 
 test("a command receives its attempt's span in TRACEPARENT", async () => {
-  await using kron = make();
+  await using kron = createKron();
   await kron.start();
   const command = ["sh", "-c", 'echo "$TRACEPARENT" >&2; exit 1'];
   await kron.schedule("t", { after: 0, command, retry: false });
@@ -164,7 +164,7 @@ test("a command receives its attempt's span in TRACEPARENT", async () => {
 });
 
 test("a span processor that throws doesn't fail the run", async () => {
-  await using kron = make();
+  await using kron = createKron();
   kron.task("break", () => {
     isBroken = true;
   });
@@ -182,7 +182,7 @@ else {
     };
     const server = await PostgresServer.start("fsync=off");
     const pool = new Pool({ connectionString: server.url });
-    const kron = make({ outbox: server.url });
+    const kron = createKron({ outbox: server.url });
     kron.task("receipt", noop);
     await kron.start();
     const transaction = await pool.connect();

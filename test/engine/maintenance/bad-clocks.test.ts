@@ -19,13 +19,13 @@ const wrongTimes = [...unsetTimes, "2025-06-01T00:00:00Z", "2025-10-01T00:00:00Z
 const retry = { maxAttempts: 3, backoff: "fixed", base: "2h", maxDelay: "2h", jitter: false } as const;
 
 /** An engine on a machine whose wall clock may differ from the true time. */
-class Board {
+class Machine {
   readonly rig: EngineRig;
   readonly runs: { id: string; trueMs: number; scheduledAtMs: number }[] = [];
   #downMs = 0;
 
-  constructor(shownTime: string = rigStart) {
-    this.rig = new EngineRig({ start: shownTime, idleTurns: 2 });
+  constructor(wallTime: string = rigStart) {
+    this.rig = new EngineRig({ start: wallTime, idleTurns: 2 });
     this.#defineTask();
   }
 
@@ -33,11 +33,11 @@ class Board {
     return startMs + this.#downMs + this.rig.clock.monotonicMs();
   }
 
-  /** Cuts the power for `downMs`, then boots with the clock set to `shownTime`, or to the true time. */
-  async reboot(downMs: number, shownTime?: string | number): Promise<void> {
+  /** Cuts the power for `downMs`, then boots with the clock set to `wallTime`, or to the true time. */
+  async reboot(downMs: number, wallTime?: string | number): Promise<void> {
     this.rig.crash();
     this.#downMs += downMs;
-    this.rig.clock.set(shownTime ?? this.trueMs);
+    this.rig.clock.set(wallTime ?? this.trueMs);
     this.rig.start();
     this.#defineTask();
     await this.rig.clock.settle();
@@ -81,39 +81,39 @@ const schedules: Readonly<Record<string, ScheduleOptions>> = {
 test("existing due times don't move while the clock is behind", async () => {
   for (const wrongTime of wrongTimes) {
     for (const isReboot of [true, false]) {
-      const board = new Board();
-      const { rig } = board;
-      for (const [id, options] of Object.entries(schedules)) await board.add(id, options);
-      await board.add("failing", { after: 0 });
+      const machine = new Machine();
+      const { rig } = machine;
+      for (const [id, options] of Object.entries(schedules)) await machine.add(id, options);
+      await machine.add("failing", { after: 0 });
       const dueTimes = () => [
         ...Object.keys(schedules).map((id) => rig.view(id).nextRunAtMs),
         ...Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs),
       ];
       const acknowledged = dueTimes();
-      if (isReboot) await board.reboot(10 * minuteMs, wrongTime);
+      if (isReboot) await machine.reboot(10 * minuteMs, wrongTime);
       else rig.clock.set(wrongTime);
       await rig.clock.advance("5m");
       assert.is(rig.engine.data.distrust?.untilMs, startMs);
       assert.is(rig.warnings.length, 1);
-      board.syncClock();
+      machine.syncClock();
       await rig.clock.advance("5m");
       assert.is(rig.engine.data.distrust, undefined);
       assert.equal(dueTimes(), acknowledged);
-      assert.is(board.runs.length, 1, wrongTime);
+      assert.is(machine.runs.length, 1, wrongTime);
       assertLogVerifies(rig.store.entries());
     }
   }
 });
 
 test("booting with a time before the last run isn't mistaken for a correction", async () => {
-  const board = new Board();
-  await board.skip(150 * dayMs);
-  await board.add("after", { after: "30d" });
-  await board.reboot(hourMs, startMs + 10 * minuteMs);
-  await board.rig.clock.advance("5m");
-  board.syncClock();
-  await board.rig.clock.advance("5m");
-  assert.equal(board.runs, []);
+  const machine = new Machine();
+  await machine.skip(150 * dayMs);
+  await machine.add("after", { after: "30d" });
+  await machine.reboot(hourMs, startMs + 10 * minuteMs);
+  await machine.rig.clock.advance("5m");
+  machine.syncClock();
+  await machine.rig.clock.advance("5m");
+  assert.equal(machine.runs, []);
 });
 
 test("delays that start while the clock is behind keep their duration", async () => {
@@ -122,21 +122,21 @@ test("delays that start while the clock is behind keep their duration", async ()
     ...unsetTimes.map((time) => [true, time] as const),
   ];
   for (const [isFirstBoot, wrongTime] of boots) {
-    const board = new Board(isFirstBoot ? wrongTime : rigStart);
-    const { rig } = board;
+    const machine = new Machine(isFirstBoot ? wrongTime : rigStart);
+    const { rig } = machine;
     await rig.clock.settle();
-    if (!isFirstBoot) await board.reboot(60 * dayMs, wrongTime);
-    const calledAtMs = board.trueMs;
-    for (const [id, options] of Object.entries(schedules)) await board.add(id, options);
-    await board.add("failing", { after: 0 });
-    await board.add("soon", { after: "1m" });
-    await board.add("minutely", { cron: "* * * * *" });
+    if (!isFirstBoot) await machine.reboot(60 * dayMs, wrongTime);
+    const calledAtMs = machine.trueMs;
+    for (const [id, options] of Object.entries(schedules)) await machine.add(id, options);
+    await machine.add("failing", { after: 0 });
+    await machine.add("soon", { after: "1m" });
+    await machine.add("minutely", { cron: "* * * * *" });
     await rig.clock.advance("5m");
     assert.equal(
-      board.runs.map(({ id }) => id),
+      machine.runs.map(({ id }) => id),
       ["failing", "soon"],
     );
-    board.syncClock();
+    machine.syncClock();
     await rig.clock.advance("3m10s");
     assert.equal(
       ["after", "delay", "rate"].map((id) => Number(rig.view(id).nextRunAtMs) - calledAtMs),
@@ -147,7 +147,7 @@ test("delays that start while the clock is behind keep their duration", async ()
       [2 * hourMs],
     );
     assert.equal(
-      board.runs.slice(2).map(({ id, scheduledAtMs }) => [id, (scheduledAtMs - calledAtMs) / minuteMs]),
+      machine.runs.slice(2).map(({ id, scheduledAtMs }) => [id, (scheduledAtMs - calledAtMs) / minuteMs]),
       [6, 7, 8].map((minute) => ["minutely", minute]),
     );
     assert.equal([rig.view("cron").missedCount, rig.view("minutely").missedCount], [0, 0]);
@@ -157,30 +157,30 @@ test("delays that start while the clock is behind keep their duration", async ()
 });
 
 test("a job scheduled just after the correction isn't moved by it", async () => {
-  const board = new Board(unsetTimes[0]);
-  await board.add("before", { after: "1h" });
-  board.syncClock();
-  await board.add("after", { after: "1h" });
-  await board.rig.clock.advance("1m");
-  for (const id of ["before", "after"]) assert.is(board.rig.view(id).nextRunAtMs, startMs + hourMs);
+  const machine = new Machine(unsetTimes[0]);
+  await machine.add("before", { after: "1h" });
+  machine.syncClock();
+  await machine.add("after", { after: "1h" });
+  await machine.rig.clock.advance("1m");
+  for (const id of ["before", "after"]) assert.is(machine.rig.view(id).nextRunAtMs, startMs + hourMs);
 });
 
 test("a clock that catches up with the log is trusted again", async () => {
-  const board = new Board();
-  await board.add("minutely", { cron: "* * * * *" });
-  await board.reboot(0, startMs - 10 * minuteMs);
-  await board.rig.clock.advance("9m59s");
-  assert.ok(board.rig.engine.data.distrust);
-  await board.rig.clock.advance("61s");
-  assert.equal([board.rig.engine.data.distrust, board.runs.length], [undefined, 1]);
+  const machine = new Machine();
+  await machine.add("minutely", { cron: "* * * * *" });
+  await machine.reboot(0, startMs - 10 * minuteMs);
+  await machine.rig.clock.advance("9m59s");
+  assert.ok(machine.rig.engine.data.distrust);
+  await machine.rig.clock.advance("61s");
+  assert.equal([machine.rig.engine.data.distrust, machine.runs.length], [undefined, 1]);
 });
 
 test("trusting a clock in 1970 writes no negative times", async () => {
-  const board = new Board();
-  const { rig } = board;
-  for (const [id, options] of Object.entries(schedules)) await board.add(id, options);
+  const machine = new Machine();
+  const { rig } = machine;
+  for (const [id, options] of Object.entries(schedules)) await machine.add(id, options);
   await rig.clock.advance("1h");
-  await board.reboot(0, unsetTimes[0]);
+  await machine.reboot(0, unsetTimes[0]);
   assert.is(await rig.settle(rig.engine.clockMonitor.trust()), true);
   assert.is(await rig.settle(rig.engine.clockMonitor.trust()), false);
   assert.equal(rig.eventsOf("error"), []);
@@ -189,30 +189,30 @@ test("trusting a clock in 1970 writes no negative times", async () => {
 
 /** Drives a machine through random boots, clock steps, full disks, and calls. */
 async function simulate(random: Seeded): Promise<void> {
-  const board = new Board(random.pick([rigStart, ...unsetTimes]));
-  const { rig } = board;
+  const machine = new Machine(random.pick([rigStart, ...unsetTimes]));
+  const { rig } = machine;
   /** For each timer: the earliest true time of its first attempt, and the shortest gap between attempts. */
-  const promises = new Map<string, { earliestMs: number; gapMs: number }>();
+  const expectations = new Map<string, { earliestMs: number; gapMs: number }>();
   let isWrong = rig.clock.nowMs() !== startMs;
   // A clock that is behind but later than the whole log can't be detected, so these wait until the log has seen the true time.
   let detectable: readonly string[] = unsetTimes;
-  const oneShots: string[] = [];
+  const oneTimeIds: string[] = [];
   await rig.clock.settle();
   for (let step = 0; step < 40; step++) {
     const action = random.int(0, 9);
     if (action <= 1) {
       isWrong = random.chance(0.7);
-      await board.reboot(random.pick([0, hourMs, 40 * dayMs]), isWrong ? random.pick(detectable) : undefined);
+      await machine.reboot(random.pick([0, hourMs, 40 * dayMs]), isWrong ? random.pick(detectable) : undefined);
     } else if (action <= 3) {
       isWrong = random.chance(0.3);
       rig.log.isFull = random.chance(0.3);
-      rig.clock.set(isWrong ? random.pick(detectable) : board.trueMs);
+      rig.clock.set(isWrong ? random.pick(detectable) : machine.trueMs);
       await rig.clock.advance("31s");
       rig.log.isFull = false;
       await rig.clock.advance("2s");
     } else {
       const delayMs = random.pick([2 * minuteMs, hourMs, 30 * dayMs]);
-      const earliestMs = board.trueMs + delayMs;
+      const earliestMs = machine.trueMs + delayMs;
       const kind = random.pick(["after", "failing", "at", "delay", "rate", "cron"] as const);
       const id = `${kind}-${step}`;
       const options: Record<typeof kind, ScheduleOptions> = {
@@ -224,29 +224,29 @@ async function simulate(random: Seeded): Promise<void> {
         cron: { cron: "*/5 * * * *" },
       };
       const gapMs = kind === "failing" ? 2 * hourMs : kind === "delay" ? delayMs : 0;
-      promises.set(id, { earliestMs: kind === "cron" ? board.trueMs : earliestMs, gapMs });
-      if (kind === "after" || kind === "at") oneShots.push(id);
-      await board.add(id, options[kind]);
+      expectations.set(id, { earliestMs: kind === "cron" ? machine.trueMs : earliestMs, gapMs });
+      if (kind === "after" || kind === "at") oneTimeIds.push(id);
+      await machine.add(id, options[kind]);
     }
     await rig.clock.advance(random.int(0, 3 * minuteMs));
     if (!isWrong) detectable = wrongTimes;
   }
-  await board.skip(0);
-  await board.skip(31 * dayMs);
+  await machine.skip(0);
+  await machine.skip(31 * dayMs);
 
-  for (const [id, { earliestMs, gapMs }] of promises) {
-    const times = board.timesOf(id);
+  for (const [id, { earliestMs, gapMs }] of expectations) {
+    const times = machine.timesOf(id);
     assert.ok(times.length + rig.view(id).missedCount > 0, `${id} never came due`);
     for (const [n, trueMs] of times.entries()) {
       assert.ok(trueMs >= (n === 0 ? earliestMs : Number(times[n - 1]) + gapMs), `attempt ${n} of ${id} ran early`);
     }
   }
-  for (const { id, trueMs, scheduledAtMs } of board.runs) {
+  for (const { id, trueMs, scheduledAtMs } of machine.runs) {
     assert.ok(scheduledAtMs <= trueMs, `${id} ran before its due time`);
     if (id.startsWith("cron"))
-      assert.ok(scheduledAtMs >= Number(promises.get(id)?.earliestMs), `${id} ran for an old date`);
+      assert.ok(scheduledAtMs >= Number(expectations.get(id)?.earliestMs), `${id} ran for an old date`);
   }
-  for (const id of oneShots) assert.is(board.timesOf(id).length, 1, id);
+  for (const id of oneTimeIds) assert.is(machine.timesOf(id).length, 1, id);
   assert.equal(rig.eventsOf("error"), []);
   assert.equal(checkState(rig.engine.data), []);
   assertLogVerifies(rig.store.entries());

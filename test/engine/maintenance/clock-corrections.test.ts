@@ -100,13 +100,13 @@ test("starting with a wrong clock doesn't lose a job, and timers resume once the
 
 test("timers created while the clock was years ahead wait until the corrected clock is trusted", async () => {
   const rig = new EngineRig({ start: "2036-01-01T00:00:30Z" });
-  const works = new Map(
+  const timers = new Map(
     Object.entries({ ...minutely, once: { after: "30m" } }).map(([id, options]) => [
       id,
       { options, work: new Work(rig, 0) },
     ]),
   );
-  for (const [id, { options, work }] of works) await rig.add(id, options, work.run);
+  for (const [id, { options, work }] of timers) await rig.add(id, options, work.run);
   const failing = { every: "1m", overlap: "allow", retry: { base: "20m", maxDelay: "20m", jitter: false } } as const;
   let failures = 0;
   await rig.add("failing", failing, () => {
@@ -118,14 +118,14 @@ test("timers created while the clock was years ahead wait until the corrected cl
   await rig.settle(rig.commands.pause("failing"));
   const failedBefore = failures;
   await rig.clock.advance("5m");
-  assert.is(works.get("cron")?.work.startedAt.length, 10);
+  assert.is(timers.get("cron")?.work.startedAt.length, 10);
   await rig.settle(rig.engine.clockMonitor.trust());
   await rig.clock.advance("10m");
-  for (const id of Object.keys(minutely)) assert.ok(Number(works.get(id)?.work.startedAt.length) >= 20, id);
+  for (const id of Object.keys(minutely)) assert.ok(Number(timers.get(id)?.work.startedAt.length) >= 20, id);
   assert.is(failures, failedBefore, "retries keep their remaining backoff");
-  assert.is(works.get("once")?.work.startedAt.length, 0);
+  assert.is(timers.get("once")?.work.startedAt.length, 0);
   await rig.clock.advance("11m");
-  assert.is(works.get("once")?.work.startedAt.length, 1);
+  assert.is(timers.get("once")?.work.startedAt.length, 1);
   assert.is(failures, failedBefore + 10);
   assertLogVerifies(rig.store.entries());
 });

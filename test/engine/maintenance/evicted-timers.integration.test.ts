@@ -185,13 +185,13 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   await shop.enqueue("mail", "sent");
   await shop.enqueue("refund", "dead");
   await shop.forceEviction();
-  const again = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
+  const enqueueAgain = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
   rig.source.droppedThrough = { jobs: 500, dead: 1 };
   await rig.clock.advance("1m");
-  equal(await again(), ["created", "unchanged"]);
+  equal(await enqueueAgain(), ["created", "unchanged"]);
   rig.source.droppedThrough = { jobs: 500, dead: 2 };
   await rig.clock.advance("1m");
-  equal(await again(), ["unchanged", "created"]);
+  equal(await enqueueAgain(), ["unchanged", "created"]);
   const follower = new EngineRig({ limits: { maxRetired: 5 }, isFollower: true });
   follower.replicate(rig);
   is(digest(follower.engine.data), digest(rig.engine.data));
@@ -260,8 +260,8 @@ test("due jobs take priority over eviction, up to a limit, unless timers are bei
     is(count, 3_000);
     return [peak, retired.size];
   };
-  const [most, last] = await finishedCounts(false);
-  ok(most > 2_000 && most < 2_900, `${most} finished timers`);
+  const [backlogPeak, last] = await finishedCounts(false);
+  ok(backlogPeak > 2_000 && backlogPeak < 2_900, `${backlogPeak} finished timers`);
   ok(last < 1_500, `${last} are left`);
   const [peakWhileAdding] = await finishedCounts(true);
   ok(peakWhileAdding < 2_000, `${peakWhileAdding} finished timers`);

@@ -56,12 +56,12 @@ class Rig extends EngineRig {
   }
 
   /** Enqueues a `mail` job. If it has a payload, the handler throws it as an error message. */
-  async mail(id: string, payload?: string, more: object = {}): Promise<void> {
+  async mail(id: string, payload?: string, overrides: object = {}): Promise<void> {
     this.task("mail", (context) => (context.payload === undefined ? "sent" : failWith(String(context.payload))()));
-    await this.enqueue(id, { task: "mail", retry: false, payload, ...more });
+    await this.enqueue(id, { task: "mail", retry: false, payload, ...overrides });
   }
 
-  check(): void {
+  assertConsistent(): void {
     assert.equal(checkState(this.engine.data), []);
     assertLogVerifies(this.store.entries());
   }
@@ -87,7 +87,7 @@ test("reports a dead run after its last attempt, and a recovery after the next s
     "due 2026-01-01 02:00:00 UTC, RUN",
   ]);
   assert.equal(recovered, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("truncating an error doesn't expose part of a password", async () => {
@@ -109,7 +109,7 @@ test("batches 100 failures with the same cause into one message", async () => {
   );
   assert.match(rig.sent[1]?.text ?? "", "other (task mail, tenant acme) has failed");
   assert.is(rig.sent[1]?.error?.code, "ETIMEDOUT");
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("merges excess causes into one message, and evicts causes that have stopped", async () => {
@@ -170,7 +170,7 @@ test("a timer that fails among a task's jobs is reported promptly, with its own 
   assert.equal(rig.lines, ["00:00:10 dead 1 m0", "00:10:10 dead 2 payroll,report", "00:15:10 dead 35 m1"]);
   assert.match(rig.sent[1]?.text ?? "", /192\.0\.2\.7\npayroll: .*\nreport: .*192\.0\.2\.8$/);
   assert.not.match(JSON.stringify(rig.sent), ":pw@");
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("names every recurring timer in a failure storm, up to a limit, and repeats each only after the interval", async () => {
@@ -266,7 +266,7 @@ test("a recovery that hasn't been sent is withdrawn when the timer fails again",
   await run("c", "succeeds", "1s");
   await run("c", "fails", "1h");
   assert.equal(rig.lines.slice(3), ["00:03:10 recovered 1 b", "00:03:12 dead 1 a", "00:04:12 dead 1 c"]);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("a channel that was down never receives a stale recovery", async () => {
@@ -282,7 +282,7 @@ test("a channel that was down never receives a stale recovery", async () => {
     rig.sent.map(({ event }) => event),
     ["dead", "dead", "dead"],
   );
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("a recovery waits until its problem has been delivered", async () => {
@@ -311,8 +311,8 @@ test("a notification that's sent again after a crash has the same key and body",
   rig.crash();
   rig.start();
   await rig.clock.advance("1m");
-  const again = rig.targets.attempts.at(-1)?.spec;
-  assert.equal([again?.idempotencyKey, again?.payload, rig.sent.length], [idempotencyKey, payload, 1]);
+  const resent = rig.targets.attempts.at(-1)?.spec;
+  assert.equal([resent?.idempotencyKey, resent?.payload, rig.sent.length], [idempotencyKey, payload, 1]);
   await rig.clock.advance("1h");
   assert.equal(
     rig.sent.map(({ timers }) => timers[0]?.timerId),
@@ -343,7 +343,7 @@ test("expect reports a timer once when it doesn't succeed in time, whatever the 
   assert.ok(rig.warnings.includes("dies: late; no successful run by the expected time"));
   await rig.clock.advance("1d");
   assert.equal(rig.lines.slice(2), ["04:00:10 late 1 slow", "04:01:10 recovered 1 slow"]);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("expect accepts a later run that succeeds in time", async () => {
@@ -393,7 +393,7 @@ test("reports runs that were late or missed while the machine was off", async ()
   ]);
   assert.match(rig.sent[0]?.text ?? "", "due 2026-01-01 02:00:00 UTC, did not start on time");
   assert.match(rig.sent[1]?.text ?? "", /hourly did not run 9 times\nfirst: due .*Reason: too late to run/s);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("doesn't report timers that a user paused or cancelled", async () => {
@@ -432,7 +432,7 @@ test("a global pause doesn't make timers late or missed, and doesn't hold back n
   await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "acme", 0]));
   await rig.clock.advance("1d");
   assert.equal(rig.lines, ["00:01:10 dead 1 dies-in-it", "10:00:10 late 1 hangs"]);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("an occurrence skipped for overlap doesn't reset the previous run's deadline", async () => {
@@ -497,7 +497,7 @@ test("a failure creates one job per channel, plus one for onDead", async () => {
   await rig.mail("m", "down", { onDead: "tell" });
   await rig.clock.advance("1m");
   assert.equal([rig.lines, rig.jobCount], [["00:00:10 dead 1 m", "00:00:10 dead 1 m"], 3]);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("a job's expect overrides its task's, and removing the option turns alerts off", async () => {
@@ -557,7 +557,7 @@ test("a webhook that fails for a day uses a single job, and the next message car
     rig.sent.map(({ count }) => count),
     [1, 143],
   );
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("cancelling a stuck notification keeps its follow-up only while the rule exists", async () => {
@@ -577,7 +577,7 @@ test("cancelling a stuck notification keeps its follow-up only while the rule ex
       rig.sent.map(({ timers }) => timers[0]?.timerId),
       hasRule ? ["b"] : [],
     );
-    rig.check();
+    rig.assertConsistent();
   }
 });
 
@@ -594,7 +594,7 @@ test("a webhook that hangs for an hour uses a single job, even as more runs die"
     rig.sent.map(({ count }) => count),
     [2, 398],
   );
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("failures during delivery go in the next message, which is timed from the last attempt", async () => {
@@ -610,7 +610,7 @@ test("failures during delivery go in the next message, which is timed from the l
   rig.hook = "answers";
   await rig.clock.advance("1h");
   assert.equal(rig.lines, ["00:15:15 dead 2 b"]);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("a hanging webhook doesn't delay timers, and notifications don't need a free slot", async () => {
@@ -682,11 +682,11 @@ test("alert state survives a restore and tracks at most 10,000 open problems", a
   const copy = new Alerts();
   copy.restore(alerts.lists() ?? [[], [], [], [], [], []]);
   assert.equal([copy.lists(), copy.nextRecoveryMs, copy.rules], [alerts.lists(), alerts.nextRecoveryMs, alerts.rules]);
-  const problem = { sinceMs: 1, toldAtMs: 1, afterToken: 0, holdMs: 0 };
+  const incident = { sinceMs: 1, toldAtMs: 1, afterToken: 0, holdMs: 0 };
   const [oldest = ""] = copy.incidents.keys();
-  for (let n = 1; n < 10_000; n++) copy.recordIncident(`timer ${n}`, problem);
+  for (let n = 1; n < 10_000; n++) copy.recordIncident(`timer ${n}`, incident);
   assert.is(copy.incidents.size, 10_000);
-  copy.recordIncident("one more", problem);
+  copy.recordIncident("one more", incident);
   assert.equal([copy.incidents.size, copy.incidents.has(oldest), copy.incidents.has("one more")], [9_000, false, true]);
 });
 
@@ -706,7 +706,7 @@ test("onDead passes a dead job and its error to another task once, even across a
   const scheduledAtMs = Date.parse(rigStart);
   assert.equal(deadJobs, [{ timerId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" }]);
   assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.data.timers.size], ["dead", 3]);
-  rig.check();
+  rig.assertConsistent();
 });
 
 test("a timer's onDead overrides its task's, and omits an oversized payload", async () => {

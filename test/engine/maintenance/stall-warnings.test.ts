@@ -12,10 +12,10 @@ test("warns about timers without a handler soon after startup", async () => {
   rig.restart();
   await rig.add("hourly", { every: "1h" });
   await rig.clock.advance("1m");
-  const [error, ...others] = rig.eventsOf("warning");
-  assert.is(error?.code, "KRON_CALLBACK_MISSING");
-  assert.match(error?.message ?? "", /^6 timers have no callback, so they cannot run: remind:1, .*, remind:5, …$/);
-  assert.match(error?.hint ?? "", "kron.task(name, handler)");
+  const [warning, ...others] = rig.eventsOf("warning");
+  assert.is(warning?.code, "KRON_CALLBACK_MISSING");
+  assert.match(warning?.message ?? "", /^6 timers have no callback, so they cannot run: remind:1, .*, remind:5, …$/);
+  assert.match(warning?.hint ?? "", "kron.task(name, handler)");
   assert.is(rig.warnings.length, 1);
   assert.equal(others, []);
   assert.is(rig.view("remind:1").state, "orphaned");
@@ -76,11 +76,11 @@ test("warns each time a run waits a minute because all slots are taken", async (
   for (let round = 1; round <= 2; round++) {
     for (const id of ["hook:1", "hook:2"]) await rig.add(id, { after: 0 }, hang);
     await rig.clock.advance("1h2m");
-    const errors = rig.eventsOf("warning");
-    assert.is(errors.length, round);
-    assert.is(errors.at(-1)?.code, "KRON_SLOTS_EXHAUSTED");
+    const slotWarnings = rig.eventsOf("warning");
+    assert.is(slotWarnings.length, round);
+    assert.is(slotWarnings.at(-1)?.code, "KRON_SLOTS_EXHAUSTED");
     assert.match(
-      errors.at(-1)?.message ?? "",
+      slotWarnings.at(-1)?.message ?? "",
       /^2 runs are holding all slots, and 1 timer is waiting: hook:1\/run_\w+, hook:2/,
     );
     assert.is(rig.view("backup").state, "waiting");
@@ -123,8 +123,11 @@ test("blames a stalled write rather than the runs that hold the slots", async ()
   for (const id of ["a", "b"]) await rig.add(id, { after: "1s" });
   rig.log.isHeld = true;
   await rig.clock.advance("2m");
-  const [error] = rig.eventsOf("warning");
-  assert.is(error?.message, "No runs can start until earlier starts have been written to the log; 1 timer is waiting");
+  const [warning] = rig.eventsOf("warning");
+  assert.is(
+    warning?.message,
+    "No runs can start until earlier starts have been written to the log; 1 timer is waiting",
+  );
 });
 
 test("doesn't list a run that outlived its timeout, since it holds no slot", async () => {
@@ -134,8 +137,8 @@ test("doesn't list a run that outlived its timeout, since it holds no slot", asy
   await rig.clock.advance("2m");
   for (const id of ["hook", "backup"]) await rig.add(id, { after: 0 }, hang);
   await rig.clock.advance("2m");
-  const [error] = rig.eventsOf("warning");
-  assert.match(error?.message ?? "", /^1 run is holding all slots, and 1 timer is waiting: hook\/run_\w+$/);
+  const [warning] = rig.eventsOf("warning");
+  assert.match(warning?.message ?? "", /^1 run is holding all slots, and 1 timer is waiting: hook\/run_\w+$/);
 });
 
 test("warns when the only process with a timer's handler is full", async () => {
@@ -150,20 +153,20 @@ test("warns when the only process with a timer's handler is full", async () => {
   const { scheduler } = rig.engine;
   assert.equal([scheduler.waitingCount, scheduler.dueCount(rig.clock.nowMs())], [1, 1], "each is counted once");
   await rig.clock.advance("2m");
-  const [error, ...others] = rig.eventsOf("warning");
-  assert.is(error?.code, "KRON_SLOTS_EXHAUSTED");
+  const [warning, ...others] = rig.eventsOf("warning");
+  assert.is(warning?.code, "KRON_SLOTS_EXHAUSTED");
   assert.match(
-    error?.message ?? "",
+    warning?.message ?? "",
     /^1 run is holding all slots in process 7, and 2 timers are waiting: hook\/run_\w+$/,
   );
   assert.equal(others, []);
 });
 
 test("logs why a due timer is waiting, but only at debug level", async () => {
-  for (const isOn of [true, false]) {
+  for (const isDebugEnabled of [true, false]) {
     const lines = new Set<string>();
     const debug = (fields: object): void => void lines.add(Object.values(fields).join(": "));
-    const rig = new EngineRig({ concurrency: 1, logger: { debug, isLevelEnabled: () => isOn } });
+    const rig = new EngineRig({ concurrency: 1, logger: { debug, isLevelEnabled: () => isDebugEnabled } });
     await rig.add("busy", { after: "1s", overlap: "queue" }, () => rig.sleep(60_000));
     await rig.add("second", { after: "2s" });
     await rig.add("idle", { after: "1h" });
@@ -177,7 +180,7 @@ test("logs why a due timer is waiting, but only at debug level", async () => {
       "busy: waiting for its other runs",
       "alone: no process has registered its callback",
     ];
-    assert.equal([...lines], isOn ? expected : []);
+    assert.equal([...lines], isDebugEnabled ? expected : []);
   }
 });
 

@@ -85,13 +85,13 @@ test("runs for a full process wait in order, including retries, without blocking
   await app.add("later", { after: "5s" }, createHandler("later", 100));
   await app.add("sooner", { after: "3s" }, createHandler("sooner", 100));
   await app.add("often", { every: "100d", overlap: "allow" }, createHandler("often", 100));
-  const free = new Work(rig, 0);
-  await rig.add("free", { every: "1s" }, free.run);
+  const localWork = new Work(rig, 0);
+  await rig.add("free", { every: "1s" }, localWork.run);
   await rig.clock.advance("6s");
   for (let n = 0; n < 3; n++) await rig.settle(rig.commands.trigger("often", undefined, 0));
   await rig.clock.advance("5s");
   assert.equal(order, ["failing", "hog"]);
-  assert.is(free.startedAt.length, 11);
+  assert.is(localWork.startedAt.length, 11);
   assert.is(app.app.freeCount, 0);
   await rig.clock.advance("9s");
   assert.equal(order.slice(2), ["sooner", "failing", "later", "often", "often", "often"]);

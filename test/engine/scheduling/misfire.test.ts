@@ -14,7 +14,7 @@ const once: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "once" }
 const all: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "all" };
 
 /** Returns each run's scheduled minute since the start, plus its missed count if it has one. */
-function ran(work: Work): string[] {
+function summarizeRuns(work: Work): string[] {
   return work.contexts.map(({ scheduledAtMs, missedCount }) => {
     const at = (scheduledAtMs - Date.parse("2026-01-01T00:00:00Z")) / minute;
     return missedCount === 0 ? `${at}` : `${at} missed ${missedCount}`;
@@ -60,10 +60,10 @@ for (const [name, gap] of Object.entries(gaps)) {
       await rig.clock.advance("15s");
       await gap(rig, options, work);
       await rig.clock.advance("10s");
-      assert.equal(ran(work), expected);
+      assert.equal(summarizeRuns(work), expected);
       assert.is(rig.view("t").missedCount, missed);
       await rig.clock.advance("1m");
-      assert.is(ran(work).at(-1), "11", "the next run is back on schedule");
+      assert.is(summarizeRuns(work).at(-1), "11", "the next run is back on schedule");
     });
   }
 }
@@ -78,7 +78,7 @@ test("skip still runs occurrences that are less than a minute late", async () =>
   rig.start();
   await rig.add("t", { every: "1h", overlap: "allow", misfire: "skip" }, work.run);
   await rig.clock.advance("1s");
-  assert.equal(ran(work), ["60"]);
+  assert.equal(summarizeRuns(work), ["60"]);
 });
 
 test("the misfire policy applies to occurrences that couldn't get a slot in time", async () => {
@@ -90,7 +90,7 @@ test("the misfire policy applies to occurrences that couldn't get a slot in time
   await rig.clock.advance("5m");
   assert.is(rig.engine.scheduler.dueCount(rig.clock.nowMs()), 1, "the backlog is visible");
   await rig.clock.advance("2m");
-  assert.equal(ran(work), ["6 missed 5", "7"]);
+  assert.equal(summarizeRuns(work), ["6 missed 5", "7"]);
 });
 
 test("misfire all with overlap delay runs the backlog sequentially", async () => {
@@ -103,7 +103,7 @@ test("misfire all with overlap delay runs the backlog sequentially", async () =>
   rig.start();
   await rig.add("t", options, work.run);
   await rig.clock.advance("10s");
-  assert.equal(ran(work), ["1", "2", "3"]);
+  assert.equal(summarizeRuns(work), ["1", "2", "3"]);
   assert.is(work.peakExecuting, 1);
   assert.is(rig.view("t").skippedCount, 0);
 });

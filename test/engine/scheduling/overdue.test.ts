@@ -38,12 +38,12 @@ for (const overlap of ["delay", "skip", "queue"] as const) {
 
 test("an overdue handler doesn't block other timers, and cancelling its run abandons it", async () => {
   const { rig, seen } = await scheduleOverdueHandler("skip");
-  let others = 0;
+  let otherRunCount = 0;
   await rig.add("other", { cron: "* * * * *" }, () => {
-    others += 1;
+    otherRunCount += 1;
   });
   await rig.clock.advance("5m30s");
-  assert.ok(others >= 4, `${others}`);
+  assert.ok(otherRunCount >= 4, `${otherRunCount}`);
   const [run] = [...rig.engine.data.runs.values()];
   assert.ok(run !== undefined);
   rig.engine.abort(run, "requested");
@@ -56,12 +56,12 @@ test("an overdue handler in an app doesn't block that app's other timers", async
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 1 });
   const { seen } = await scheduleOverdueHandler("skip", rig, app);
-  let others = 0;
+  let otherRunCount = 0;
   await app.add("other", { cron: "* * * * *" }, () => {
-    others += 1;
+    otherRunCount += 1;
   });
   await rig.clock.advance("5m30s");
-  assert.ok(others >= 4, `${others}`);
+  assert.ok(otherRunCount >= 4, `${otherRunCount}`);
   assert.is(seen.now, 1);
   await rig.clock.advance("6m");
   assert.is(app.app.freeCount, 0, "the next run reuses the finished handler's slot");

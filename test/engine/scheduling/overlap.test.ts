@@ -8,10 +8,10 @@ import { suite } from "../../support/suite.ts";
 const test = suite("overlap policies");
 
 /** Runs a per-second cron timer for 6 s, with a handler that takes 2.5 s. */
-async function everySecond(overlap: OverlapPolicy, more: TimerOptions = {}) {
+async function everySecond(overlap: OverlapPolicy, overrides: TimerOptions = {}) {
   const rig = new EngineRig();
   const work = new Work(rig, 2_500);
-  await rig.add("t", { cron: "* * * * * *", overlap, ...more } as ScheduleOptions, work.run);
+  await rig.add("t", { cron: "* * * * * *", overlap, ...overrides } as ScheduleOptions, work.run);
   await rig.clock.advance(6_100);
   return { rig, work };
 }
@@ -195,13 +195,13 @@ test("skip: occurrences that came due unnoticed during a run don't start when it
 
 test("replace: replacing a pending retry still requires a free slot", async () => {
   const rig = new EngineRig({ concurrency: 1 });
-  const other = new Work(rig, 10_000);
+  const otherWork = new Work(rig, 10_000);
   const starts: number[] = [];
   await rig.add("t", { every: "2s", overlap: "replace", retry: { base: "1h" } }, () => {
     starts.push(rig.clock.monotonicMs() / 1_000);
     throw new Error("no");
   });
-  await rig.add("other", { after: "3s" }, other.run);
+  await rig.add("other", { after: "3s" }, otherWork.run);
   await rig.clock.advance(9_000);
   assert.is(rig.engine.data.runningCount, 1);
   assert.equal(starts, [2]);

@@ -25,10 +25,10 @@ interface JobSetup {
  * Sets up two slots, a measured job duration of 1 ms, and a measured write time of 10 ms, then starts the first waiting jobs on `work`. The
  * log is held, so the test controls when further records commit.
  */
-async function rigWithJobs(workMs: number, setting: JobSetup = {}): Promise<{ rig: EngineRig; work: Work }> {
+async function rigWithJobs(workMs: number, setup: JobSetup = {}): Promise<{ rig: EngineRig; work: Work }> {
   const rig = new EngineRig({ concurrency: 2 });
-  const { count = 100, taskRetry, ...options } = setting;
-  const work = await begin(rig, workMs, () => {
+  const { count = 100, taskRetry, ...options } = setup;
+  const work = await warmUpAndStart(rig, workMs, () => {
     for (let n = 0; n < count; n++) void rig.schedule(`job-${n}`, { ...options, task: "work", after: 0 });
     if (taskRetry !== undefined) rig.engine.taskDefaults.set("work", { retry: taskRetry });
   });
@@ -36,7 +36,7 @@ async function rigWithJobs(workMs: number, setting: JobSetup = {}): Promise<{ ri
 }
 
 /** Warms up the job and write duration estimates, calls `add`, and registers the `work` task so that its jobs start. */
-async function begin(rig: EngineRig, workMs: number, add: () => void): Promise<Work> {
+async function warmUpAndStart(rig: EngineRig, workMs: number, add: () => void): Promise<Work> {
   rig.task("quick", new Work(rig, 1).run);
   for (let n = 0; n < 4; n++) await rig.add(`quick-${n}-${rig.clock.nowMs()}`, { task: "quick", after: 0 });
   await rig.clock.advance("1s");
@@ -68,14 +68,14 @@ test("prefetched jobs keep slots busy during a log write", async () => {
 });
 
 test("doesn't prefetch jobs that can't afford an interruption", async () => {
-  for (const setting of [{ retry: false }, { taskRetry: false }] as const) {
-    const { rig } = await rigWithJobs(1, setting);
+  for (const setup of [{ retry: false }, { taskRetry: false }] as const) {
+    const { rig } = await rigWithJobs(1, setup);
     assert.is(startedCount(rig), 2);
   }
   const { rig } = await rigWithJobs(60_000, { count: 22, retry: { maxInterruptions: 1 } });
   assert.is(startedCount(rig), 22);
   rig.restart();
-  await begin(rig, 60_000, () => void rig.schedule("print", { task: "print", after: 0 }));
+  await warmUpAndStart(rig, 60_000, () => void rig.schedule("print", { task: "print", after: 0 }));
   assert.is(startedCount(rig), 2, "another interruption would kill these jobs");
 });
 
@@ -154,11 +154,11 @@ test("releases jobs without using up an attempt if no slot frees up in time", as
 async function rigBeforeJobs(
   workMs: number,
   count: number,
-  more: (rig: EngineRig) => void = () => undefined,
+  extraSetup: (rig: EngineRig) => void = () => undefined,
 ): Promise<EngineRig> {
   const { rig } = await rigWithJobs(workMs, { count: 0 });
   for (let n = 0; n < count; n++) void rig.schedule(`job-${n}`, { task: "work", after: "1s" });
-  more(rig);
+  extraSetup(rig);
   await rig.clock.advance("10ms");
   rig.log.commit();
   await rig.clock.advance("990ms");
@@ -417,7 +417,7 @@ test("a job that arrives after its misfire window is missed, even with a free sl
 
 test("prefetched jobs don't take slots granted to other runs in the same entry", async () => {
   const rig = new EngineRig({ concurrency: 2 });
-  const work = await begin(rig, 1, () => {
+  const work = await warmUpAndStart(rig, 1, () => {
     void rig.schedule("first", { after: 11 }, () => undefined);
     for (let n = 0; n < 9; n++) void rig.schedule(`job-${n}`, { task: "work", after: 11 });
   });

@@ -15,7 +15,7 @@ async function enqueue(rig: EngineRig, task: string, count: number): Promise<voi
   for (let n = 0; n < count; n++) await rig.add(`${task}${n}`, { task, after: 0 });
 }
 
-function namesOf(work: Work): string {
+function startOrder(work: Work): string {
   return work.contexts.map(({ timerId }) => timerId.at(-1)).join("");
 }
 
@@ -29,7 +29,7 @@ test("a task's concurrency limits only its own jobs, and preserves their order",
   await rig.clock.advance("5s");
   assert.equal([encode.executing, mail.contexts.length], [2, 4]);
   await rig.clock.advance("30s");
-  assert.equal([encode.peakExecuting, namesOf(encode), encode.startedAt], [2, "01234", [0, 0, 10, 10, 20]]);
+  assert.equal([encode.peakExecuting, startOrder(encode), encode.startedAt], [2, "01234", [0, 0, 10, 10, 20]]);
 });
 
 test("a handler that outlives its timeout counts against the limit until it returns", async () => {
@@ -61,7 +61,7 @@ test("a rate limits starts in any sliding window, across restarts and retries", 
   await rig.clock.advance("30s");
   assert.equal(work.startedAt, [0, 0, 0, 60, 60, 60]);
   await rig.clock.advance("2m");
-  assert.equal([work.startedAt.slice(6), namesOf(work)], [[120, 120], "01234567"]);
+  assert.equal([work.startedAt.slice(6), startOrder(work)], [[120, 120], "01234567"]);
 
   let calls = 0;
   const fail = (): void => {
@@ -92,7 +92,7 @@ test("a rate limit carries over to a new leader", async () => {
   await follower.clock.advance("39s");
   assert.equal([first.contexts.length, second.contexts.length], [2, 0]);
   await follower.clock.advance("2s");
-  assert.is(namesOf(second), "2");
+  assert.is(startOrder(second), "2");
 });
 
 test("wall clock steps neither shorten nor extend a rate window", async () => {

@@ -50,14 +50,14 @@ test("take() returns the oldest due run that matches the worker's tasks and tena
           const taken = queues.take({ tasks: of, scope });
           assert.is(taken === undefined, matching.length === 0);
           if (taken === undefined) continue;
-          const held = model.get(taken.timerIndex);
-          assert.equal([held?.task, held?.tenant, held?.dueMs], [taken.task, taken.tenant, firstMs]);
-          const equals = matching.filter(
+          const expected = model.get(taken.timerIndex);
+          assert.equal([expected?.task, expected?.tenant, expected?.dueMs], [taken.task, taken.tenant, firstMs]);
+          const ties = matching.filter(
             (item) => item.task === taken.task && item.tenant === taken.tenant && item.dueMs === firstMs,
           );
           assert.is(
             taken.timerIndex,
-            Math.max(...equals.map((item) => item.timerIndex)),
+            Math.max(...ties.map((item) => item.timerIndex)),
             "the smallest rank comes first",
           );
           model.delete(taken.timerIndex);

@@ -49,7 +49,7 @@ function missingRange({ code, details }: KronError): unknown[] {
 }
 
 /** Returns a copy of the disk after `dropBefore(index)`. */
-async function dropped(disk: SimDisk, index: number): Promise<SimDisk> {
+async function copyAfterDrop(disk: SimDisk, index: number): Promise<SimDisk> {
   const after = disk.copy();
   const opened = open(after, { limits: tinyLimits });
   await opened.journal.dropBefore(index);
@@ -72,7 +72,7 @@ test("lockJournal() locks without reading entries, and recover() replays those a
   equal(calls, ["lock"]);
   const journal = locked.recover(baseAt(20), (index) => calls.push(`replay ${index}`));
   equal(calls, ["lock", "replay 21", "replay 22", "replay 23", "replay 24"]);
-  equal(locked.found, { uuid: Buffer.from(journal.uuid), firstIndex: 1, durableIndex: count, hasSegments: true });
+  equal(locked.info, { uuid: Buffer.from(journal.uuid), firstIndex: 1, durableIndex: count, hasSegments: true });
   is(journal.replayedIndex, count);
   await journal.close();
   is(calls.at(-1), "release");
@@ -107,14 +107,14 @@ test("doesn't read segments that the snapshot fully covers", async () => {
     };
     open(after, {}, baseAt(base));
     for (const [at, path] of sealedPaths(disk).entries()) {
-      const isNeeded = (firstIndexes[at + 1] ?? activeFirst(disk)) > base + 1;
+      const isNeeded = (firstIndexes[at + 1] ?? activeFirstIndex(disk)) > base + 1;
       is(opened.has(path), isNeeded, `${path} for a base at ${base}`);
     }
   }
 });
 
 /** Returns the index of the active segment's first entry. */
-function activeFirst(disk: SimDisk): number {
+function activeFirstIndex(disk: SimDisk): number {
   let first = 0;
   readJournal(directory, disk.copy(), (index, _term, _entry, { segment }) => {
     if (segment === "kron.aof" && first === 0) first = index;
@@ -175,13 +175,13 @@ test("never silently loses entries after the snapshot when any byte is flipped f
 test("rejects a snapshot from another journal, whichever file has the journal ID", async () => {
   const disk = await longDisk(count);
   const foreign: Base = { index: 20, term: 0, uuid: new Uint8Array(16).fill(9) };
-  const onlyActive = await dropped(disk, count + 1);
+  const onlyActive = await copyAfterDrop(disk, count + 1);
   const noSyncMarker = onlyActive.copy();
   noSyncMarker.drop(syncMarker);
   const onlySegments = disk.copy();
   onlySegments.drop(syncMarker);
-  for (const each of [disk.copy(), onlyActive, noSyncMarker, onlySegments]) {
-    const error = openError(each, foreign);
+  for (const candidate of [disk.copy(), onlyActive, noSyncMarker, onlySegments]) {
+    const error = openError(candidate, foreign);
     is(error.code, "KRON_SNAPSHOT_FOREIGN");
     is(error.details?.snapshot, "09".repeat(16));
   }
@@ -192,36 +192,36 @@ test("rejects a snapshot from another journal, whichever file has the journal ID
 
 test("treats an active segment from another journal as corruption, not as a torn write", async () => {
   const disk = await longDisk(3);
-  const other = new SimDisk();
-  await commit(open(other, { random: testRandom(77) }), longEntry(1));
+  const otherDisk = new SimDisk();
+  await commit(open(otherDisk, { random: testRandom(77) }), longEntry(1));
   for (const [hasSyncMarker, base] of [
     [true, undefined],
     [true, baseAt(3)],
   ] as const) {
     const after = disk.copy();
     if (!hasSyncMarker) after.drop(syncMarker);
-    after.put(active, other.contents(active));
+    after.put(active, otherDisk.contents(active));
     is(openError(after, base).code, "KRON_JOURNAL_CORRUPT");
   }
-  const young = new SimDisk();
-  const opened = open(young);
+  const freshDisk = new SimDisk();
+  const opened = open(freshDisk);
   await opened.journal.close();
-  young.put(active, other.contents(active));
-  is(openError(young, baseAt(0)).details?.fault, "segment belongs to another journal");
+  freshDisk.put(active, otherDisk.contents(active));
+  is(openError(freshDisk, baseAt(0)).details?.fault, "segment belongs to another journal");
 });
 
 test("reports the range of entries missing between the snapshot and the journal", async () => {
   const disk = await longDisk(count);
   const firstIndexes = sealedFirstIndexes(disk);
   const first = firstIndexes[2] ?? 0;
-  const after = await dropped(disk, first);
+  const after = await copyAfterDrop(disk, first);
   equal(missingRange(openError(after, baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
   equal(numbersOf(open(after.copy(), {}, baseAt(first - 1)).replayed), range(first, count));
   // Without the sync marker, the segment names reveal the gap.
   after.drop(syncMarker);
   equal(missingRange(openError(after.copy(), baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
   // With only the active segment left, its first frame does.
-  const last = await dropped(disk, count + 1);
+  const last = await copyAfterDrop(disk, count + 1);
   last.drop(syncMarker);
   equal(sealedFirstIndexes(last), []);
   const [code, from] = missingRange(openError(last, baseAt(3)));
@@ -252,7 +252,7 @@ test("rejects a journal that ends before its snapshot, unless the sync marker sh
 test("requires a snapshot once segments have been dropped", async () => {
   const disk = await longDisk(count);
   const first = sealedFirstIndexes(disk)[1] ?? 0;
-  const after = await dropped(disk, first);
+  const after = await copyAfterDrop(disk, first);
   const error = openError(after.copy());
   equal(missingRange(error), ["KRON_SNAPSHOT_CORRUPT", 1, first - 1]);
   ok(error.hint?.includes("kron restore"));
@@ -265,8 +265,8 @@ test("rebuilds a missing or damaged sync marker if the snapshot covers the dropp
   const firstIndexes = sealedFirstIndexes(disk);
   for (const index of [...firstIndexes.slice(1), count + 1]) {
     for (const isLost of [true, false]) {
-      const after = await dropped(disk, index);
-      const first = sealedFirstIndexes(after)[0] ?? activeFirst(after);
+      const after = await copyAfterDrop(disk, index);
+      const first = sealedFirstIndexes(after)[0] ?? activeFirstIndex(after);
       if (isLost) after.drop(syncMarker);
       else after.put(syncMarker, after.contents(syncMarker).fill(0x55));
       const opened: TestJournal = open(after, {}, baseAt(count - 1));
@@ -287,7 +287,7 @@ test("continues the chain from the newest sealed segment when the active segment
   // Find a length where the last entry is the first in its segment. That entry is unsynced when the power fails.
   let last = count;
   let disk = await longDisk(last);
-  while (activeFirst(disk) !== last) {
+  while (activeFirstIndex(disk) !== last) {
     last += 1;
     disk = await longDisk(last);
   }
@@ -323,7 +323,7 @@ test("rejects entries with a lower term than the snapshot", async () => {
 test("opening from a snapshot either recovers or throws a KronError when any disk call fails", async () => {
   const disk = await longDisk(count);
   const first = sealedFirstIndexes(disk)[2] ?? 0;
-  const shorter = await dropped(disk, first);
+  const shorter = await copyAfterDrop(disk, first);
   const torn = shorter.copy();
   torn.put(active, Buffer.concat([torn.contents(active).subarray(0, 3584), Buffer.alloc(512, 3)]));
   // An interrupted drop: the sync marker has advanced, but the files are still there.
@@ -331,7 +331,7 @@ test("opening from a snapshot either recovers or throws a KronError when any dis
   for (const path of sealedPaths(disk).slice(0, 2)) interrupted.put(path, disk.contents(path));
   const noSyncMarker = shorter.copy();
   noSyncMarker.drop(syncMarker);
-  for (const [what, start] of Object.entries({ shorter, torn, cutShort: interrupted, noSidecar: noSyncMarker })) {
+  for (const [what, start] of Object.entries({ shorter, torn, interrupted, noSyncMarker })) {
     for (const base of [first - 1, first, count]) {
       const baseline = start.copy();
       const good = open(baseline, {}, baseAt(base));
@@ -357,7 +357,7 @@ test("removes files left by an interrupted drop on the next open, without readin
   const disk = await longDisk(count);
   const firstIndexes = sealedFirstIndexes(disk);
   const first = firstIndexes[3] ?? 0;
-  const after = await dropped(disk, first);
+  const after = await copyAfterDrop(disk, first);
   for (const path of sealedPaths(disk).slice(1, 3)) after.put(path, Buffer.alloc(100, 7));
   const indexes: number[] = [];
   const reading = readJournal(directory, after, (index) => indexes.push(index));

@@ -79,11 +79,11 @@ test("rejects an unknown version, kind, stream, or flag that has a valid checksu
     is(tryOpen(segment([{}, frame])), "KRON_DATA_VERSION", JSON.stringify(frame));
   }
   is(tryOpen(segment([{ kind: 99 }])), "KRON_DATA_VERSION");
-  const later = segment([]);
-  writeFrame(later, 0, { ...emptyHeader(), version: 9, kind: 1 }, new Uint8Array(0));
-  is(tryOpen(later), "KRON_DATA_VERSION");
-  writeFrame(later, 0, { ...emptyHeader(), kind: 2 }, new Uint8Array(0));
-  is(tryOpen(later), "KRON_DATA_VERSION");
+  const newerSegment = segment([]);
+  writeFrame(newerSegment, 0, { ...emptyHeader(), version: 9, kind: 1 }, new Uint8Array(0));
+  is(tryOpen(newerSegment), "KRON_DATA_VERSION");
+  writeFrame(newerSegment, 0, { ...emptyHeader(), kind: 2 }, new Uint8Array(0));
+  is(tryOpen(newerSegment), "KRON_DATA_VERSION");
   for (const fields of [{ version: 3, kind: 4 }, { kind: 2 }]) {
     const syncMarker = new Uint8Array(8192);
     writeFrame(syncMarker, 0, { ...emptyHeader(), ...fields }, packCopy([head.uuid, 1]));
@@ -101,9 +101,9 @@ test("doesn't trust a segment head or sync marker slot that's oversized or malfo
   const syncMarker = new Uint8Array(8192);
   writeFrame(syncMarker, 0, { ...emptyHeader(), kind: 4, durable: 9 }, new Uint8Array(5000));
   equal(tryOpen(segment([{}]), "kron.aof", syncMarker), [1], "an oversized slot");
-  const odd = new Uint8Array(8192);
-  writeFrame(odd, 0, { ...emptyHeader(), kind: 4, durable: 1 }, packCopy([head.uuid, 1, "many"]));
-  equal(tryOpen(segment([{}]), "kron.aof", odd), [1], "a non-numeric write count");
+  const malformed = new Uint8Array(8192);
+  writeFrame(malformed, 0, { ...emptyHeader(), kind: 4, durable: 1 }, packCopy([head.uuid, 1, "many"]));
+  equal(tryOpen(segment([{}]), "kron.aof", malformed), [1], "a non-numeric write count");
 });
 
 test("ends the journal at the first invalid or out-of-sequence frame", () => {

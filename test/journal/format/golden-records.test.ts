@@ -345,13 +345,13 @@ test("records and snapshots keep the same encoding and effect within a format ve
     mkdirSync(dirname(path(maxFormat)), { recursive: true });
     writeFileSync(path(maxFormat), `${lines.join("\n")}\n`);
   }
-  const described = (format: number): string[] => readFileSync(path(format), "utf8").trimEnd().split(/\r?\n/);
-  const advice = 'An older Kron would misread this: see "Formats" in CONTRIBUTING.md';
-  equal(lines, described(maxFormat), advice);
+  const goldenLines = (format: number): string[] => readFileSync(path(format), "utf8").trimEnd().split(/\r?\n/);
+  const hint = 'An older Kron would misread this: see "Formats" in CONTRIBUTING.md';
+  equal(lines, goldenLines(maxFormat), hint);
   // A newer version may accept more than an older format allowed, but must still write that format identically.
   const isWritten = (line: string): boolean => /^(record|after) /.test(line);
   for (let format = 1; format < maxFormat; format += 1) {
-    equal((await describeFormat(format)).filter(isWritten), described(format).filter(isWritten), advice);
+    equal((await describeFormat(format)).filter(isWritten), goldenLines(format).filter(isWritten), hint);
   }
 });
 

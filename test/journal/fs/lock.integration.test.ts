@@ -121,12 +121,12 @@ test("prepareDirectory() rejects a symlink, a file, or a shared directory withou
     ok(lockError?.hint);
   }
   is(statSync(shared).mode & 0o777, 0o755);
-  const others = new SimDisk();
-  others.createDirectory("/d");
-  others.stat = () => ({ kind: "directory", mode: 0o700, uid: 4_000_000, bytes: 0 });
-  is(errorOf(() => prepareDirectory("/d", others))?.code, "KRON_DIR_UNUSABLE");
-  others.stat = () => undefined;
-  is(errorOf(() => prepareDirectory("/d", others))?.code, "KRON_DIR_UNUSABLE");
+  const foreignDisk = new SimDisk();
+  foreignDisk.createDirectory("/d");
+  foreignDisk.stat = () => ({ kind: "directory", mode: 0o700, uid: 4_000_000, bytes: 0 });
+  is(errorOf(() => prepareDirectory("/d", foreignDisk))?.code, "KRON_DIR_UNUSABLE");
+  foreignDisk.stat = () => undefined;
+  is(errorOf(() => prepareDirectory("/d", foreignDisk))?.code, "KRON_DIR_UNUSABLE");
 });
 
 test("prepareDirectory() tightens permissions on an empty or existing data directory and its files", () => {
@@ -326,11 +326,11 @@ test("on Windows, records the holder in a second file and retries a lock that ha
 });
 
 test("retryWhileInUse() waits up to two seconds for a busy file on Windows", () => {
-  const tried = (platform: string, ...codes: readonly string[]): string => {
-    const left = [...codes];
+  const describeRetry = (platform: string, ...codes: readonly string[]): string => {
+    const remaining = [...codes];
     let waitedMs = 0;
     const work = (): string => {
-      const code = left.shift();
+      const code = remaining.shift();
       if (code === undefined) return "done";
       throw Object.assign(new Error(code), { code });
     };
@@ -343,10 +343,10 @@ test("retryWhileInUse() waits up to two seconds for a busy file on Windows", () 
       return `${(error as Error).message} after ${waitedMs}`;
     }
   };
-  is(tried("win32", "EBUSY", "EPERM", "EACCES"), "done after 50");
-  is(tried("win32", "ENOENT"), "ENOENT after 0");
-  is(tried("win32", ...Array(100).fill("EBUSY")), "EBUSY after 2000");
-  is(tried("linux", "EBUSY"), "EBUSY after 0");
+  is(describeRetry("win32", "EBUSY", "EPERM", "EACCES"), "done after 50");
+  is(describeRetry("win32", "ENOENT"), "ENOENT after 0");
+  is(describeRetry("win32", ...Array(100).fill("EBUSY")), "EBUSY after 2000");
+  is(describeRetry("linux", "EBUSY"), "EBUSY after 0");
 });
 
 test("releases a killed process's lock immediately, even if its children survive", async () => {
@@ -426,7 +426,7 @@ test("creates, prunes, and reopens a journal from a snapshot with a real disk an
     ...({ durability: { kind: "always" }, report: () => undefined } as const),
   };
   const open = (index: number, found: number[]): Promise<FileJournal> => {
-    return openJournal(options, (each) => found.push(each), { index, term: 0, uuid });
+    return openJournal(options, (replayedIndex) => found.push(replayedIndex), { index, term: 0, uuid });
   };
   const journal = await open(7, []);
   is(errorOf(() => createJournal(directory, nodeDisk, { uuid, firstIndex: 8 }))?.code, "KRON_DIR_LOCKED");

@@ -29,14 +29,14 @@ function nextStep(model: Model, below: (limit: number) => number): Step {
   const isNewTerm = below(4) === 0;
   const last = model.entries.length;
   const first = isNewTerm && last > commit ? commit + 1 + below(last - commit) : last + 1;
-  const ownTerm = isNewTerm ? term + 1 : term;
+  const stepTerm = isNewTerm ? term + 1 : term;
   const count = below(5);
   const entries = Array.from({ length: count }, (_, at) =>
-    replicaEntry(first + at, ownTerm, below(3) === 0 ? below(2_000) : 0),
+    replicaEntry(first + at, stepTerm, below(3) === 0 ? below(2_000) : 0),
   );
   const end = count === 0 ? last : first + count - 1;
   const vote = isNewTerm ? below(4) : model.state.vote;
-  return { state: { term: ownTerm, vote, commit: commit + below(end - commit + 1) }, entries };
+  return { state: { term: stepTerm, vote, commit: commit + below(end - commit + 1) }, entries };
 }
 
 /** Lists the possible results of an interrupted write: nothing, only the hard state, or the hard state and a prefix of the entries. */
@@ -53,9 +53,9 @@ function check(node: OpenedNode, possible: readonly Model[], what: string): Mode
   ok(match !== undefined, `${what}: found ${text}, expected one of\n${possible.map((model) => model.text).join("\n")}`);
   const votes = possible.map((model) => `${model.state.term} ${model.state.vote}`);
   ok(votes.includes(`${state.term} ${state.vote}`), `${what}: expected term and vote ${votes.join(" or ")}`);
-  const least = possible[0]?.state.commit ?? 0;
+  const minLastIndex = possible[0]?.state.commit ?? 0;
   ok(state.commit >= 0 && state.commit <= node.journal.lastIndex, `${what}: commit ${state.commit}`);
-  ok(node.journal.lastIndex >= least, `${what}: committed entries survive`);
+  ok(node.journal.lastIndex >= minLastIndex, `${what}: committed entries survive`);
   equal(
     node.replayed.map(([index, term]) => `${index}.${term}`).join(" "),
     (match as Model).entries
@@ -78,7 +78,7 @@ for (const lost of ["old", "garbage"] as const) {
       let disk = new SimDisk();
       let node = await openNode(disk);
       let model = new Model();
-      for (let life = 0; life < 4; life += 1) {
+      for (let generation = 0; generation < 4; generation += 1) {
         for (let writes = below(12); writes > 0; writes -= 1) {
           const step = nextStep(model, below);
           await write(node, step.state, ...step.entries);
@@ -95,7 +95,7 @@ for (const lost of ["old", "garbage"] as const) {
         };
         disk = disk.crash(choice);
         node = await openNode(disk);
-        model = check(node, outcomes(model, step), `seed ${seed}, life ${life}`);
+        model = check(node, outcomes(model, step), `seed ${seed}, life ${generation}`);
       }
     }
   });
@@ -154,12 +154,13 @@ test("skips damage that the snapshot covers and never loses an acknowledged entr
   );
   for (const index of [2, 4, 6, 7, 9]) {
     const base = { index, term: all[index - 1]?.term ?? 0, uuid };
-    for (const path of disk.paths().filter((one) => one.includes(".aof"))) {
+    for (const path of disk.paths().filter((item) => item.includes(".aof"))) {
       const bytes = disk.contents(path);
-      for (const at of casesOf([...bytes.keys()].filter((one) => bytes[one] !== 0 || one % 64 === 0))) {
+      for (const at of casesOf([...bytes.keys()].filter((item) => bytes[item] !== 0 || item % 64 === 0))) {
         const what = `snapshot ${index}, ${path}:${at}`;
         const [hit = 0, frame] =
-          [...frames].find(([, one]) => one.path === path && at >= one.offset && at < one.offset + one.bytes) ?? [];
+          [...frames].find(([, item]) => item.path === path && at >= item.offset && at < item.offset + item.bytes) ??
+          [];
         const damaged = disk.copy();
         damaged.put(path, Buffer.from(bytes).fill((bytes[at] ?? 0) ^ 4, at, at + 1));
         const opened = await openNode(damaged, {}, base).catch((error: unknown) => {
@@ -175,8 +176,8 @@ test("skips damage that the snapshot covers and never loses an acknowledged entr
         equal(journal.read(journal.firstIndex, 10, Number.POSITIVE_INFINITY), all.slice(journal.firstIndex - 1), what);
         is(journal.term(index), base.term, what);
         equal(
-          replayed.map(([one]) => one),
-          all.slice(index, 6).map((one) => one.index),
+          replayed.map(([item]) => item),
+          all.slice(index, 6).map((item) => item.index),
           what,
         );
         await write(opened, state(2, 9), replicaEntry(10, 2));

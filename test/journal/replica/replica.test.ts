@@ -30,7 +30,7 @@ test("converts an embedded journal in place and treats its entries as committed"
   ok(Buffer.from(node.journal.uuid).equals(embedded.journal.uuid), "the cluster inherits the journal's ID");
   await write(node, { term: 2, vote: 1, commit: 3 }, replicaEntry(4, 2));
   await node.journal.close();
-  const reopened = await openNode(disk, { founder: { id: 9, incarnation: new Uint8Array(16) } });
+  const reopened = await openNode(disk, { bootstrapNode: { id: 9, incarnation: new Uint8Array(16) } });
   is(reopened.journal.identity.id, 1, "the node keeps its ID");
   equal([reopened.journal.lastIndex, reopened.journal.term(4)], [4, 2]);
   is(reopened.replayed.length, 3, "entry 4 may still be replaced");
@@ -94,7 +94,7 @@ test("won't repair a node's journal, or open a node that has lost it", async () 
 
 test("rejects a directory that isn't a node's unless bootstrapping, and leaves it unchanged", async () => {
   const disk = new SimDisk();
-  await rejects(openNode(disk, { founder: undefined }), { code: "KRON_DIR_UNUSABLE" });
+  await rejects(openNode(disk, { bootstrapNode: undefined }), { code: "KRON_DIR_UNUSABLE" });
   equal(disk.paths(), []);
 });
 
@@ -113,8 +113,8 @@ test("replaces a half-written vote file and rejects a damaged or newer one", asy
   };
   const flipped = copyOf(packCopy([founder.incarnation, 1, founder.incarnation, 1]));
   flipped[frameHeaderBytes] = 0;
-  const odd = copyOf(packCopy([founder.incarnation, 1, "short", 1]));
-  for (const bytes of [Buffer.alloc(8192), copyOf(new Uint8Array(5_000)), flipped, odd]) {
+  const malformed = copyOf(packCopy([founder.incarnation, 1, "short", 1]));
+  for (const bytes of [Buffer.alloc(8192), copyOf(new Uint8Array(5_000)), flipped, malformed]) {
     const damaged = disk.copy();
     damaged.put(path, bytes);
     await rejects(openNode(damaged), { code: "KRON_DIR_UNUSABLE" });
@@ -162,7 +162,7 @@ test("round-trips empty entries, membership changes, and large entries", async (
   ] as const;
   await write(node, { term: 2, vote: 1, commit: 0 }, ...entries);
   const plain = (list: readonly { data: Uint8Array }[]): unknown[] =>
-    list.map((one) => ({ ...one, data: [...one.data] }));
+    list.map((item) => ({ ...item, data: [...item.data] }));
   equal(plain(node.journal.read(1, 5, Number.POSITIVE_INFINITY)), plain(entries));
   is(node.journal.read(1, 5, 60).length, 2, "returns as many entries as fit");
   is(node.journal.read(4, 5, 1).length, 1, "returns at least one entry");
@@ -201,11 +201,11 @@ test("continues after the snapshot that a node joined with", async () => {
   const uuid = new Uint8Array(16).fill(3);
   createReplica(directory, { disk, acquireLock: () => ({ release: () => undefined }) }, { ...founder, uuid }, 13);
   const base = { index: 12, term: 3, uuid };
-  const node = await openNode(disk, { founder: undefined }, base);
+  const node = await openNode(disk, { bootstrapNode: undefined }, base);
   equal([node.journal.firstIndex, node.journal.lastIndex, node.journal.state.commit], [13, 12, 12]);
   await write(node, { term: 4, vote: 2, commit: 12 }, replicaEntry(13, 4));
   await node.journal.close();
-  const reopened = await openNode(disk, { founder: undefined }, base);
+  const reopened = await openNode(disk, { bootstrapNode: undefined }, base);
   equal([reopened.journal.lastIndex, reopened.journal.term(12), reopened.journal.term(13)], [13, 3, 4]);
 });
 

@@ -3,7 +3,7 @@ import { type HistoryFilter, unlimitedRetention } from "../../../src/core/model/
 import { inspectHistory } from "../../../src/history/archive.ts";
 import { History } from "../../../src/history/history.ts";
 import { HistoryWriter } from "../../../src/history/history-writer.ts";
-import { HistoryTable, storedCounts } from "../../../src/postgres/tables/history-table.ts";
+import { HistoryTable, readLastSeqs } from "../../../src/postgres/tables/history-table.ts";
 import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
 import { HistoryLab, readAll, toExpectedRows } from "../../history/history-lab.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
@@ -24,11 +24,11 @@ async function createLeader(table: LogTable, previousEpoch?: number, retention =
   const writer = new HistoryWriter(history, () => undefined);
   /** Writes `blocks` blocks of `jobs` jobs each. */
   const write = async (blocks: number, jobs: number): Promise<void> => {
-    for (let left = blocks * jobs; left > 0; left--) {
+    for (let remaining = blocks * jobs; remaining > 0; remaining--) {
       const i = lab.rows.length;
       lab.atMs += 1_000;
       lab.job(`job-${i}`, { task: `task-${i % 3}`, tags: [`customer:${i % 40}`], isDead: i % 25 === 0 });
-      if (left % jobs !== 1) continue;
+      if (remaining % jobs !== 1) continue;
       writer.cut();
       await writer.flush(lab.state.historyCount);
     }
@@ -51,7 +51,7 @@ test("a search finds each row once when two leaders cut their blocks at differen
   const { lab, history, archive, write } = await createLeader(table, first.epoch);
   await write(20, 7);
   await first.write(10, 10);
-  is((await storedCounts(table)).get("jobs"), 140, "a deposed leader adds nothing");
+  is((await readLastSeqs(table)).get("jobs"), 140, "a deposed leader adds nothing");
   const { rows } = lab;
   const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
     [{}, rows],

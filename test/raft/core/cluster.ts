@@ -98,7 +98,7 @@ export class Cluster {
       member.applied.push(entry);
       if (entry.type === "EntryConfChange") member.members = member.node.applyConfChange(decodeConfChange(entry.data));
     }
-    for (const message of ready.own) member.node.step(message);
+    for (const message of ready.selfMessages) member.node.step(message);
     return ready;
   }
 

@@ -53,7 +53,7 @@ test("bug 18: a single node commits only after persisting the entry", () => {
   const first = flattenReady(node.ready());
   assert.equal([texts(first.entries), first.committedEntries.length, node.status().commit], [["a"], 0, 1]);
   cluster.of(1).storage.append(first.entries);
-  for (const message of first.own) node.step(message);
+  for (const message of first.selfMessages) node.step(message);
   assert.equal(texts(flattenReady(node.ready()).committedEntries), ["a"]);
 });
 
@@ -114,8 +114,8 @@ test("persists a term recovered from the log before responding in it", () => {
     messages.map(({ type }) => type),
     ["MsgStorageAppend"],
   );
-  const other = start();
-  assert.equal([other.hasReady(), other.ready().hardState], [true, { term: 4, vote: 0, commit: 0 }]);
+  const restarted = start();
+  assert.equal([restarted.hasReady(), restarted.ready().hardState], [true, { term: 4, vote: 0, commit: 0 }]);
 });
 
 test("bug 29: a stale append doesn't truncate later entries", () => {
@@ -156,15 +156,15 @@ test("bug 31: treats compacted entries as matching", () => {
 
 test("bug 32: one rejection skips whole terms in both logs", () => {
   const cluster = new Cluster({});
-  const long = (term: number, count: number): number[] => Array.from({ length: count }, () => term);
-  cluster.start(1, storageWith([1, 2], [1, 1, ...long(4, 50)], 5));
-  cluster.start(2, storageWith([1, 2], [1, 1, ...long(2, 40), ...long(3, 5)], 5));
+  const repeat = (term: number, count: number): number[] => Array.from({ length: count }, () => term);
+  cluster.start(1, storageWith([1, 2], [1, 1, ...repeat(4, 50)], 5));
+  cluster.start(2, storageWith([1, 2], [1, 1, ...repeat(2, 40), ...repeat(3, 5)], 5));
   cluster.elect(1);
-  assert.equal(termsOf(cluster.of(2).storage), [1, 1, ...long(4, 50), 6]);
+  assert.equal(termsOf(cluster.of(2).storage), [1, 1, ...repeat(4, 50), 6]);
   let rejections = 0;
   const second = new Cluster({});
-  second.start(1, storageWith([1, 2], [1, 1, ...long(4, 50)], 5));
-  second.start(2, storageWith([1, 2], [1, 1, ...long(2, 40), ...long(3, 5)], 5));
+  second.start(1, storageWith([1, 2], [1, 1, ...repeat(4, 50)], 5));
+  second.start(2, storageWith([1, 2], [1, 1, ...repeat(2, 40), ...repeat(3, 5)], 5));
   second.isLost = ({ type, reject }) => {
     if (type === "MsgAppResp" && reject) rejections += 1;
     return false;

@@ -78,7 +78,7 @@ test("bug 39: a snapshot doesn't overtake a membership change that's being appli
   assert.is(ready.committedEntries.length, 1);
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(9, 1, [2, 3]) });
   assert.equal(node.applyConfChange({ type: "ConfChangeAddNode", nodeId: 4 }).voters, [1, 2, 3, 4]);
-  for (const message of ready.own) node.step(message);
+  for (const message of ready.selfMessages) node.step(message);
   cluster.settle();
   assert.equal([node.status().config.voters, node.status().applied, storage.firstIndex()], [[2, 3], 9, 10]);
 });
@@ -128,7 +128,7 @@ test("bug 44: ignores entries while a snapshot is pending, and keeps the later o
   );
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(8, 1) });
   storage.applySnapshot(snapshotOf(5, 1));
-  for (const message of ready.own) node.step(message);
+  for (const message of ready.selfMessages) node.step(message);
   node.campaign();
   assert.is(node.status().state, "follower", "doesn't campaign while the second snapshot is pending");
   cluster.settle();

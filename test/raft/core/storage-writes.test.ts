@@ -14,7 +14,7 @@ const entry = (index: number, term: number): Entry => ({
   type: "EntryNormal",
   data: bytes(`${index}/${term}`),
 });
-const only = (messages: readonly Message[], to: number): Message => {
+const messageTo = (messages: readonly Message[], to: number): Message => {
   const found = messages.find((message) => message.to === to);
   if (found === undefined) throw new Error(`No message to ${to}`);
   return found;
@@ -24,7 +24,7 @@ test("a single node commits after the append is acknowledged, and advances after
   const cluster = new Cluster({ voters: [1] });
   const { node, storage } = cluster.of(1);
   const append = (): Message => {
-    const message = only(node.ready().messages, LOCAL_APPEND_THREAD);
+    const message = messageTo(node.ready().messages, LOCAL_APPEND_THREAD);
     storage.append(message.entries);
     return message;
   };
@@ -34,10 +34,10 @@ test("a single node commits after the append is acknowledged, and advances after
   node.campaign();
   deliver(append());
   deliver(append());
-  const own = append();
-  assert.equal([own.entries.length, node.status().commit], [1, 0]);
-  deliver(own);
-  const apply = only(node.ready().messages, LOCAL_APPLY_THREAD);
+  const leaderAppend = append();
+  assert.equal([leaderAppend.entries.length, node.status().commit], [1, 0]);
+  deliver(leaderAppend);
+  const apply = messageTo(node.ready().messages, LOCAL_APPLY_THREAD);
   assert.equal([node.status().commit, node.status().applied, apply.entries.length], [1, 0, 1]);
   deliver(apply);
   assert.is(node.status().applied, 1);
@@ -48,7 +48,7 @@ test("bug 28: an acknowledgment of overwritten entries doesn't count for their r
   const { node, storage } = cluster.of(1);
   const write = (term: number, from: number, entries: readonly Entry[], commit = 0): Message => {
     node.step({ type: "MsgApp", from, to: 1, term, entries, commit });
-    return only(node.ready().messages, LOCAL_APPEND_THREAD);
+    return messageTo(node.ready().messages, LOCAL_APPEND_THREAD);
   };
   const first = write(1, 2, [entry(1, 1), entry(2, 1)]);
   const second = write(2, 3, [entry(1, 2), entry(2, 2)], 2);
@@ -67,9 +67,9 @@ test("bug 28: ignores a stale acknowledgment even when both writes happen in the
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)] });
   // The new leader appears before the old leader's entry is written, and replaces it mid-write.
   node.step({ type: "MsgHeartbeat", from: 3, to: 1, term: 2 });
-  const first = only(node.ready().messages, LOCAL_APPEND_THREAD);
+  const first = messageTo(node.ready().messages, LOCAL_APPEND_THREAD);
   node.step({ type: "MsgApp", from: 3, to: 1, term: 2, entries: [entry(1, 2)], commit: 1 });
-  const second = only(node.ready().messages, LOCAL_APPEND_THREAD);
+  const second = messageTo(node.ready().messages, LOCAL_APPEND_THREAD);
   for (const response of first.responses) if (response.to === 1) node.step(response);
   assert.is(node.hasReady(), false);
   cluster.of(1).storage.append(second.entries);
@@ -87,11 +87,11 @@ test("an append response waits for the disk even when there's nothing new to wri
   for (const { messages } of [first, second]) {
     assert.is(messages.length, 1);
     assert.equal(
-      only(messages, LOCAL_APPEND_THREAD).responses.map(({ to }) => to),
+      messageTo(messages, LOCAL_APPEND_THREAD).responses.map(({ to }) => to),
       [2, 1],
     );
   }
-  assert.equal([second.entries.length, only(second.messages, LOCAL_APPEND_THREAD).term], [0, 0]);
+  assert.equal([second.entries.length, messageTo(second.messages, LOCAL_APPEND_THREAD).term], [0, 0]);
 });
 
 test.run();

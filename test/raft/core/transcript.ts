@@ -75,7 +75,7 @@ class Recorder {
     else if (command === "forget") node.forgetLeader();
     else if (command === "change") node.proposeConfChange(changeOf(words[0] ?? ""));
     else if (command === "restart") this.#cluster.start(id, storage, { applied: storage.snapshot().metadata.index });
-    else if (command === "wait") for (const other of [id, ...words.map(Number)]) this.#wait(other);
+    else if (command === "wait") for (const nodeId of [id, ...words.map(Number)]) this.#wait(nodeId);
     else if (command === "tick") for (let count = Number(words[0] ?? 1); count > 0; count--) node.tick();
     else if (command === "compact") {
       const index = applied.at(-1)?.index ?? 0;
@@ -173,9 +173,11 @@ function formatEntry({ index, term, type, data }: Entry): string {
 
 function formatStatus(cluster: Cluster, id: number): string {
   const { state, term, lead, commit, applied, config, progress } = cluster.of(id).node.status();
-  const known = [...progress].map(([member, { match, next, state: phase }]) => `${member}: ${phase} ${match}<${next}`);
+  const followers = [...progress].map(
+    ([member, { match, next, state: phase }]) => `${member}: ${phase} ${match}<${next}`,
+  );
   const head = `${id}: ${state} of ${lead} in term ${term}, commit ${commit}, applied ${applied}, ${formatMembers(config)}`;
-  return [head, ...known].join("; ");
+  return [head, ...followers].join("; ");
 }
 
 function formatMembers({ voters, learners }: ConfState): string {

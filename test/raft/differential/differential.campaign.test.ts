@@ -17,7 +17,7 @@ const core = loadReferenceCore();
 const title = "matches the reference implementation on random histories";
 const rounds = process.env.KRON_SEED === undefined ? Number(process.env.KRON_ROUNDS ?? roundsOf(250)) : 1;
 const maxSteps = 40;
-const otherStates = ["follower", "candidate", "leader", "preCandidate"] as const;
+const referenceStates = ["follower", "candidate", "leader", "preCandidate"] as const;
 
 if (core === undefined) test.skip(title, "couldn't download the reference implementation");
 else {
@@ -37,12 +37,12 @@ class ClusterPair {
   readonly #theirs: ReferenceCluster;
   readonly #actions: string[] = [];
 
-  constructor(other: ReferenceCore, seeded: Seeded) {
+  constructor(referenceCore: ReferenceCore, seeded: Seeded) {
     this.#seeded = seeded;
     this.#ids = seeded.pick([[1], [1, 2], [1, 2, 3], [1, 2, 3], [1, 2, 3, 4, 5]]);
     const preVote = seeded.chance(0.5);
     this.#ours = new Cluster({ voters: this.#ids }, { electionTick: 1_000, preVote, checkQuorum: false });
-    this.#theirs = new ReferenceCluster(other, this.#ids, preVote);
+    this.#theirs = new ReferenceCluster(referenceCore, this.#ids, preVote);
     this.#actions.push(`${this.#ids.length} nodes, preVote ${preVote}`);
   }
 
@@ -60,7 +60,7 @@ class ClusterPair {
     const id = this.#seeded.pick(this.#ids);
     const ours = this.#ours.of(id).node;
     const theirs = this.#theirs.of(id).node;
-    const act = this.#seeded.pick([
+    const action = this.#seeded.pick([
       "campaign",
       "propose",
       "propose",
@@ -72,8 +72,8 @@ class ClusterPair {
       "transfer",
     ]);
     const to = this.#seeded.pick(this.#ids);
-    this.#actions.push(`${act} ${id}${act === "transfer" ? ` to ${to}` : ""}`);
-    switch (act) {
+    this.#actions.push(`${action} ${id}${action === "transfer" ? ` to ${to}` : ""}`);
+    switch (action) {
       case "campaign":
         ours.campaign();
         theirs.campaign();
@@ -159,8 +159,8 @@ class ClusterPair {
     const { node, storage } = this.#theirs.of(id);
     const { term, vote, lead, state } = node.raft;
     const log = storage.ents.slice(1).map((entry) => `${entry.term}:${entry.data ?? ""}`);
-    const [voted, leads] = [Number(vote), Number(lead)];
-    return formatView({ id, term, vote: voted, lead: leads, state: otherStates[state], log });
+    const [votedFor, leaderId] = [Number(vote), Number(lead)];
+    return formatView({ id, term, vote: votedFor, lead: leaderId, state: referenceStates[state], log });
   }
 }
 

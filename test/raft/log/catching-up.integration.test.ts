@@ -7,14 +7,14 @@ import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";
 
 const test = suite("catching up");
-const mebi = 1024 * 1024;
+const mebibyte = 1024 * 1024;
 
 test("a leader limits the bytes in flight to a lagging follower", async () => {
   const rig = await ClusterRig.of(3);
   rig.isolate(3);
   const missed = [];
   for (let batch = 0; batch < 8; batch += 1) {
-    const entries = Array.from({ length: 250 }, (_, at) => entryOf(1_000 + batch * 250 + at, 4_096));
+    const entries = Array.from({ length: 250 }, (_, index) => entryOf(1_000 + batch * 250 + index, 4_096));
     for (const entry of entries) rig.leader.log.propose(entry);
     missed.push(...entries);
     await rig.run(20);
@@ -36,7 +36,7 @@ test("a leader limits the bytes in flight to a lagging follower", async () => {
   };
   rig.isolate(3, false);
   await rig.expectAgreement(...missed);
-  ok(peakBytes > mebi / 8 && peakBytes <= mebi, `${peakBytes} bytes were in flight at once`);
+  ok(peakBytes > mebibyte / 8 && peakBytes <= mebibyte, `${peakBytes} bytes were in flight at once`);
 });
 
 test.run();

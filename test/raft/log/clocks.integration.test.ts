@@ -8,11 +8,11 @@ import { ClusterRig } from "./rig.ts";
 const test = suite("cluster clock skew");
 
 test("a leader whose clock jumps transfers leadership within a second", async () => {
-  for (const offMs of [60_000, -60_000]) {
+  for (const offsetMs of [60_000, -60_000]) {
     const rig = await ClusterRig.of(3);
     const before = rig.propose(5);
     await rig.expectAgreement(...before);
-    rig.node(1).clock.offsetMs = offMs;
+    rig.node(1).clock.offsetMs = offsetMs;
     await rig.until(() => rig.hasLeader && rig.leader.id !== 1, "another node leads", 1_000);
     const after = rig.propose(5);
     await rig.expectAgreement(...before, ...after);
@@ -21,19 +21,19 @@ test("a leader whose clock jumps transfers leadership within a second", async ()
 
 test("a node with a skewed clock never acts as leader, even if a transfer elects it", async () => {
   const rig = await ClusterRig.of(3);
-  const wrong = rig.node(3);
-  wrong.clock.offsetMs = 3_600_000;
+  const skewed = rig.node(3);
+  skewed.clock.offsetMs = 3_600_000;
   await rig.run(1_000);
   ok(rig.leader.log.node.peers.isClockSkewed(3));
   is(rig.leader.log.node.bestTransferee, 2);
   const { term } = rig.leader.log.node.status();
   rig.leader.log.node.transferLeader(3);
-  await rig.until(() => wrong.log.node.status().term > term, "node 3 starts a new term", 1_000);
+  await rig.until(() => skewed.log.node.status().term > term, "node 3 starts a new term", 1_000);
   await rig.until(() => rig.hasLeader, "another node leads", 5_000);
   await rig.expectAgreement(...rig.propose(3));
-  equal(wrong.roles.includes("leads"), false);
+  equal(skewed.roles.includes("leads"), false);
 
-  wrong.clock.offsetMs = 0;
+  skewed.clock.offsetMs = 0;
   await rig.run(1_000);
   rig.leader.log.node.transferLeader(3);
   await rig.until(() => rig.hasLeader && rig.leader.id === 3, "node 3 leads once its clock is fixed", 2_000);
@@ -56,10 +56,10 @@ test("the only remaining voter leads even with a skewed clock", async () => {
 async function powerCycle(rig: ClusterRig, offsetsMs: ReadonlyMap<number, number>): Promise<void> {
   rig.logTimeMs = rig.clock.nowMs();
   for (const node of rig.nodes) if (node.isUp) node.crash();
-  for (const [id, offMs] of offsetsMs) {
+  for (const [id, offsetMs] of offsetsMs) {
     const node = rig.node(id);
     node.roles.length = 0;
-    node.clock.offsetMs = offMs;
+    node.clock.offsetMs = offsetMs;
     await node.start();
   }
 }
@@ -69,31 +69,31 @@ const behindMs = -365 * 86_400_000;
 
 test("a node that boots with a wrong clock never leads, even if it wins the election", async () => {
   const random = new Seeded(1);
-  let wrongWins = 0;
+  let skewedWins = 0;
   for (const size of [3, 5]) {
     const rig = await ClusterRig.of(size);
     // The commit index reaches the disk with the next write. Until then, a restarted node doesn't know the last member.
     await rig.expectAgreement(...rig.propose(1));
     for (let boot = 0; boot < 12; boot++) {
-      const wrong = rig.node(random.int(1, size));
-      const offMs = random.pick([aheadMs, behindMs]);
-      const down = rig.nodes.find((node) => node !== wrong && boot % 3 === 0);
+      const skewed = rig.node(random.int(1, size));
+      const offsetMs = random.pick([aheadMs, behindMs]);
+      const down = rig.nodes.find((node) => node !== skewed && boot % 3 === 0);
       const up = rig.nodes.filter((node) => node !== down);
-      await powerCycle(rig, new Map(up.map((node) => [node.id, node === wrong ? offMs : 0])));
+      await powerCycle(rig, new Map(up.map((node) => [node.id, node === skewed ? offsetMs : 0])));
       let hasWon = false;
       const fairFromMs = rig.clock.monotonicMs() + (boot % 2 === 0 ? 3_000 : 0);
       rig.filter = ({ type, from }) => {
-        hasWon ||= type === "MsgApp" && from === wrong.id;
+        hasWon ||= type === "MsgApp" && from === skewed.id;
         // On every other boot, the skewed node gets a head start.
-        return hasWon || rig.clock.monotonicMs() >= fairFromMs || type !== "MsgPreVote" || from === wrong.id;
+        return hasWon || rig.clock.monotonicMs() >= fairFromMs || type !== "MsgPreVote" || from === skewed.id;
       };
       await rig.until(() => rig.hasLeader, "a node leads");
       await rig.expectAgreement(...rig.propose(2));
-      is(wrong.roles.includes("leads"), false, `${size} nodes, boot ${boot}`);
-      if (hasWon) wrongWins += 1;
+      is(skewed.roles.includes("leads"), false, `${size} nodes, boot ${boot}`);
+      if (hasWon) skewedWins += 1;
     }
   }
-  ok(wrongWins >= 6, `the skewed node won ${wrongWins} elections`);
+  ok(skewedWins >= 6, `the skewed node won ${skewedWins} elections`);
 });
 
 test.run();

@@ -92,13 +92,13 @@ export class RigNode implements LogSink, RoleListener {
   async start(): Promise<void> {
     const { clock } = this;
     const seeded = new Seeded(this.id * 100 + this.committedText.length);
-    const founder = this.id === 1 ? { id: 1, incarnation: new Uint8Array(16).fill(1) } : undefined;
+    const bootstrapNode = this.id === 1 ? { id: 1, incarnation: new Uint8Array(16).fill(1) } : undefined;
     this.journal = await openReplica(
       {
         directory,
         disk: this.disk,
         clock,
-        founder,
+        bootstrapNode,
         limits,
         random: testRandom(this.id),
         profile: "standard",
@@ -198,7 +198,7 @@ export class ClusterRig {
   filter: (message: Message) => boolean = () => true;
   /** The time of the last applied entry, as reported to the nodes. */
   logTimeMs = 0;
-  #number = 0;
+  #lastEntryNumber = 0;
 
   constructor(timing: Timing = timings.standard) {
     this.timing = timing;
@@ -233,7 +233,7 @@ export class ClusterRig {
 
   get leader(): RigNode {
     const leaders = this.nodes.filter(({ isUp, log }) => isUp && log.node.isLeading);
-    const newest = leaders.sort((one, other) => other.log.node.status().term - one.log.node.status().term)[0];
+    const newest = leaders.sort((a, other) => other.log.node.status().term - a.log.node.status().term)[0];
     if (newest === undefined) throw new Error("There is no leader");
     return newest;
   }
@@ -274,16 +274,16 @@ export class ClusterRig {
 
   /** Advances time in 20 ms steps, letting the nodes work after each one. */
   async run(ms: number): Promise<void> {
-    for (let passed = 0; passed < ms; passed += 20) {
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 20) {
       this.clock.advance(20);
       await turns(3);
     }
   }
 
-  /** Advances time until `isTrue` returns true. */
-  async until(isTrue: () => boolean, what: string, limitMs = 20_000): Promise<void> {
-    for (let passed = 0; !isTrue(); passed += 20) {
-      ok(passed < limitMs, `${what} within ${limitMs} ms`);
+  /** Advances time until `condition` returns true. */
+  async until(condition: () => boolean, description: string, limitMs = 20_000): Promise<void> {
+    for (let elapsedMs = 0; !condition(); elapsedMs += 20) {
+      ok(elapsedMs < limitMs, `${description} within ${limitMs} ms`);
       await this.run(20);
     }
   }
@@ -291,8 +291,8 @@ export class ClusterRig {
   /** Proposes sequentially numbered entries, on the leader by default. */
   propose(count = 1, node = this.leader): Entry[] {
     const entries = Array.from({ length: count }, () => {
-      this.#number += 1;
-      return entryOf(this.#number);
+      this.#lastEntryNumber += 1;
+      return entryOf(this.#lastEntryNumber);
     });
     for (const entry of entries) node.log.propose(entry);
     return entries;

@@ -33,7 +33,7 @@ class SpyJournal implements ReplicaJournal {
 }
 
 /** Creates a log with a cache of `maxBytes` bytes, and writes `count` entries of `dataBytes` each. */
-function written(count: number, dataBytes: number, maxBytes: number): { journal: SpyJournal; log: StableLog } {
+function createFilledLog(count: number, dataBytes: number, maxBytes: number): { journal: SpyJournal; log: StableLog } {
   const journal = new SpyJournal();
   const confState = { voters: [1], learners: [] };
   const log = new StableLog(journal, confState, () => undefined, maxBytes);
@@ -46,7 +46,7 @@ function written(count: number, dataBytes: number, maxBytes: number): { journal:
 }
 
 /** Counts the newest entries that the log serves without reading the journal. */
-function cachedCount({ journal, log }: ReturnType<typeof written>): number {
+function cachedCount({ journal, log }: ReturnType<typeof createFilledLog>): number {
   const { lastIndex } = journal;
   let count = 0;
   while (count < lastIndex) {
@@ -58,17 +58,17 @@ function cachedCount({ journal, log }: ReturnType<typeof written>): number {
 }
 
 test("caches the newest entries up to the memory limit", () => {
-  const cached = cachedCount(written(100, 1_000, 30_000));
+  const cached = cachedCount(createFilledLog(100, 1_000, 30_000));
   assert.ok(cached >= 10 && cached <= 30, `${cached} entries are cached`);
 });
 
 test("counts per-entry overhead, which dominates for small entries", () => {
-  const cached = cachedCount(written(10_000, 1, 100_000));
+  const cached = cachedCount(createFilledLog(10_000, 1, 100_000));
   assert.ok(cached >= 100 && cached <= 400, `${cached} entries are cached`);
 });
 
 test("caches the newest entry even if it exceeds the limit", () => {
-  assert.is(cachedCount(written(3, 50_000, 10_000)), 1);
+  assert.is(cachedCount(createFilledLog(3, 50_000, 10_000)), 1);
 });
 
 test.run();

@@ -10,7 +10,7 @@ import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";
 
 const test = suite("known storage bugs");
-const active = `${directory}/kron.aof`;
+const activePath = `${directory}/kron.aof`;
 const votePath = `${directory}/kron.vote`;
 
 test("bug 21: entries written after a segment rotation survive losing unsynced directory changes", async () => {
@@ -37,10 +37,10 @@ test("bug 22: recovers when a write's sectors reach the disk in any order", asyn
   const entries = [2, 3, 4, 5].map((index) => replicaEntry(index, 2, 600));
   node.journal.write({ term: 2, vote: 1, commit: 1 }, entries, () => undefined);
   await turns(2);
-  const sectors = disk.dirtySectors(active);
+  const sectors = disk.dirtySectors(activePath);
   for (let bits = 0; bits < 2 ** sectors.length; bits += 1) {
     const sector = (path: string, at: number): SectorFate =>
-      path !== active || (bits >> sectors.indexOf(at)) & 1 ? "new" : "old";
+      path !== activePath || (bits >> sectors.indexOf(at)) & 1 ? "new" : "old";
     const reopened = await openNode(disk.crash({ sector, size: () => "new", names: (count) => count }));
     ok(reopened.journal.lastIndex >= 1 && reopened.journal.lastIndex <= 5, `${bits.toString(2)}`);
   }
@@ -53,12 +53,12 @@ test("bug 23: treats an interrupted write as torn and keeps all earlier entries"
   const before = disk.copy();
   const start = 1_024;
   await write(node, { term: 2, vote: 1, commit: 2 }, replicaEntry(3, 2, 300));
-  const bytes = disk.contents(active);
+  const bytes = disk.contents(activePath);
   for (let length = start; length < start + 512; length += 9) {
     const torn = before.copy();
-    const tornBytes = before.contents(active);
+    const tornBytes = before.contents(activePath);
     bytes.copy(tornBytes, start, start, length);
-    torn.put(active, tornBytes);
+    torn.put(activePath, tornBytes);
     const reopened = await openNode(torn);
     ok(reopened.journal.lastIndex >= 2, `cut at ${length}`);
   }
@@ -77,9 +77,9 @@ test("bug 25: rejects a vote file from an unknown version, even if the other cop
     is(readHeader(changed, at, header, 0), undefined);
     header.version = 2;
     writeHeader(changed, at, header, 0);
-    const other = disk.copy();
-    other.put(votePath, changed);
-    await rejects(openNode(other), { code: "KRON_DATA_VERSION" });
+    const copy = disk.copy();
+    copy.put(votePath, changed);
+    await rejects(openNode(copy), { code: "KRON_DATA_VERSION" });
   }
 });
 
@@ -90,11 +90,11 @@ test("bug 26: recovers the vote when one copy is torn, and fails when both are",
   await write(node, { term: 6, vote: 2, commit: 0 });
   await node.journal.close();
   const corruptVote = (at: number): SimDisk => {
-    const other = disk.copy();
-    const bytes = other.contents(votePath);
+    const copy = disk.copy();
+    const bytes = copy.contents(votePath);
     bytes.fill(0xee, at, at + 60);
-    other.put(votePath, bytes);
-    return other;
+    copy.put(votePath, bytes);
+    return copy;
   };
   for (const at of [0, 4_096]) {
     const { term, vote } = (await openNode(corruptVote(at))).journal.state;
@@ -126,19 +126,19 @@ test("bug 52: a node with a corrupt log doesn't vote, so the corruption can't sp
   await rig.expectAgreement(...entries);
   const damaged = rig.node(3);
   damaged.crash("new");
-  const bytes = damaged.disk.contents(active);
+  const bytes = damaged.disk.contents(activePath);
   const at = 1_100;
   bytes[at] = (bytes[at] ?? 0) ^ 1;
-  damaged.disk.put(active, bytes);
+  damaged.disk.put(activePath, bytes);
   await rejects(damaged.start(), { code: "KRON_JOURNAL_CORRUPT" });
   rig.node(1).crash();
   await rig.run(5_000);
   ok(!rig.hasLeader, "one healthy node out of three isn't a quorum");
   await rig.node(1).start();
-  await rig.expectAgreement(...entries, ...(await afterLeader(rig)));
+  await rig.expectAgreement(...entries, ...(await proposeAfterElection(rig)));
 });
 
-async function afterLeader(rig: ClusterRig): Promise<ReturnType<ClusterRig["propose"]>> {
+async function proposeAfterElection(rig: ClusterRig): Promise<ReturnType<ClusterRig["propose"]>> {
   await rig.until(() => rig.hasLeader, "a leader");
   return rig.propose(3);
 }

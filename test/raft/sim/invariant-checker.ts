@@ -11,12 +11,12 @@ import type { SimDisk } from "./disk.ts";
 /** Thrown when an invariant is violated. */
 export class InvariantViolation extends Error {}
 
-interface Known {
+interface KnownEntry {
   readonly previousTerm: number;
   readonly entry: Entry;
 }
 
-interface Applied {
+interface AppliedEntry {
   readonly entry: Entry;
   readonly digest: number;
 }
@@ -36,9 +36,9 @@ export class InvariantChecker {
   readonly #leaders = new Map<number, number>();
   readonly #votes = new Map<number, number>();
   /** Entries by term and index. Two logs that share an entry must be identical up to it. */
-  readonly #entries = new Map<number, Known>();
+  readonly #entries = new Map<number, KnownEntry>();
   /** The first entry applied at each index, starting at `#first`. */
-  readonly #applied: Applied[] = [];
+  readonly #applied: AppliedEntry[] = [];
   readonly #first: number;
   /** The last entry known to be committed, and the term in which it was committed. */
   #committed = { index: 0, term: 0, inTerm: 0 };
@@ -60,10 +60,10 @@ export class InvariantChecker {
 
   onElected(node: ObservedNode, term: number): void {
     const { id, disk } = node;
-    const other = this.#leaders.get(term) ?? id;
+    const previous = this.#leaders.get(term) ?? id;
     this.#leaders.set(term, id);
-    if (other !== id)
-      throw new InvariantViolation(`Election Safety: nodes ${other} and ${id} are both leaders in term ${term}`);
+    if (previous !== id)
+      throw new InvariantViolation(`Election Safety: nodes ${previous} and ${id} are both leaders in term ${term}`);
     const { index, term: entryTerm, inTerm } = this.#committed;
     if (inTerm >= term || index < disk.storage.firstIndex()) return;
     if (node.termAt(index) !== entryTerm) {
@@ -104,9 +104,10 @@ export class InvariantChecker {
   /** Checks that a persisted hard state doesn't change the node's vote within a term. */
   onHardState(id: number, { term, vote }: Pick<HardState, "term" | "vote">): void {
     const key = term * 64 + id;
-    const other = this.#votes.get(key) ?? vote;
+    const previous = this.#votes.get(key) ?? vote;
     if (vote !== 0) this.#votes.set(key, vote);
-    if (other !== vote) throw new InvariantViolation(`Node ${id} voted for both ${other} and ${vote} in term ${term}`);
+    if (previous !== vote)
+      throw new InvariantViolation(`Node ${id} voted for both ${previous} and ${vote} in term ${term}`);
   }
 
   /** Checks that a leader's commit index is durable on a quorum. */

@@ -27,7 +27,7 @@ export function loseOneNode(world: World): void {
 }
 
 /** Waits until a node other than `lost` is leader and has committed a write. */
-function expectLeader(world: World, lost: SimNode | undefined, what: string): void {
+function expectLeader(world: World, lost: SimNode | undefined, description: string): void {
   const { timeline, client } = world;
   const before = client.acknowledged;
   const deadlineMs = timeline.nowMs + failoverTimeoutMs;
@@ -41,7 +41,7 @@ function expectLeader(world: World, lost: SimNode | undefined, what: string): vo
       writtenMs = timeline.nowMs;
     }
     if (timeline.nowMs > deadlineMs)
-      throw new InvariantViolation(`No leader after losing node ${lost?.id} (${what}): ${world.describe()}`);
+      throw new InvariantViolation(`No leader after losing node ${lost?.id} (${description}): ${world.describe()}`);
     for (let count = 0; count < 50; count++) world.step();
   }
 }

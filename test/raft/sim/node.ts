@@ -17,7 +17,7 @@ import type { Timeline } from "./timeline.ts";
 /** The simulated environment that a node runs in. */
 export interface SimEnvironment {
   readonly timeline: Timeline;
-  readonly referee: InvariantChecker;
+  readonly checker: InvariantChecker;
   /** Samples the latency of a write, a sync, or applying a batch. */
   latencyMs(): number;
   send(message: Message): void;
@@ -68,10 +68,10 @@ export class SimNode implements ObservedNode {
   }
 
   /** Simulates power loss. */
-  crash(survives: (disk: SimDisk) => void): void {
+  crash(loseWrites: (disk: SimDisk) => void): void {
     this.isUp = false;
     this.incarnation += 1;
-    survives(this.disk);
+    loseWrites(this.disk);
   }
 
   /** Restarts from another node's snapshot, keeping only the term and vote from its own disk. */
@@ -79,7 +79,7 @@ export class SimNode implements ObservedNode {
     this.disk.replace(state);
     this.isDamaged = false;
     this.restart();
-    this.#world.referee.onRestore(this.id, this.appliedIndex, this.#digest);
+    this.#world.checker.onRestore(this.id, this.appliedIndex, this.#digest);
   }
 
   /** The applied state as a snapshot. */
@@ -140,12 +140,12 @@ export class SimNode implements ObservedNode {
     if (hardState !== undefined) this.term = hardState.term;
     if (softState !== undefined) {
       const { lead, raftState } = softState;
-      if (raftState === "leader" && this.raftState !== "leader") this.#world.referee.onElected(this, this.term);
+      if (raftState === "leader" && this.raftState !== "leader") this.#world.checker.onElected(this, this.term);
       this.raftState = raftState;
       this.lead = lead;
     }
     if (hardState !== undefined && this.raftState === "leader") {
-      this.#world.referee.onCommit(this, hardState.commit, hardState.term);
+      this.#world.checker.onCommit(this, hardState.commit, hardState.term);
     }
     for (const read of readStates) this.#world.read(this, read);
   }
@@ -177,7 +177,7 @@ export class SimNode implements ObservedNode {
     }
     const respond = (): void => {
       for (const { term, vote, snapshot, responses } of this.#appends.splice(0, batch)) {
-        if (term > 0) this.#world.referee.onHardState(this.id, { term, vote });
+        if (term > 0) this.#world.checker.onHardState(this.id, { term, vote });
         if (snapshot !== undefined) this.#restore(snapshot);
         for (const response of responses) this.#send(response);
       }
@@ -198,7 +198,7 @@ export class SimNode implements ObservedNode {
   #write(hardState: HardState | undefined, entries: readonly Entry[], snapshot: Snapshot | undefined): void {
     this.disk.write(hardState, entries, snapshot);
     if (entries.length === 0) return;
-    this.#world.referee.onWrite(this, entries);
+    this.#world.checker.onWrite(this, entries);
     this.#unwritten.shift();
   }
 
@@ -230,13 +230,13 @@ export class SimNode implements ObservedNode {
       this.core.step(message);
       return;
     }
-    this.#world.referee.onSend(this, message);
+    this.#world.checker.onSend(this, message);
     this.#world.send(message);
   }
 
   #restore({ metadata, data }: Snapshot): void {
     this.#digest = data.length === 0 ? 0 : new DataView(data.buffer).getUint32(0);
-    this.#world.referee.onRestore(this.id, metadata.index, this.#digest);
+    this.#world.checker.onRestore(this.id, metadata.index, this.#digest);
     this.appliedIndex = metadata.index;
     this.members = [metadata.confState];
   }
@@ -244,7 +244,7 @@ export class SimNode implements ObservedNode {
   #apply(entry: Entry): void {
     if (entry.index !== this.appliedIndex + 1)
       throw new Error(`Node ${this.id} received entry ${entry.index} out of order`);
-    this.#digest = this.#world.referee.onApply(this.id, entry, this.#digest);
+    this.#digest = this.#world.checker.onApply(this.id, entry, this.#digest);
     this.appliedIndex = entry.index;
     if (entry.type === "EntryConfChange") {
       const now = this.core.applyConfChange(decodeConfChange(entry.data));

@@ -57,8 +57,8 @@ if (failed > 0) console.log(`FAILED: ${failed} seeds`);
 else console.log(isEnough ? "no violations found" : "FAILED: too few operations completed");
 if (failed > 0 || !isEnough) process.exitCode = 1;
 
-function compare(one: Report, other: Report): void {
-  console.log(one);
-  if (one.trace !== other.trace)
-    throw new Error(`The simulation isn't deterministic: the second run produced trace ${other.trace}`);
+function compare(firstRun: Report, secondRun: Report): void {
+  console.log(firstRun);
+  if (firstRun.trace !== secondRun.trace)
+    throw new Error(`The simulation isn't deterministic: the second run produced trace ${secondRun.trace}`);
 }

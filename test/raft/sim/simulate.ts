@@ -48,7 +48,7 @@ export function simulate(seed: number, steps: number, kind: WorldKind = "usual")
   if (seeded.chance(0.3)) loseOneNode(world);
   else if (kind === "usual") loseLeaderInChange(world);
   const { acknowledged, answered } = client;
-  return { seed, steps: world.steps, trace: world.trace, acknowledged, answered, entries: world.referee.lastApplied };
+  return { seed, steps: world.steps, trace: world.trace, acknowledged, answered, entries: world.checker.lastApplied };
 }
 
 /** Waits until a leader has committed a new write and every member has applied it. */
@@ -78,7 +78,7 @@ function hasConverged(world: World): boolean {
     if (node.isDamaged) return false;
     if (!members.has(node.id)) node.isUp &&= world.kind !== "orderly";
     else if (!node.isUp) node.restart();
-    else if (node.lead !== leader.id || node.appliedIndex !== world.referee.lastApplied) return false;
+    else if (node.lead !== leader.id || node.appliedIndex !== world.checker.lastApplied) return false;
   }
   return true;
 }

@@ -32,12 +32,12 @@ export class Timeline {
     const at = this.#at.pop() ?? 0;
     const order = this.#orders.pop() ?? 0;
     const last = this.#actions.pop();
-    if (last !== undefined && this.#actions.length > 0) this.#sink(at, order, last);
+    if (last !== undefined && this.#actions.length > 0) this.#siftDown(at, order, last);
     action();
     return true;
   }
 
-  #sink(at: number, order: number, action: () => void): void {
+  #siftDown(at: number, order: number, action: () => void): void {
     const { length } = this.#actions;
     let position = 0;
     for (let child = 1; child < length; child = 2 * position + 1) {
@@ -49,8 +49,8 @@ export class Timeline {
     this.#put(position, at, order, action);
   }
 
-  #isBefore(one: number, other: number): boolean {
-    return isBefore(this.#at[one] ?? 0, this.#orders[one] ?? 0, this.#at[other] ?? 0, this.#orders[other] ?? 0);
+  #isBefore(a: number, b: number): boolean {
+    return isBefore(this.#at[a] ?? 0, this.#orders[a] ?? 0, this.#at[b] ?? 0, this.#orders[b] ?? 0);
   }
 
   #move(from: number, to: number): void {

@@ -42,7 +42,7 @@ export class World implements SimEnvironment {
   readonly timeline = new Timeline();
   readonly network: Network;
   readonly nodes = new Map<number, SimNode>();
-  readonly referee: InvariantChecker;
+  readonly checker: InvariantChecker;
   readonly client = new Client();
   readonly config: NodeConfig;
   /** A hash of everything that has happened. Identical runs have the same trace. */
@@ -60,7 +60,7 @@ export class World implements SimEnvironment {
     this.kind = kind;
     this.seeded = new Seeded(seed);
     this.network = new Network(this.seeded, this.timeline, (message) => this.#deliver(message));
-    this.referee = new InvariantChecker(this.nodes, foundingIndex + 1);
+    this.checker = new InvariantChecker(this.nodes, foundingIndex + 1);
     this.damage = isDamaging ? new Damage(this) : undefined;
     this.config = randomConfig(this.seeded);
     const voters = Array.from({ length: this.seeded.pick(sizes[kind]) }, (_, position) => position + 1);
@@ -136,7 +136,7 @@ export class World implements SimEnvironment {
       const { progress, ...status } = core.status();
       return JSON.stringify({ isUp, appliedIndex, ...status, progress: [...progress] });
     });
-    return `${this.referee.lastApplied} applied\n${lines.join("\n")}`;
+    return `${this.checker.lastApplied} applied\n${lines.join("\n")}`;
   }
 
   /** Mixes numbers into the trace. */
@@ -161,13 +161,13 @@ export class World implements SimEnvironment {
     this.#work(node);
   }
 
-  #tick(node: SimNode, paceMs: number): void {
+  #tick(node: SimNode, intervalMs: number): void {
     const missedMs = node.pausedUntilMs - this.timeline.nowMs;
     if (missedMs > 0) {
       // Catch up on missed ticks before receiving any messages.
       this.timeline.after(missedMs, () => {
-        for (let count = 0; node.isUp && count < missedMs / paceMs; count++) node.tick();
-        this.#tick(node, paceMs);
+        for (let count = 0; node.isUp && count < missedMs / intervalMs; count++) node.tick();
+        this.#tick(node, intervalMs);
       });
       return;
     }
@@ -175,7 +175,7 @@ export class World implements SimEnvironment {
       node.tick();
       this.#work(node);
     }
-    this.timeline.after(paceMs, () => this.#tick(node, paceMs));
+    this.timeline.after(intervalMs, () => this.#tick(node, intervalMs));
   }
 }
 

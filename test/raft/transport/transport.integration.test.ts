@@ -31,7 +31,11 @@ interface Endpoint {
   readonly replaced: KronError[];
 }
 
-async function listen(id: number, members: () => Members, more: Partial<TransportOptions> = {}): Promise<Endpoint> {
+async function listen(
+  id: number,
+  members: () => Members,
+  overrides: Partial<TransportOptions> = {},
+): Promise<Endpoint> {
   const received: Message[] = [];
   const replaced: KronError[] = [];
   const gone: number[] = [];
@@ -48,7 +52,7 @@ async function listen(id: number, members: () => Members, more: Partial<Transpor
     onReplaced: (error) => replaced.push(error),
     onCall: () => Promise.resolve(null),
     snapshots: { open: () => undefined },
-    ...more,
+    ...overrides,
   });
   return { transport, received, replaced, gone };
 }
@@ -61,7 +65,7 @@ function membersAt(...list: readonly (readonly [id: number, address: string, inc
   return { confState, nodes: new Map(nodes.map((node) => [node.id, node])), lastId: 2 };
 }
 
-const beat = (from: number, to: number): Message => createMessage({ type: "MsgHeartbeat", term: 1, from, to });
+const heartbeat = (from: number, to: number): Message => createMessage({ type: "MsgHeartbeat", term: 1, from, to });
 
 /** Keeps sending heartbeats until `isDone`, because links are dialed lazily and unsent messages are dropped. */
 async function sendUntil(
@@ -69,47 +73,50 @@ async function sendUntil(
   from: number,
   to: number,
   isDone: () => boolean,
-  what: string,
+  description: string,
 ): Promise<void> {
   await until(() => {
-    if (!isDone()) transport.send([beat(from, to)]);
+    if (!isDone()) transport.send([heartbeat(from, to)]);
     return isDone();
-  }, what);
+  }, description);
 }
 
 test("bug 9: identifies a node by its ID, even if its address has changed", async () => {
   let members = initialMembers;
-  const [one, two] = [await listen(1, () => members), await listen(2, () => members)];
+  const [node1, node2] = [await listen(1, () => members), await listen(2, () => members)];
   // The membership has a stale address for node 2.
-  members = membersAt([1, one.transport.address], [2, "127.0.0.1:1"]);
-  one.transport.send([beat(1, 2)]);
-  await sendUntil(two, 2, 1, () => one.received.length > 0, "node 1 hears node 2");
-  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 1 reaches node 2 at its new address");
-  equal([one.received[0]?.from, two.received[0]?.from], [2, 1]);
-  for (const { transport } of [one, two]) await transport.close();
+  members = membersAt([1, node1.transport.address], [2, "127.0.0.1:1"]);
+  node1.transport.send([heartbeat(1, 2)]);
+  await sendUntil(node2, 2, 1, () => node1.received.length > 0, "node 1 hears node 2");
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 1 reaches node 2 at its new address");
+  equal([node1.received[0]?.from, node2.received[0]?.from], [2, 1]);
+  for (const { transport } of [node1, node2]) await transport.close();
 });
 
 test("idle connections to the Raft port don't keep a node out", async () => {
   let members = initialMembers;
   // Idle connections never time out on this clock.
-  const [one, two] = [await listen(1, () => members), await listen(2, () => members, { clock: new VirtualClock(0) })];
-  members = membersAt([1, one.transport.address], [2, two.transport.address]);
-  using idle = await openIdleSockets({ host: "127.0.0.1", port: Number(two.transport.address.split(":")[1]) }, 300);
-  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
+  const [node1, node2] = [
+    await listen(1, () => members),
+    await listen(2, () => members, { clock: new VirtualClock(0) }),
+  ];
+  members = membersAt([1, node1.transport.address], [2, node2.transport.address]);
+  using idle = await openIdleSockets({ host: "127.0.0.1", port: Number(node2.transport.address.split(":")[1]) }, 300);
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
   await until(() => idle.openCount() <= 256, "the oldest are closed");
-  for (const { transport } of [one, two]) await transport.close();
+  for (const { transport } of [node1, node2]) await transport.close();
 });
 
 test("reports a node whose process has exited", async () => {
   let members = initialMembers;
-  const [one, two] = [await listen(1, () => members), await listen(2, () => members)];
-  members = membersAt([1, one.transport.address], [2, two.transport.address]);
-  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
-  equal(one.gone, []);
-  await two.transport.close();
-  await until(() => one.gone.length > 0, "node 1 reports node 2 as gone");
-  is(one.gone[0], 2);
-  await one.transport.close();
+  const [node1, node2] = [await listen(1, () => members), await listen(2, () => members)];
+  members = membersAt([1, node1.transport.address], [2, node2.transport.address]);
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
+  equal(node1.gone, []);
+  await node2.transport.close();
+  await until(() => node1.gone.length > 0, "node 1 reports node 2 as gone");
+  is(node1.gone[0], 2);
+  await node1.transport.close();
 });
 
 test("gives a new node time to start listening before logging a warning", async () => {
@@ -118,14 +125,14 @@ test("gives a new node time to start listening before logging a warning", async 
   const clock = { ...deps.clock, monotonicMs: () => deps.clock.monotonicMs() + aheadMs };
   const logger = { ...silent, warn: (_: object, line: string) => void lines.push(line) };
   const members = membersAt([1, "127.0.0.1:1"], [2, `127.0.0.1:${await freePort()}`]);
-  const one = await listen(1, () => members, { clock, logger });
-  one.transport.send([beat(1, 2)]);
-  await until(() => one.gone.length > 1, "node 1 has dialed twice");
+  const node1 = await listen(1, () => members, { clock, logger });
+  node1.transport.send([heartbeat(1, 2)]);
+  await until(() => node1.gone.length > 1, "node 1 has dialed twice");
   equal(lines, []);
   aheadMs += 10_000;
   await until(() => lines.length > 0, "node 1 logs a warning");
   equal(lines, ["Cannot reach another node"]);
-  await one.transport.close();
+  await node1.transport.close();
 });
 
 test("reconnects immediately when a restarted node dials in", async () => {
@@ -133,14 +140,14 @@ test("reconnects immediately when a restarted node dials in", async () => {
   let members = initialMembers;
   // This clock disables automatic retries.
   const clock = { ...deps.clock, wakeAfter: () => () => undefined };
-  const one = await listen(1, () => members, { clock });
-  members = membersAt([1, one.transport.address], [2, `127.0.0.1:${port}`]);
-  one.transport.send([beat(1, 2)]);
-  await until(() => one.gone.length > 0, "node 1 reports node 2 as gone");
-  const two = await listen(2, () => members, { listen: `127.0.0.1:${port}` });
-  two.transport.dialAll();
-  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
-  for (const { transport } of [one, two]) await transport.close();
+  const node1 = await listen(1, () => members, { clock });
+  members = membersAt([1, node1.transport.address], [2, `127.0.0.1:${port}`]);
+  node1.transport.send([heartbeat(1, 2)]);
+  await until(() => node1.gone.length > 0, "node 1 reports node 2 as gone");
+  const node2 = await listen(2, () => members, { listen: `127.0.0.1:${port}` });
+  node2.transport.dialAll();
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
+  for (const { transport } of [node1, node2]) await transport.close();
 });
 
 test("replaces a stalled connection even while the peer's own connection works", async () => {
@@ -148,68 +155,68 @@ test("replaces a stalled connection even while the peer's own connection works",
   let aheadMs = 0;
   const clock = { ...deps.clock, monotonicMs: () => deps.clock.monotonicMs() + aheadMs };
   const [port, proxyPort] = [await freePort(), await freePort()];
-  const one = await listen(1, () => members, { clock });
+  const node1 = await listen(1, () => members, { clock });
   const behindProxy = { listen: `127.0.0.1:${port}`, address: `127.0.0.1:${proxyPort}` };
-  const two = await listen(2, () => members, behindProxy);
+  const node2 = await listen(2, () => members, behindProxy);
   // A proxy that lets us black-hole the first connection, like a network that silently dropped it.
   const sockets: Socket[] = [];
-  const proxy = createServer((near) => {
-    const far = connect({ host: "127.0.0.1", port });
-    near.pipe(far).pipe(near);
-    sockets.push(near, far);
+  const proxy = createServer((clientSocket) => {
+    const serverSocket = connect({ host: "127.0.0.1", port });
+    clientSocket.pipe(serverSocket).pipe(clientSocket);
+    sockets.push(clientSocket, serverSocket);
   });
   await new Promise<void>((resolve) => proxy.listen(proxyPort, "127.0.0.1", resolve));
-  members = membersAt([1, one.transport.address], [2, two.transport.address]);
-  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
+  members = membersAt([1, node1.transport.address], [2, node2.transport.address]);
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
 
   for (const socket of sockets) socket.unpipe().pause();
-  const before = two.received.length;
-  for (const passedMs of [2_000, 2_000, 2_000]) {
-    one.transport.send([beat(1, 2)]);
+  const before = node2.received.length;
+  for (const elapsedMs of [2_000, 2_000, 2_000]) {
+    node1.transport.send([heartbeat(1, 2)]);
     is(sockets.length, 2, "the connection hasn't timed out yet");
-    aheadMs += passedMs;
+    aheadMs += elapsedMs;
     // Node 2 uses its own connection, which may take a different route.
-    const received = one.received.length;
-    await sendUntil(two, 2, 1, () => one.received.length > received, "node 1 hears node 2");
+    const received = node1.received.length;
+    await sendUntil(node2, 2, 1, () => node1.received.length > received, "node 1 hears node 2");
   }
   await until(() => {
-    two.transport.send([beat(2, 1)]);
-    one.transport.send([beat(1, 2)]);
-    return two.received.length > before;
+    node2.transport.send([heartbeat(2, 1)]);
+    node1.transport.send([heartbeat(1, 2)]);
+    return node2.received.length > before;
   }, "node 2 hears node 1 again");
   for (const socket of sockets) socket.destroy();
   proxy.close();
-  for (const { transport } of [one, two]) await transport.close();
+  for (const { transport } of [node1, node2]) await transport.close();
 });
 
 test("doesn't drop a connection over messages sent too close together to be acknowledged", async () => {
   let members = initialMembers;
   let aheadMs = 0;
   const clock = { ...deps.clock, monotonicMs: () => deps.clock.monotonicMs() + aheadMs };
-  const [one, two] = [await listen(1, () => members, { clock }), await listen(2, () => members)];
-  members = membersAt([1, one.transport.address], [2, two.transport.address]);
-  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
+  const [node1, node2] = [await listen(1, () => members, { clock }), await listen(2, () => members)];
+  members = membersAt([1, node1.transport.address], [2, node2.transport.address]);
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
   // Let the first acknowledgment arrive. Node 2's clock barely advances, so it won't send another.
   await turns(20);
-  for (const passedMs of [500, 400, 4_700]) {
-    aheadMs += passedMs;
-    one.transport.send([beat(1, 2)]);
+  for (const elapsedMs of [500, 400, 4_700]) {
+    aheadMs += elapsedMs;
+    node1.transport.send([heartbeat(1, 2)]);
     await turns(5);
-    ok(one.transport.isUp(2), `after ${aheadMs} ms`);
+    ok(node1.transport.isUp(2), `after ${aheadMs} ms`);
   }
-  for (const { transport } of [one, two]) await transport.close();
+  for (const { transport } of [node1, node2]) await transport.close();
 });
 
 test("bug 24: rejects and notifies a node whose disk was replaced, whichever side dials", async () => {
   let members = initialMembers;
-  const [one, two] = [await listen(1, () => members), await listen(2, () => initialMembers)];
-  members = membersAt([1, one.transport.address], [2, two.transport.address, "f".repeat(32)]);
-  await sendUntil(one, 1, 2, () => two.replaced.length > 0, "node 2 is notified when it's dialed");
-  is(two.received.length, 0);
-  is(two.replaced[0]?.code, "KRON_NODE_REPLACED");
-  await sendUntil(two, 2, 1, () => two.replaced.length > 1, "node 2 is notified when it dials");
-  equal([one.received.length, one.replaced.length], [0, 0]);
-  for (const { transport } of [one, two]) await transport.close();
+  const [node1, node2] = [await listen(1, () => members), await listen(2, () => initialMembers)];
+  members = membersAt([1, node1.transport.address], [2, node2.transport.address, "f".repeat(32)]);
+  await sendUntil(node1, 1, 2, () => node2.replaced.length > 0, "node 2 is notified when it's dialed");
+  is(node2.received.length, 0);
+  is(node2.replaced[0]?.code, "KRON_NODE_REPLACED");
+  await sendUntil(node2, 2, 1, () => node2.replaced.length > 1, "node 2 is notified when it dials");
+  equal([node1.received.length, node1.replaced.length], [0, 0]);
+  for (const { transport } of [node1, node2]) await transport.close();
 });
 
 test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one", async () => {

@@ -15,10 +15,10 @@ const test = suite("module failures");
 const files = new ModuleFiles();
 const healthy = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
 
-/** Runs a module with the source `text` once, then asserts that the same pool can still run a healthy module. */
-async function runOnce(text: string, options: Parameters<ModuleFiles["spec"]>[1] = {}): Promise<string> {
+/** Runs a module with the source `source` once, then asserts that the same pool can still run a healthy module. */
+async function runOnce(source: string, options: Parameters<ModuleFiles["spec"]>[1] = {}): Promise<string> {
   const pool = files.pool();
-  const path = files.write(`once-${files.logged.length}-${Math.random()}.mjs`, text);
+  const path = files.write(`once-${files.logged.length}-${Math.random()}.mjs`, source);
   const end = await startAttempt(pool, files.spec(path, options)).end;
   assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
   return formatResult(end);
@@ -31,9 +31,9 @@ test.afterEach(async () => {
 test.after(() => files.remove());
 
 test("an uncaught error fails its attempt with that error", async () => {
-  const text =
+  const source =
     "export default () => new Promise(() => { setTimeout(() => { throw new TypeError('in a timer'); }, 1); });";
-  assert.is(await runOnce(text), "failed TypeError: in a timer");
+  assert.is(await runOnce(source), "failed TypeError: in a timer");
 });
 
 test("an unhandled rejection fails its attempt, even if the handler has just returned", async () => {
@@ -42,13 +42,13 @@ test("an unhandled rejection fails its attempt, even if the handler has just ret
     "failed Error: left",
   );
   assert.is(await runOnce("export default () => { Promise.reject(new Error('behind')); };"), "failed Error: behind");
-  const text = "export default () => new Promise(() => { Promise.reject('a string'); });";
-  assert.is(await runOnce(text), "failed Error: a string");
+  const source = "export default () => new Promise(() => { Promise.reject('a string'); });";
+  assert.is(await runOnce(source), "failed Error: a string");
 });
 
 test("an uncaught error during loading makes the module unusable", async () => {
-  const text = "setTimeout(() => { throw new Error('aside'); }); await new Promise(() => {});";
-  assert.match(await runOnce(text), /^failed KRON_MODULE_UNUSABLE: Loading .* caused an error: aside/);
+  const source = "setTimeout(() => { throw new Error('aside'); }); await new Promise(() => {});";
+  assert.match(await runOnce(source), /^failed KRON_MODULE_UNUSABLE: Loading .* caused an error: aside/);
 });
 
 test("an error thrown after the result is logged, and affects no other attempt", async () => {
@@ -66,7 +66,7 @@ test("an error thrown after the result is logged, and affects no other attempt",
   assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
 });
 
-for (const [name, afterwards] of [
+for (const [name, crashCode] of [
   ["throws", "throw new Error('a forgotten timer')"],
   ["exits", "process.exit(1)"],
 ] as const) {
@@ -74,7 +74,7 @@ for (const [name, afterwards] of [
     const pool = files.pool();
     for (let round = 0; round < 5; round++) {
       const path = `charge-${name}-${round}.mjs`;
-      const blockUntilCrash = files.writeLateCrash(path, afterwards);
+      const blockUntilCrash = files.writeLateCrash(path, crashCode);
       files.logged.length = 0;
       const { end } = startAttempt(pool, files.spec(path));
       await files.waitForLog("charging");
@@ -113,8 +113,8 @@ test("process.exit() interrupts its attempt whatever the exit code, and preserve
 });
 
 test("running out of memory interrupts the attempt, and the error says why", async () => {
-  const text = "export default () => { const all = []; for (;;) all.push(new Array(10_000).fill(all.length)); };";
-  const end = await runOnce(text, { maxHeapMb: 24 });
+  const source = "export default () => { const all = []; for (;;) all.push(new Array(10_000).fill(all.length)); };";
+  const end = await runOnce(source, { maxHeapMb: 24 });
   assert.match(end, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
 });
 
@@ -133,9 +133,9 @@ test("process.exit() interrupts only its own attempt", async () => {
   assert.ok(warm.every(({ kind }) => kind === "succeeded"));
   const specs = Array.from({ length: 50 }, (_, n) => files.spec("picky.mjs", { payload: n === 20 ? "exit" : n }));
   const results = await Promise.all(specs.map((spec) => startAttempt(pool, spec).end));
-  const shown = results.map((end, n) => (n === 20 ? end.kind : formatResult(end)));
+  const outcomes = results.map((end, n) => (n === 20 ? end.kind : formatResult(end)));
   assert.equal(
-    shown,
+    outcomes,
     Array.from({ length: 50 }, (_, n) => (n === 20 ? "lost" : `succeeded ${n}`)),
   );
 });
@@ -168,22 +168,25 @@ test("an unusable file fails its attempts with the reason", async () => {
   files.write("leaves.mjs", "process.exit(4);");
   const pool = files.pool();
   const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).end);
-  const at = (name: string) => join(files.directory, name);
-  assert.match(await run("broken.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${at("broken.mjs")}, line 3`);
-  assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Module not found: ${at("missing.mjs")}`);
+  const pathOf = (name: string) => join(files.directory, name);
+  assert.match(await run("broken.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${pathOf("broken.mjs")}, line 3`);
+  assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Module not found: ${pathOf("missing.mjs")}`);
   assert.match(
     await run("none.mjs"),
-    `Expected ${at("none.mjs")} to export a function as "default", got undefined (It exports "other"`,
+    `Expected ${pathOf("none.mjs")} to export a function as "default", got undefined (It exports "other"`,
   );
   assert.match(await run("number.mjs"), 'to export a function as "default", got 5');
-  assert.match(await run("top.mjs"), `Cannot load ${at("top.mjs")} (cause: at the top)`);
+  assert.match(await run("top.mjs"), `Cannot load ${pathOf("top.mjs")} (cause: at the top)`);
   assert.match(await run("imports.mjs"), "not-there.mjs");
-  assert.match(await run("leaves.mjs"), `Loading ${at("leaves.mjs")} stopped its thread by calling process.exit(4)`);
+  assert.match(
+    await run("leaves.mjs"),
+    `Loading ${pathOf("leaves.mjs")} stopped its thread by calling process.exit(4)`,
+  );
   assert.is(await run("fine.mjs"), 'succeeded "fine"');
 });
 
 /** Creates a pool with a 2 s load timeout that advances only when you call `tick`, by a tenth each time. */
-function createPoolWithTime(): { readonly pool: RigPool; readonly tick: () => void } {
+function createPoolWithManualTimeout(): { readonly pool: RigPool; readonly tick: () => void } {
   const clock = systemClock();
   let last = (): void => undefined;
   const wakeAfter: Clock["wakeAfter"] = (ms, wake, keepsAlive) => {
@@ -198,14 +201,14 @@ function createPoolWithTime(): { readonly pool: RigPool; readonly tick: () => vo
 test("gives the caller time to abandon an attempt whose thread can't be terminated", async () => {
   const clock = systemClock();
   const waits: number[] = [];
-  const wakeAfter: Clock["wakeAfter"] = (ms, ...more) => {
+  const wakeAfter: Clock["wakeAfter"] = (ms, ...rest) => {
     waits.push(ms);
-    return clock.wakeAfter(ms, ...more);
+    return clock.wakeAfter(ms, ...rest);
   };
   const pool = files.pool({ clock: { ...clock, wakeAfter } });
   const sleeps = "spawnSync('sh', ['-c', 'echo $$ > asleep.new; mv asleep.new asleep; exec sleep 60'], { cwd })";
-  const text = `import { spawnSync } from 'node:child_process'; export default ({ payload: cwd }) => { ${sleeps}; };`;
-  const stuck = startAttempt(pool, files.spec(files.write("sleeps.mjs", text), { payload: files.directory }));
+  const source = `import { spawnSync } from 'node:child_process'; export default ({ payload: cwd }) => { ${sleeps}; };`;
+  const stuck = startAttempt(pool, files.spec(files.write("sleeps.mjs", source), { payload: files.directory }));
   const asleep = join(files.directory, "asleep");
   await until(() => existsSync(asleep), "the thread is blocked");
   waits.length = 0;
@@ -222,7 +225,7 @@ test("gives the caller time to abandon an attempt whose thread can't be terminat
 test("top-level code that never finishes hits the load timeout", async () => {
   files.write("hangs.mjs", "console.log('hangs'); await new Promise(() => {}); export default () => 1;");
   files.write("spins.mjs", "console.log('spins'); for (;;); export default () => 1;");
-  const { pool, tick } = createPoolWithTime();
+  const { pool, tick } = createPoolWithManualTimeout();
   for (const name of ["hangs", "spins"]) {
     const { end } = startAttempt(pool, files.spec(`${name}.mjs`));
     await files.waitForLog(name);
@@ -240,7 +243,7 @@ test("a blocked event loop extends the load timeout", async () => {
      while (!existsSync(new URL("go-on", import.meta.url)));
      export default () => "loaded";`,
   );
-  const { pool, tick } = createPoolWithTime();
+  const { pool, tick } = createPoolWithManualTimeout();
   const { end } = startAttempt(pool, files.spec("slow.mjs"));
   await files.waitForLog("loading");
   // However long the event loop was blocked, only one timeout fires afterward.
@@ -253,13 +256,13 @@ test("doesn't reload an unusable module until its file changes", async () => {
   files.write("mended.mjs", "export default () => {;");
   const clock = systemClock();
   // Freeze the clock, or the load would be retried after a second.
-  let stoppedMs: number | undefined = clock.monotonicMs();
-  const pool = files.pool({ clock: { ...clock, monotonicMs: () => stoppedMs ?? clock.monotonicMs() } });
+  let frozenMs: number | undefined = clock.monotonicMs();
+  const pool = files.pool({ clock: { ...clock, monotonicMs: () => frozenMs ?? clock.monotonicMs() } });
   const run = async () => formatResult(await startAttempt(pool, files.spec("mended.mjs")).end);
   assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
   for (let n = 0; n < 1_000; n++) assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
-  assert.is(files.logged.filter((said) => said.includes("Cannot load a module")).length, 1);
-  stoppedMs = undefined;
+  assert.is(files.logged.filter((entry) => entry.includes("Cannot load a module")).length, 1);
+  frozenMs = undefined;
   files.write("mended.mjs", "export default () => 'mended';");
   for (;;) {
     const end = await run();

@@ -18,9 +18,9 @@ const random = systemRandom();
 const opened: { close(): unknown }[] = [];
 
 function createHosts(options: Partial<HostDeps> = {}): ModuleHosts {
-  const parts = files.deps();
-  const reaper = new Reaper({ clock, random, logger: parts.logger });
-  const hosts = new ModuleHosts({ ...parts, reaper, ...options });
+  const deps = files.deps();
+  const reaper = new Reaper({ clock, random, logger: deps.logger });
+  const hosts = new ModuleHosts({ ...deps, reaper, ...options });
   opened.push(hosts, reaper);
   return hosts;
 }
@@ -50,7 +50,7 @@ async function run(hosts: TargetRunner, path: string, options: Parameters<Module
 }
 
 test.afterEach(async () => {
-  for (const one of opened.splice(0)) await one.close();
+  for (const item of opened.splice(0)) await item.close();
   files.logged.length = 0;
 });
 test.after(() => files.remove());
@@ -74,7 +74,7 @@ test("a module runs in another process, with its context and its output", async 
   assert.is.not(host, process.pid);
   assert.is(files.outputOf(runId), "printed\n");
   assert.equal(
-    files.logged.filter(([what]) => what !== "log"),
+    files.logged.filter(([kind]) => kind !== "log"),
     [
       ["line", runId, "info", "said", { n: 1 }],
       ["progress", runId, 0.5, undefined],
@@ -240,7 +240,7 @@ test("close() stops a host that's stuck in a loop", async () => {
   const pids = pidsOf(hosts);
   await hosts.close();
   assert.match(formatResult(await loop.end), "lost KRON_STOPPED");
-  for (const one of pids) assert.throws(() => process.kill(one, 0), /ESRCH/);
+  for (const item of pids) assert.throws(() => process.kill(item, 0), /ESRCH/);
 });
 
 test.run();

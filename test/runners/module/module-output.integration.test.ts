@@ -55,7 +55,7 @@ test("output after the handler returns goes to the logger, tagged with the run I
   const { end, runId } = startAttempt(files.pool(), files.spec("after.mjs"));
   await end;
   await files.waitForLog("afterwards");
-  const logged = files.logged.find((one) => JSON.stringify(one).includes("afterwards"));
+  const logged = files.logged.find((entry) => JSON.stringify(entry).includes("afterwards"));
   assert.equal(logged, ["log", "info", "Module output from outside an attempt", { runId, output: "afterwards\n" }]);
   assert.is(files.outputOf(runId), "");
 });
@@ -74,9 +74,9 @@ test("drops and counts log lines that arrive faster than they're read", async ()
   const pool = files.pool();
   const flood = startAttempt(pool, files.spec("lines.mjs"));
   // Block the event loop so that the thread's buffer fills up.
-  const until = performance.now() + 1_500;
+  const deadlineMs = performance.now() + 1_500;
   await new Promise((resolve) => setTimeout(resolve, 200));
-  while (performance.now() < until);
+  while (performance.now() < deadlineMs);
   assert.is(formatResult(await flood.end), 'succeeded "done"');
   assert.ok(files.logged.length <= 60_001);
   await startAttempt(pool, files.spec("lines.mjs")).end;
@@ -93,7 +93,7 @@ test("log fields that can't be cloned are sent as text", async () => {
      };`,
   );
   await startAttempt(files.pool(), files.spec("fields.mjs")).end;
-  const fields = files.logged.filter(([what]) => what === "line").map((logged) => logged[4] as Record<string, unknown>);
+  const fields = files.logged.filter(([kind]) => kind === "line").map((logged) => logged[4] as Record<string, unknown>);
   assert.match(String(fields[0]?.text), "call: [Function: call]");
   assert.match(String(fields[1]?.error), "TypeError: inner");
   assert.is(fields.length, 3);

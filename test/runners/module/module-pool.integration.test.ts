@@ -330,11 +330,11 @@ test("retries a module that failed to load while one of its earlier attempts is 
   );
   const old = startAttempt(pool, files.spec("mended.mjs"));
   await files.waitForLog("the old one has begun");
-  for (const [text, end] of [
+  for (const [source, end] of [
     ["throw new Error('broken');", /^failed KRON_MODULE_UNUSABLE/],
     ["export default () => 'mended';", /^succeeded "mended"/],
   ] as const) {
-    files.write("mended.mjs", text);
+    files.write("mended.mjs", source);
     // The pool checks the file for changes once a second.
     jumpMs += 1_000;
     assert.match(formatResult(await startAttempt(pool, files.spec("mended.mjs")).end), end);

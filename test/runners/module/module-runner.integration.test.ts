@@ -28,17 +28,17 @@ async function startThree() {
   const finish = async (result: TaskResult): Promise<void> => runner.receive({ kind: "result", id: lastId(), result });
   const outcomes = ["open", "open", "open"];
   const handles = outcomes.map((_, payload) =>
-    runner.start(files.spec(path, { payload }), (end) => {
-      outcomes[payload] = end.kind;
+    runner.start(files.spec(path, { payload }), (result) => {
+      outcomes[payload] = result.kind;
     }),
   );
   await Promise.resolve();
   const sent = (): unknown[] => tasks().map(({ spec }) => spec.payload);
-  return { clock, requests, ends: outcomes, handles, start, finish, sent };
+  return { clock, requests, outcomes, handles, start, finish, sent };
 }
 
 test("a thread that dies interrupts only the running attempt", async () => {
-  const { ends: outcomes, start, finish, sent } = await startThree();
+  const { outcomes, start, finish, sent } = await startThree();
   start();
   await finish(lost);
   assert.equal(outcomes, ["lost", "open", "open"]);
@@ -56,7 +56,7 @@ test("time spent waiting for a thread doesn't count toward the timeout", async (
 });
 
 test("terminating a waiting attempt leaves the thread alone", async () => {
-  const { ends: outcomes, handles, requests, start, finish, sent } = await startThree();
+  const { outcomes, handles, requests, start, finish, sent } = await startThree();
   start();
   handles[1]?.terminate?.();
   await finish(succeeded);
@@ -65,14 +65,14 @@ test("terminating a waiting attempt leaves the thread alone", async () => {
 });
 
 test("a declined attempt keeps its place in the queue", async () => {
-  const { ends: outcomes, finish, sent } = await startThree();
+  const { outcomes, finish, sent } = await startThree();
   await finish({ kind: "declined" });
   assert.equal(outcomes, ["open", "open", "open"]);
   assert.equal(sent(), [0, 0]);
 });
 
 test("resends an attempt whose thread died before starting it, but not forever", async () => {
-  const { ends: outcomes, finish, sent } = await startThree();
+  const { outcomes, finish, sent } = await startThree();
   await finish(lost);
   assert.equal(outcomes, ["open", "open", "open"]);
   await finish(lost);

@@ -6,26 +6,26 @@ import { specOf } from "../target-rig.ts";
 
 const test = suite("module routing");
 
-function rig(options: { readonly alwaysUseHosts?: boolean; readonly isVirtual?: boolean }) {
+function createRig(options: { readonly alwaysUseHosts?: boolean; readonly isVirtual?: boolean }) {
   const [threads, hosts] = [new RigTargets(), new RigTargets()];
   const targets = new ModuleTargets(threads, hosts, { alwaysUseHosts: false, isVirtual: false, ...options });
-  const start = (more: object = {}) => targets.start(specOf({ module: "./x.js", ...more }), () => undefined);
+  const start = (overrides: object = {}) => targets.start(specOf({ module: "./x.js", ...overrides }), () => undefined);
   return { threads, hosts, start };
 }
 
 test("uses a host process for modules that need one, or for all modules if configured", () => {
-  const { threads, hosts, start } = rig({});
+  const { threads, hosts, start } = createRig({});
   start();
   start({ isolate: "process" });
   start({ maxMemory: "100 MiB" });
   assert.equal([threads.attempts.length, hosts.attempts.length], [1, 2]);
-  const other = rig({ alwaysUseHosts: true });
+  const other = createRig({ alwaysUseHosts: true });
   other.start();
   assert.equal([other.threads.attempts.length, other.hosts.attempts.length], [0, 1]);
 });
 
 test("under a virtual clock, an attempt reports whether it's executing but not for how long", () => {
-  const { threads, start } = rig({ isVirtual: true });
+  const { threads, start } = createRig({ isVirtual: true });
   const handle = start();
   let executingMs: number | undefined;
   threads.last.executingMs = () => executingMs;

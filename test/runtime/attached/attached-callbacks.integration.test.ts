@@ -4,7 +4,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { equal, is } from "uvu/assert";
 import { until } from "../../support/deadline.ts";
-import { freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
+import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("callbacks in attached apps");
@@ -13,7 +13,7 @@ test.after(removeDirectories);
 
 test("an attached app releases the callbacks of finished jobs", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   await attached.start({ attach: true });
   const first: WeakRef<() => void>[] = [];
@@ -42,7 +42,7 @@ test("an attached app releases the callbacks of finished jobs", async () => {
 
 test("an attached app stays within its concurrency limit without blocking other processes", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 2 })];
+  const [leader, attached] = [createKron({ dataDir, concurrency: 8 }), createKron({ dataDir, concurrency: 2 })];
   const finishers: (() => void)[] = [];
   const work = () => new Promise<void>((resolve) => void finishers.push(resolve));
   attached.task("encode", work);
@@ -67,7 +67,7 @@ test("an attached app stays within its concurrency limit without blocking other 
 
 test("free slots in attached apps don't raise the leader's limit on commands", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir, concurrency: 1 }), createKron({ dataDir })];
   attached.task("encode", () => undefined);
   await leader.start();
   await attached.start({ attach: true });
@@ -91,7 +91,7 @@ test("free slots in attached apps don't raise the leader's limit on commands", a
 
 test("a hung callback doesn't block other callbacks in its process", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir, concurrency: 1 }), createKron({ dataDir })];
   attached.task("encode", () => undefined);
   await leader.start();
   await attached.start({ attach: true });
@@ -114,7 +114,7 @@ test("a hung callback doesn't block other callbacks in its process", async () =>
 
 test("a draining app's remaining runs don't block other runs", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir, concurrency: 8 })];
+  const [leader, attached] = [createKron({ dataDir, concurrency: 1 }), createKron({ dataDir, concurrency: 8 })];
   const finishers: (() => void)[] = [];
   await leader.start();
   await attached.start({ attach: true });
@@ -137,7 +137,7 @@ test("a draining app's remaining runs don't block other runs", async () => {
 
 test("a callback registered in two processes runs in whichever has a free slot", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 3 })];
+  const [leader, attached] = [createKron({ dataDir, concurrency: 2 }), createKron({ dataDir, concurrency: 3 })];
   const finishers: (() => void)[] = [];
   const counts = [0, 0];
   await leader.start();

@@ -11,7 +11,7 @@ import { programPath } from "../../bin/command-line.ts";
 import { until } from "../../support/deadline.ts";
 import { freePort } from "../../support/free-port.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
-import { codeOf, freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("failover with attached apps");
@@ -27,7 +27,7 @@ test.after(removeDirectories);
  */
 async function checkEventsDelivered(
   options: KronOptions,
-  start: (kron: Kron, at: number) => Promise<void>,
+  start: (kron: Kron, index: number) => Promise<void>,
 ): Promise<void> {
   const pipe = freshDirectory();
   execFileSync("mkfifo", [pipe]);
@@ -36,11 +36,11 @@ async function checkEventsDelivered(
   });
   const exited = once(leader, "exit");
   await once(leader.stdout, "data");
-  const others = [make(options), make(options)];
+  const others = [createKron(options), createKron(options)];
   const received = others.map((): string[] => []);
-  for (const [at, kron] of others.entries()) {
-    kron.on("timer", ({ type, timerId }) => void received[at]?.push(`${type} ${timerId}`));
-    await start(kron, at);
+  for (const [index, kron] of others.entries()) {
+    kron.on("timer", ({ type, timerId }) => void received[index]?.push(`${type} ${timerId}`));
+    await start(kron, index);
   }
   leader.stdin.write("go\n");
   // Block until the leader is dead, so this process reads no events in the meantime.
@@ -87,7 +87,7 @@ test("finished work isn't repeated when the server is killed and restarted", asy
   const args = [programPath, "server", "start", "--http", address, "--data-dir", dataDir, "--cluster-token", token];
   const start = (): ChildProcess => spawn(process.execPath, args, { stdio: "ignore" });
   let server = start();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await until(async () => (await codeOf(() => kron.start({ attach: true }))) === "none", "the server is up");
   await checkNotRepeated(kron, server, async () => {
     server = start();
@@ -121,35 +121,35 @@ for (const [service, signal] of [
     const path = join(dataDir, "kron.service");
     await until(() => existsSync(path), "the service has started");
     await stop(first);
-    const kron = make({ dataDir });
+    const kron = createKron({ dataDir });
     is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
     const attached = kron.start({ attach: true });
     const second = start();
     await attached;
-    const lockError = await make({ dataDir })
+    const lockError = await createKron({ dataDir })
       .start()
       .catch((error) => error);
     is(lockError.details.pid, second.pid);
     await kron.shutdown();
     await stop(second);
     rmSync(path);
-    const alone = make({ dataDir });
-    await alone.start();
-    await alone.shutdown();
+    const standalone = createKron({ dataDir });
+    await standalone.start();
+    await standalone.shutdown();
   });
 }
 
 test("listeners receive the events that a data directory's leader hadn't sent when it was killed", async () => {
-  await checkEventsDelivered({ dataDir: freshDirectory() }, async (kron, at) => {
+  await checkEventsDelivered({ dataDir: freshDirectory() }, async (kron, index) => {
     // Only an instance that first found the directory locked can become its leader.
-    if (at === 0) is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
+    if (index === 0) is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
     await kron.start({ attach: true });
   });
 });
 
 test("start() succeeds if the leader shuts down partway through, as during a deploy", async () => {
   const dataDir = freshDirectory();
-  const [old, next] = [make({ dataDir }), make({ dataDir })];
+  const [old, next] = [createKron({ dataDir }), createKron({ dataDir })];
   await old.start();
   is(await codeOf(() => next.start()), "KRON_DIR_LOCKED");
   const ids = Array.from({ length: 1_000 }, (_, number) => `t${number}`);
@@ -169,7 +169,7 @@ else {
       stdio: ["pipe", "pipe", "inherit"],
     });
     await once(leader.stdout, "data");
-    const kron = make(options);
+    const kron = createKron(options);
     await kron.start();
     await checkNotRepeated(kron, leader, () => Promise.resolve());
     await server.remove();
@@ -184,7 +184,7 @@ else {
 
 test("an attached app's calls are rejected after 10 s without a leader", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   await attached.start({ attach: true });
   await Promise.all([once(attached, "warning"), leader.shutdown()]);

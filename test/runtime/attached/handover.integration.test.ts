@@ -9,7 +9,7 @@ import { kronAsync } from "../../bin/kron-process.ts";
 import { LiveProcess } from "../../bin/live-process.ts";
 import { until } from "../../support/deadline.ts";
 import { quiet } from "../../support/quiet.ts";
-import { codeOf, freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { NonRetriableError } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -51,7 +51,7 @@ async function attemptsOf(kron: Kron, id: string): Promise<unknown[]> {
 
 test("a draining leader leaves new runs to other processes, and their active runs continue", async () => {
   const dataDir = freshDirectory();
-  const [first, second, third] = [make({ dataDir }), make({ dataDir }), make({ dataDir })];
+  const [first, second, third] = [createKron({ dataDir }), createKron({ dataDir }), createKron({ dataDir })];
   const runs = [new LongRun(), new LongRun(), new LongRun()] as const;
   first.task("first", runs[0].callback);
   await first.start();
@@ -63,11 +63,11 @@ test("a draining leader leaves new runs to other processes, and their active run
   const jobs = await third.enqueue(["first", "second", "third"].map((task) => ({ task })));
   await until(() => runs.every(({ context }) => context !== undefined), "all runs have started");
 
-  const closed = first.shutdown();
+  const stopped = first.shutdown();
   const { result } = await (await third.enqueue("short")).finished();
   is(result, "done", "other processes start runs while the leader drains");
   runs[0].finish("one");
-  await closed;
+  await stopped;
   const list = (): Promise<unknown> => third.list().catch(() => undefined);
   await until(list, "there is a new leader");
   runs[1].context?.log.info("still here");
@@ -85,7 +85,7 @@ test("killing the leader interrupts only its own runs", async () => {
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
   await leader.line(/^ready$/);
-  const [second, third] = [make({ dataDir }), make({ dataDir })];
+  const [second, third] = [createKron({ dataDir }), createKron({ dataDir })];
   const runs = [new LongRun(), new LongRun()] as const;
   await leader.line(/^begun$/);
   second.task("second", runs[0].callback);
@@ -115,7 +115,7 @@ test("the new leader completes calls that were in flight when the old one was ki
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
   await leader.line(/^ready$/);
-  const next = make({ dataDir });
+  const next = createKron({ dataDir });
   next.task("owner", () => "again");
   next.task("greet", ({ payload }) => payload);
   await attachAsStandby((options) => next.start(options));
@@ -135,7 +135,7 @@ test("a leader that starts after a crash doesn't interrupt runs in attached apps
   const leader = spawnApp(dataDir);
   await leader.line(/^begun$/);
   await leader.line(/^ready$/);
-  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const [worker, next] = [createKron({ dataDir }), createKron({ dataDir })];
   const run = new LongRun();
   worker.task("long", run.callback);
   await worker.start({ attach: true });
@@ -178,7 +178,7 @@ test("finished work isn't repeated when the leader is killed before recording th
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
   await leader.line(/^ready$/);
-  const worker = make({ dataDir });
+  const worker = createKron({ dataDir });
   await attachAsStandby((options) => worker.start(options));
   const count = await finishUnrecorded(leader, worker);
   await until(async () => (await attemptsOf(worker, "charge").catch(() => [])).length > 0, "the result is recorded");
@@ -192,15 +192,15 @@ for (const isStandby of [true, false]) {
     const dataDir = freshDirectory();
     const leader = spawnApp(dataDir);
     await leader.line(/^ready$/);
-    const [worker, next] = [make({ dataDir }), make({ dataDir })];
+    const [worker, next] = [createKron({ dataDir }), createKron({ dataDir })];
     await (isStandby ? attachAsStandby((options) => worker.start(options)) : worker.start({ attach: true }));
-    let closed: Promise<void> | undefined;
+    let stopped: Promise<void> | undefined;
     await finishUnrecorded(leader, worker, () => {
-      closed = worker.shutdown();
+      stopped = worker.shutdown();
     });
-    if (isStandby) await closed;
+    if (isStandby) await stopped;
     await next.start();
-    await closed;
+    await stopped;
     equal(await attemptsOf(next, "charge"), [["SUCCEEDED", 1]]);
     await next.shutdown();
   });
@@ -210,7 +210,7 @@ test("an app that exits while there is no leader spools its results and errors t
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
   await leader.line(/^ready$/);
-  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const [worker, next] = [createKron({ dataDir }), createKron({ dataDir })];
   const finishers: (() => void)[] = [];
   worker.task("charge", async ({ payload }) => {
     await new Promise<void>((resolve) => finishers.push(resolve));
@@ -221,7 +221,7 @@ test("an app that exits while there is no leader spools its results and errors t
   await worker.enqueue(["paid", "declined"].map((id) => ({ task: "charge", id, payload: id })));
   await until(() => finishers.length === 2, "both runs have started");
   await leader.kill();
-  for (const end of finishers) end();
+  for (const finish of finishers) finish();
   await worker.shutdown({ drain: 0 });
   await next.start();
   const [paid, declined] = [await next.finished("paid"), await next.finished("declined")];
@@ -239,7 +239,7 @@ test("an app keeps its runs when two leaders are killed before it reconnects", a
   await first.kill();
   const second = spawnApp(dataDir);
   await second.line(/^ready$/);
-  const next = make({ dataDir });
+  const next = createKron({ dataDir });
   await attachAsStandby((options) => next.start(options));
   await second.kill();
   await until(() => next.list().catch(() => undefined), "the standby is the leader");
@@ -256,18 +256,18 @@ test("an app keeps its runs when two leaders are killed before it reconnects", a
 
 test("a process that starts while the leader is draining attaches once, then becomes the leader", async () => {
   const dataDir = freshDirectory();
-  const [leader, next] = [make({ dataDir }), make({ dataDir })];
+  const [leader, next] = [createKron({ dataDir }), createKron({ dataDir })];
   const run = new LongRun();
   leader.task("long", run.callback);
   await leader.start();
   await leader.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
-  const closed = leader.shutdown({ drain: 600_000 });
+  const stopped = leader.shutdown({ drain: 600_000 });
   await next.schedule("mine", { after: 0 }, () => "ran");
   await attachAsStandby((options) => next.start(options));
   is(next.listenerCount("removeListener" as never), 1);
   run.finish("done");
-  await closed;
+  await stopped;
   is((await next.finished("mine")).result, "ran");
   await next.shutdown();
 });
@@ -281,22 +281,22 @@ function lossesOf(kron: Kron): readonly KronError[] {
 
 for (const found of ["no directory", "an empty directory", "another journal"] as const) {
   test(`a standby that finds ${found} warns instead of leading, and resumes once its journal is back`, async () => {
-    const [dataDir, movedTo, other] = [freshDirectory(), freshDirectory(), freshDirectory()];
-    if (found === "an empty directory") mkdirSync(other, { mode: 0o700 });
+    const [dataDir, movedTo, replacement] = [freshDirectory(), freshDirectory(), freshDirectory()];
+    if (found === "an empty directory") mkdirSync(replacement, { mode: 0o700 });
     if (found === "another journal") {
-      const unrelated = make({ dataDir: other });
+      const unrelated = createKron({ dataDir: replacement });
       await unrelated.start();
       await unrelated.shutdown();
     }
     const leader = spawnApp(dataDir);
     await leader.line(/^ready$/);
-    const next = make({ dataDir });
+    const next = createKron({ dataDir });
     const losses = lossesOf(next);
     await attachAsStandby((options) => next.start(options));
     await next.schedule("invoices", { every: "1h" }, () => "sent");
     leader.child.kill("SIGSTOP");
     renameSync(dataDir, movedTo);
-    if (found !== "no directory") renameSync(other, dataDir);
+    if (found !== "no directory") renameSync(replacement, dataDir);
     const files = () => existsSync(dataDir) && readdirSync(dataDir);
     const before = files();
     await leader.kill();
@@ -318,7 +318,7 @@ test("an app that reconnects to a leader with a different journal warns and abor
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
   await leader.line(/^ready$/);
-  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const [worker, next] = [createKron({ dataDir }), createKron({ dataDir })];
   const losses = lossesOf(worker);
   const run = new LongRun();
   worker.task("long", run.callback);
@@ -339,11 +339,11 @@ test("an app can shut down while it's reconnecting to a new leader", async () =>
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
   await leader.line(/^ready$/);
-  let closed: Promise<void> | undefined;
+  let stopped: Promise<void> | undefined;
   const warn = (_fields: object, message: string): void => {
-    if (message.startsWith("Some timers were removed")) closed = worker.shutdown();
+    if (message.startsWith("Some timers were removed")) stopped = worker.shutdown();
   };
-  const worker = make({ dataDir, logger: { ...quiet, warn } });
+  const worker = createKron({ dataDir, logger: { ...quiet, warn } });
   const run = new LongRun();
   worker.task("long", run.callback);
   await worker.start({ attach: true });
@@ -354,11 +354,11 @@ test("an app can shut down while it's reconnecting to a new leader", async () =>
   const { stdout } = await kronAsync(["timer", "rm", "cancelled", "--data-dir", dataDir]);
   is(stdout, "cancelled: cancelled\n");
   await leader.kill();
-  const next = make({ dataDir });
+  const next = createKron({ dataDir });
   await next.start();
-  await until(() => closed !== undefined, "the shutdown has started");
+  await until(() => stopped !== undefined, "the shutdown has started");
   run.finish("done");
-  await closed;
+  await stopped;
   equal(await attemptsOf(next, timerId), [["SUCCEEDED", 1]]);
   await next.shutdown();
 });

@@ -8,7 +8,7 @@ import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { IpcClient } from "../../../src/ipc/client.ts";
 import { RemoteEvents } from "../../../src/runtime/attached/remote-events.ts";
 import { until } from "../../support/deadline.ts";
-import { freshDirectory, make, noop, removeDirectories } from "../../support/runtimes.ts";
+import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("events in attached apps");
@@ -43,8 +43,8 @@ function createRig(past: readonly JournalEvent[] | undefined, listenedTo = ["tim
   });
   const log = (fields: object): number => logged.push(fields);
   const replay: Replay = async ({ firstIndex, lastIndex }, emit) => {
-    for (const one of past ?? []) {
-      if (one.kind === "dropped" || (one.index >= firstIndex && one.index <= lastIndex)) emit(one);
+    for (const event of past ?? []) {
+      if (event.kind === "dropped" || (event.index >= firstIndex && event.index <= lastIndex)) emit(event);
     }
   };
   const events = new RemoteEvents(hub, { debug: log, info: log, warn: log, error: log }, past && replay);
@@ -148,9 +148,9 @@ test("doesn't repeat events after a failed attempt to become leader", async () =
 
 test("an attached app receives events from a leader that started while it was disconnected", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   await first.start();
-  const attached = make({ dataDir });
+  const attached = createKron({ dataDir });
   const emitted: string[] = [];
   attached.on("timer", ({ type, timerId }) => void emitted.push(`${type} ${timerId}`));
   await attached.start({ attach: true });
@@ -159,7 +159,7 @@ test("an attached app receives events from a leader that started while it was di
   const lost = once(attached, "warning");
   await first.shutdown();
   await lost;
-  const next = make({ dataDir });
+  const next = createKron({ dataDir });
   await next.start();
   const names = Array.from({ length: 10 }, (_, i) => `t${i}`);
   for (const name of names) await next.schedule(name, { every: "1h" }, noop);
@@ -174,7 +174,7 @@ test("an attached app receives events from a leader that started while it was di
 
 test("adding a listener doesn't lose events that are on their way to other listeners", async () => {
   const dataDir = freshDirectory();
-  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   await leader.start();
   const received: string[] = [];
   attached.on("timer", ({ timerId }) => {

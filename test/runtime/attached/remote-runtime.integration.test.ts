@@ -36,8 +36,8 @@ test("the deepest, largest and emptiest values read the same over the socket as 
   for (let depth = 0; depth < maxPayloadDepth; depth++) deepest = [deepest];
   const mostContainers = Array.from({ length: maxPayloadBytes - 5 }, () => []);
   leader.task("echo", ({ payload }) => payload);
-  for (const [at, payload] of [undefined, null, deepest, mostContainers, mostContainers, mostContainers].entries()) {
-    await leader.schedule(`waiting-${at}`, { task: "echo", after: "1d", payload });
+  for (const [index, payload] of [undefined, null, deepest, mostContainers, mostContainers, mostContainers].entries()) {
+    await leader.schedule(`waiting-${index}`, { task: "echo", after: "1d", payload });
   }
   for (const payload of [undefined, null, deepest]) {
     const { timerId } = await leader.enqueue("echo", payload);
@@ -57,7 +57,7 @@ test("an instance started with attach: true runs its own callbacks", async () =>
     return { n: payload.n + 1 };
   });
   assert.equal(result, { timerId: "there", action: "created" });
-  const succeeded = next(leader, "RUN_SUCCEEDED");
+  const succeeded = nextRunEvent(leader, "RUN_SUCCEEDED");
   const { runId } = await leader.trigger("there");
   assert.equal((await succeeded).result, { n: 2 });
   assert.equal(ran, [runId]);
@@ -67,7 +67,7 @@ test("an instance started with attach: true runs its own callbacks", async () =>
 test("an attached instance supports the same API as the leader", async () => {
   const { leader, attached } = await startPair();
   await leader.schedule("mine", { every: "1h", payload: [1n, "x"] }, () => "done");
-  const succeeded = next(attached, "RUN_SUCCEEDED");
+  const succeeded = nextRunEvent(attached, "RUN_SUCCEEDED");
   const { state } = await attached.trigger("mine");
   assert.is(state, "running");
   await succeeded;
@@ -83,7 +83,7 @@ test("an attached instance supports the same API as the leader", async () => {
   const [run] = await attached.runs({ timerId: "stuck" });
   assert.equal([run?.runId, run?.timerId, run?.state, run?.attempt], [runId, "stuck", "running", 1]);
   assert.equal(await attached.runs({ timerId: "stuck" }), await leader.runs({ timerId: "stuck" }));
-  const cancelled = next(leader, "RUN_CANCELLED");
+  const cancelled = nextRunEvent(leader, "RUN_CANCELLED");
   assert.equal(await attached.cancelRun(runId), { timerId: "stuck", runId, state: "stopping" });
   await cancelled;
   assert.equal(await attached.runs({ timerId: "stuck" }), []);
@@ -161,9 +161,9 @@ test("log lines, progress and events reach listeners on both sides", async () =>
     log.info("hello");
     progress(0.25);
   });
-  const [one, other] = [next(leader, "RUN_SUCCEEDED"), next(attached, "RUN_SUCCEEDED")];
+  const [leaderEvent, other] = [nextRunEvent(leader, "RUN_SUCCEEDED"), nextRunEvent(attached, "RUN_SUCCEEDED")];
   await attached.trigger("t");
-  await Promise.all([one, other]);
+  await Promise.all([leaderEvent, other]);
   assert.equal(received.sort(), ["attached 0.25", "attached hello", "holder 0.25", "holder hello"]);
   await close(attached, leader);
 });
@@ -173,7 +173,7 @@ test("the leader retries and records a callback that throws in an attached app",
   await attached.schedule("t", { every: "1h", retry: { maxAttempts: 2, base: "1ms" } }, ({ attempt }) => {
     throw Object.assign(new RangeError(`no ${attempt}`), { code: "E_NO" });
   });
-  const dead = next(leader, "RUN_DEAD");
+  const dead = nextRunEvent(leader, "RUN_DEAD");
   await attached.trigger("t");
   const { error } = await dead;
   assert.equal([error?.name, error?.message, error?.code], ["RangeError", "no 2", "E_NO"]);
@@ -185,7 +185,7 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   const { leader, attached, dataDir } = await startPair();
   const options = { every: "1h", retry: { maxAttempts: 3, base: "1ms" } } as const;
   let aborted = false;
-  const started = next(leader, "RUN_STARTED");
+  const started = nextRunEvent(leader, "RUN_STARTED");
   await attached.schedule(
     "t",
     options,
@@ -199,7 +199,7 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   );
   await attached.trigger("t");
   await started;
-  const lost = next(leader, "RUN_LOST");
+  const lost = nextRunEvent(leader, "RUN_LOST");
   await assertRejects(
     attached.shutdown({ drain: 0 }).then(() => Promise.reject(new Error("in order"))),
     /in order/,
@@ -208,14 +208,14 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   // That callback stopped in time, so its run wasn't interrupted. The next app's callback ignores the abort.
   void lost.catch(() => undefined);
   const other = await attach(dataDir);
-  const begun = next(leader, "RUN_STARTED");
+  const handlerStarted = nextRunEvent(leader, "RUN_STARTED");
   await other.schedule("t", options, () => new Promise(() => undefined));
   await other.trigger("t");
-  await begun;
-  const gone = next(leader, "RUN_LOST");
-  const again = next(leader, "RUN_SUCCEEDED");
+  await handlerStarted;
+  const interrupted = nextRunEvent(leader, "RUN_LOST");
+  const again = nextRunEvent(leader, "RUN_SUCCEEDED");
   await assertRejects(other.shutdown({ drain: 0 }), /t\/run_/);
-  assert.equal([(await gone).error?.code, (await gone).ending], ["KRON_STOPPED", "given-up"]);
+  assert.equal([(await interrupted).error?.code, (await interrupted).ending], ["KRON_STOPPED", "given-up"]);
   const third = await attach(dataDir);
   await third.schedule("t", options, () => "at last");
   assert.is((await again).result, "at last");
@@ -233,8 +233,8 @@ test("an attached instance waits for its callbacks when it shuts down", async ()
         finish = resolve;
       }),
   );
-  const started = next(leader, "RUN_STARTED");
-  const succeeded = next(leader, "RUN_SUCCEEDED");
+  const started = nextRunEvent(leader, "RUN_STARTED");
+  const succeeded = nextRunEvent(leader, "RUN_SUCCEEDED");
   await attached.trigger("t");
   await started;
   await until(() => String(finish).includes("native"), "the callback has started");
@@ -261,7 +261,7 @@ test("reconnecting restores all callbacks, and calls made in the meantime wait f
     { timerId: "gone", changed: true },
   ]);
   assert.is((await (await again.trigger("new")).finished()).result, "new");
-  const succeeded = next(again, "RUN_SUCCEEDED");
+  const succeeded = nextRunEvent(again, "RUN_SUCCEEDED");
   await until(async () => (await again.status("t"))?.state === "scheduled", "the timer is scheduled");
   await again.trigger("t");
   assert.is((await succeeded).result, "ran");
@@ -277,7 +277,7 @@ test("retries trigger() after a lost response, and creates only one run", async 
   const attached = await attach(dataDir);
   // The next thing the leader sends is the response.
   leader.once("run", () => cutter.cutOnce());
-  const succeeded = next(leader, "RUN_SUCCEEDED");
+  const succeeded = nextRunEvent(leader, "RUN_SUCCEEDED");
   const { runId } = await attached.trigger("t");
   assert.is(cutter.cuts, 1);
   assert.is((await succeeded).runId, runId);
@@ -354,11 +354,11 @@ test("retries retry() after a lost response, and creates only one more run", asy
   });
   const cutter = await cutConnections(dataDir);
   const attached = await attach(dataDir);
-  const died = next(leader, "RUN_DEAD");
+  const died = nextRunEvent(leader, "RUN_DEAD");
   await attached.trigger("t");
   await died;
   leader.once("run", () => cutter.cutOnce());
-  const diedAgain = next(leader, "RUN_DEAD");
+  const diedAgain = nextRunEvent(leader, "RUN_DEAD");
   const { runId, isNewRun } = await attached.retry("t");
   assert.equal([cutter.cuts, isNewRun], [1, true]);
   assert.is((await diedAgain).runId, runId);
@@ -390,7 +390,7 @@ test("an instance that found the directory locked becomes the leader when the ho
   await leader.schedule("other", { every: "1h" }, () => "ran there");
   await leader.shutdown();
   await until(() => standby.status("t").catch(() => undefined), "the standby is the leader");
-  const succeeded = next(standby, "RUN_SUCCEEDED");
+  const succeeded = nextRunEvent(standby, "RUN_SUCCEEDED");
   await standby.trigger("t");
   assert.is((await succeeded).result, "ran here");
   await assertRejects(createKron(dataDir).start(), /already in use by/);
@@ -404,22 +404,22 @@ test("finished() keeps waiting when its own process becomes the leader", async (
   const { leader, attached, dataDir } = await startPair();
   await attached.shutdown();
   const standby = createKron(dataDir);
-  let end: (result: string) => void = () => undefined;
-  const begun = new Promise<void>((begin) => {
+  let finish: (result: string) => void = () => undefined;
+  const handlerStarted = new Promise<void>((markStarted) => {
     standby.task("wait", () => {
-      begin();
+      markStarted();
       return new Promise((resolve) => {
-        end = resolve;
+        finish = resolve;
       });
     });
   });
   await assertRejects(standby.start(), /already in use by/);
   await standby.start({ attach: true });
   const finished = (await standby.enqueue("wait")).finished();
-  await begun;
+  await handlerStarted;
   await leader.shutdown();
   await until(() => standby.list().catch(() => undefined), "the standby is the leader");
-  end("here");
+  finish("here");
   assert.is((await finished).result, "here");
   await close(standby);
 });
@@ -503,7 +503,7 @@ async function close(...all: readonly Kron[]): Promise<void> {
 }
 
 /** Resolves with the next run event of this type. */
-function next(kron: Kron, type: RunEvent["type"]): Promise<RunEvent> {
+function nextRunEvent(kron: Kron, type: RunEvent["type"]): Promise<RunEvent> {
   return new Promise((resolve) => {
     const listener = (event: RunEvent): void => {
       if (event.type !== type) return;

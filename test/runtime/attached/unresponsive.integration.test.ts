@@ -11,7 +11,7 @@ import { LiveProcess } from "../../bin/live-process.ts";
 import { until } from "../../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
-import { freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
+import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("unresponsive apps");
@@ -44,7 +44,7 @@ if (process.platform !== "linux") test.skip("apps in another container", "needs 
 else {
   test("an app in another container keeps its runs while CPU-bound, and loses them while suspended", async () => {
     const dataDir = freshDirectory();
-    const kron = make({ dataDir });
+    const kron = createKron({ dataDir });
     await kron.start();
     await checkBusyVersusSuspended(kron, { dataDir }, { attach: true });
   });
@@ -55,7 +55,7 @@ else {
   test("an app on PostgreSQL keeps its runs while CPU-bound, and loses them while suspended", async () => {
     const server = await PostgresServer.start("fsync=off");
     const options = { dataDir: undefined, store: server.url };
-    const kron = make(options);
+    const kron = createKron(options);
     await kron.start();
     await checkBusyVersusSuspended(kron, options, {});
     await server.remove();
@@ -64,7 +64,7 @@ else {
   test("a CPU-bound app on PostgreSQL keeps its run across a failover", async () => {
     const server = await PostgresServer.start("fsync=off");
     const options = { dataDir: undefined, store: server.url };
-    const [first, second] = [make(options), make(options)];
+    const [first, second] = [createKron(options), createKron(options)];
     for (const kron of [first, second]) await kron.start();
     await server.addUserWithPassword("app", "token");
     const kinds = [{}, { poolOption: "password", store: server.url.replace("postgres@", "app:token@") }];
@@ -83,7 +83,8 @@ else {
       );
       for (const app of apps) await app.line(/^computing$/);
       await first.shutdown();
-      for (const [at, job] of jobs.entries()) is((await job.finished()).outcome, "SUCCEEDED", kinds[at]?.poolOption);
+      for (const [index, job] of jobs.entries())
+        is((await job.finished()).outcome, "SUCCEEDED", kinds[index]?.poolOption);
     } finally {
       for (const app of apps) await app.kill();
       await second.shutdown();
@@ -95,25 +96,27 @@ else {
     const server = await PostgresServer.start("fsync=off");
     const messages: string[] = [];
     const logger = { ...quiet, warn: (_fields: object, message: string) => void messages.push(message) };
-    const all = [0, 1].map(() => make({ dataDir: undefined, store: { url: server.url, lease: "2s" }, logger }));
+    const instances = [0, 1].map(() =>
+      createKron({ dataDir: undefined, store: { url: server.url, lease: "2s" }, logger }),
+    );
     const finishers = new Map<unknown, () => void>();
     const signals: AbortSignal[] = [];
     const ids = ["0 before", "1 before", "0 after", "1 after"];
-    for (const [at, kron] of all.entries()) {
-      kron.task(`task${at}`, ({ timerId, signal }) => {
+    for (const [index, kron] of instances.entries()) {
+      kron.task(`task${index}`, ({ timerId, signal }) => {
         signals.push(signal);
         return new Promise<void>((resolve) => void finishers.set(timerId, resolve));
       });
       await kron.start();
     }
-    const [leader, other] = all as [Kron, Kron];
+    const [leader, follower] = instances as [Kron, Kron];
     for (const id of ids) await leader.enqueue(`task${id[0]}`, undefined, { id, retry: false });
     const directory = freshDirectory();
     mkdirSync(directory, { recursive: true });
-    const [begun, released] = [join(directory, "begun"), join(directory, "released")];
+    const [startedFile, releaseFile] = [join(directory, "begun"), join(directory, "released")];
     const wait = `const fs = require("node:fs");
-      fs.appendFileSync(${JSON.stringify(begun)}, "x");
-      const waited = new Promise((resolve) => { const look = () => fs.existsSync(${JSON.stringify(released)}) ? resolve("done") : setTimeout(look, 20); look(); });`;
+      fs.appendFileSync(${JSON.stringify(startedFile)}, "x");
+      const waited = new Promise((resolve) => { const look = () => fs.existsSync(${JSON.stringify(releaseFile)}) ? resolve("done") : setTimeout(look, 20); look(); });`;
     writeFileSync(join(directory, "job.cjs"), `module.exports = () => { ${wait} return waited; };`);
     const targets = {
       command: { command: [process.execPath, "-e", wait] },
@@ -122,7 +125,7 @@ else {
     for (const [id, target] of Object.entries(targets))
       await leader.schedule(id, { after: 0, retry: false, ...target });
     await until(
-      () => finishers.size === ids.length && existsSync(begun) && readFileSync(begun, "utf8") === "xx",
+      () => finishers.size === ids.length && existsSync(startedFile) && readFileSync(startedFile, "utf8") === "xx",
       "all runs have started",
     );
     await server.stop();
@@ -132,16 +135,16 @@ else {
     );
     for (const id of ids.slice(0, 2)) finishers.get(id)?.();
     await server.restart();
-    for (const id of ids.slice(0, 2)) is((await other.finished(id)).outcome, "SUCCEEDED", id);
+    for (const id of ids.slice(0, 2)) is((await follower.finished(id)).outcome, "SUCCEEDED", id);
     for (const id of ids.slice(2)) finishers.get(id)?.();
-    writeFileSync(released, "");
+    writeFileSync(releaseFile, "");
     for (const id of [...ids.slice(2), ...Object.keys(targets)])
-      is((await other.finished(id)).outcome, "SUCCEEDED", id);
+      is((await follower.finished(id)).outcome, "SUCCEEDED", id);
     equal(
       signals.map(({ aborted }) => aborted),
       ids.map(() => false),
     );
-    for (const kron of all) await kron.shutdown();
+    for (const kron of instances) await kron.shutdown();
     await server.remove();
   });
 }

@@ -29,8 +29,8 @@ test("with --permission, start() explains that Node.js doesn't allow fsync", () 
   const permission = process.allowedNodeEnvironmentFlags.has("--permission")
     ? "--permission"
     : "--experimental-permission";
-  const text = start(permission, "--allow-fs-read=*", "--allow-fs-write=*", "--allow-child-process");
-  assert.match(text, /^KRON_DIR_UNUSABLE Cannot sync files in .* running with --permission/);
+  const output = start(permission, "--allow-fs-read=*", "--allow-fs-write=*", "--allow-child-process");
+  assert.match(output, /^KRON_DIR_UNUSABLE Cannot sync files in .* running with --permission/);
 });
 
 test.run();

@@ -40,11 +40,11 @@ const prepare = async (schema: string) => {
     drainMs: () => 0,
     shutdown: noop,
   };
-  return { node, parts: deps, told: logged };
+  return { node, deps, logged };
 };
 
 test("doesn't become the leader if it's closed while deferring to the standby", async () => {
-  const { node, parts: deps } = await prepare("given");
+  const { node, deps } = await prepare("given");
   const closing = new AbortController();
   const waitMs = (): number => {
     setImmediate(() => closing.abort());
@@ -56,18 +56,18 @@ test("doesn't become the leader if it's closed while deferring to the standby", 
 });
 
 test("reacquires leadership if the lease is lost during startup", async () => {
-  const { node, parts: deps, told: logged } = await prepare("lost");
+  const { node, deps, logged } = await prepare("lost");
   const { lockJournal } = node;
-  let opened = 0;
-  const openLate: typeof lockJournal = async (...given) => {
-    const journal = (await lockJournal(...given)) as Awaited<ReturnType<typeof PostgresJournal.lock>>;
-    opened += 1;
-    if (opened === 1) journal.lease.lose("The state took longer to read than the lease lasts");
+  let openCount = 0;
+  const openLate: typeof lockJournal = async (...args) => {
+    const journal = (await lockJournal(...args)) as Awaited<ReturnType<typeof PostgresJournal.lock>>;
+    openCount += 1;
+    if (openCount === 1) journal.lease.lose("The state took longer to read than the lease lasts");
     return journal;
   };
   Object.assign(node, { lockJournal: openLate });
   const runtime = await StoreRuntime.leadOrJoin(node, deps, new AbortController().signal);
-  await until(() => opened === 2 && runtime.hasEngine, "the runtime is the leader again");
+  await until(() => openCount === 2 && runtime.hasEngine, "the runtime is the leader again");
   await runtime.closeNow();
   is(logged.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
 });

@@ -10,7 +10,7 @@ import { kronAsync } from "../../bin/kron-process.ts";
 import { until } from "../../support/deadline.ts";
 import { HookServer } from "../../support/hook-server.ts";
 import { quiet } from "../../support/quiet.ts";
-import { make } from "../../support/runtimes.ts";
+import { createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("copied directory");
@@ -24,7 +24,7 @@ async function createOriginal() {
   const [original, copy] = [join(root, "original"), join(root, "copy")];
   const notify = [{ http: hook.url, batchWindow: "1h" }];
   const monitored = { every: "1h", task: "import", heartbeat: hook.url, payload: { n: 1 } };
-  const kron = createKron({ dataDir: original, notify });
+  const kron = createApp({ dataDir: original, notify });
   await kron.schedule("monitored", monitored);
   await kron.schedule("portable", { ...monitored, heartbeat: reference });
   await kron.start();
@@ -33,14 +33,14 @@ async function createOriginal() {
   return { root, original, copy, notify, monitored };
 }
 
-function createKron(options: KronOptions) {
-  const kron = make({ logger: quiet, ...options });
+function createApp(options: KronOptions) {
+  const kron = createKron({ logger: quiet, ...options });
   kron.task("import", { retry: false }, () => Promise.reject(new Error("No stock")));
   return kron;
 }
 
 /** Starts a runtime and lets a job die. Returns the undelivered notifications and the heartbeats. */
-async function hooksAfterFailure(kron: ReturnType<typeof createKron>) {
+async function hooksAfterFailure(kron: ReturnType<typeof createApp>) {
   await kron.start();
   await (await kron.enqueue("import")).finished();
   const notifications = await kron.list({ prefix: "kron:notify:", state: "scheduled" });
@@ -57,29 +57,29 @@ async function hooksAfterFailure(kron: ReturnType<typeof createKron>) {
 }
 
 const removed = { counts: [], heartbeats: [undefined, reference] };
-const kept = { counts: [2], heartbeats: ["http://[redacted]", reference] };
+const retained = { counts: [2], heartbeats: ["http://[redacted]", reference] };
 
 test("a copied directory drops inherited rules, notifications and heartbeat URLs", async () => {
   const { original, copy } = await createOriginal();
   cpSync(original, copy, { recursive: true });
-  equal(await hooksAfterFailure(createKron({ dataDir: copy })), removed);
-  equal(await hooksAfterFailure(createKron({ dataDir: original })), kept);
+  equal(await hooksAfterFailure(createApp({ dataDir: copy })), removed);
+  equal(await hooksAfterFailure(createApp({ dataDir: original })), retained);
 });
 
 test("a restored backup drops inherited rules, notifications and heartbeat URLs", async () => {
   const { root, original, copy } = await createOriginal();
   is((await kronAsync(["backup", join(root, "backup"), "--data-dir", original])).exitCode, 0);
   is((await kronAsync(["restore", join(root, "backup"), "--data-dir", copy])).exitCode, 0);
-  equal(await hooksAfterFailure(createKron({ dataDir: copy })), removed);
+  equal(await hooksAfterFailure(createApp({ dataDir: copy })), removed);
 });
 
 test("a copy keeps the rules and heartbeats that it declares itself, across restarts", async () => {
   const { original, copy, notify, monitored } = await createOriginal();
   cpSync(original, copy, { recursive: true });
-  const kron = createKron({ dataDir: copy, notify });
+  const kron = createApp({ dataDir: copy, notify });
   await kron.schedule("monitored", monitored);
-  equal(await hooksAfterFailure(kron), kept);
-  equal(await hooksAfterFailure(createKron({ dataDir: copy })), { ...kept, counts: [3] });
+  equal(await hooksAfterFailure(kron), retained);
+  equal(await hooksAfterFailure(createApp({ dataDir: copy })), { ...retained, counts: [3] });
 });
 
 test("a renamed directory, or a copy without kron.origin, keeps everything", async () => {
@@ -87,12 +87,12 @@ test("a renamed directory, or a copy without kron.origin, keeps everything", asy
   cpSync(original, copy, { recursive: true });
   rmSync(join(copy, "kron.origin"));
   renameSync(original, join(root, "renamed"));
-  for (const dataDir of [copy, join(root, "renamed")]) equal(await hooksAfterFailure(createKron({ dataDir })), kept);
+  for (const dataDir of [copy, join(root, "renamed")]) equal(await hooksAfterFailure(createApp({ dataDir })), retained);
 });
 
 test("a copy doesn't retry a delivery that was failing", async () => {
   const root = scratchDirectory();
-  const original = createKron({
+  const original = createApp({
     dataDir: join(root, "original"),
     notify: [{ http: "http://127.0.0.1:1/", batchWindow: 0 }],
   });
@@ -101,7 +101,7 @@ test("a copy doesn't retry a delivery that was failing", async () => {
   await until(async () => (await original.list({ state: "retrying" })).length > 0, "a failed delivery");
   await original.shutdown();
   cpSync(join(root, "original"), join(root, "copy"), { recursive: true });
-  await using copy = createKron({ dataDir: join(root, "copy") });
+  await using copy = createApp({ dataDir: join(root, "copy") });
   await copy.start();
   equal(await copy.runs(), []);
   equal(
@@ -112,7 +112,7 @@ test("a copy doesn't retry a delivery that was failing", async () => {
 
 test("a copy doesn't send the failures that piled up behind a failing delivery", async () => {
   const root = scratchDirectory();
-  const original = createKron({
+  const original = createApp({
     dataDir: join(root, "original"),
     notify: [{ http: "http://127.0.0.1:1/", batchWindow: 0 }],
   });
@@ -122,7 +122,7 @@ test("a copy doesn't send the failures that piled up behind a failing delivery",
   await (await original.enqueue("import")).finished();
   await original.shutdown();
   cpSync(join(root, "original"), join(root, "copy"), { recursive: true });
-  await using copy = createKron({ dataDir: join(root, "copy"), notify: [{ http: "http://127.0.0.1:2/" }] });
+  await using copy = createApp({ dataDir: join(root, "copy"), notify: [{ http: "http://127.0.0.1:2/" }] });
   await copy.start();
   equal(
     (await copy.list({ prefix: "kron:notify:" })).map(({ state }) => state),
@@ -133,7 +133,7 @@ test("a copy doesn't send the failures that piled up behind a failing delivery",
 test("a copy doesn't send a notification that became due while it was stopped", async () => {
   const { original, copy } = await createOriginal();
   cpSync(original, copy, { recursive: true });
-  await using kron = createKron({ dataDir: copy, clock: new VirtualClock(Date.now() + 2 * 3_600_000) });
+  await using kron = createApp({ dataDir: copy, clock: new VirtualClock(Date.now() + 2 * 3_600_000) });
   await kron.start();
   const [notification] = await kron.list({ prefix: "kron:notify:" });
   equal([notification?.state, notification?.lastOutcome], ["cancelled", "MISSED"]);

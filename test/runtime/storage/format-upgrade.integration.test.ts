@@ -24,7 +24,7 @@ const versionError = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron
 
 /** Starts the next version. `wake` resolves once its engine has woken up and committed any pending decisions. */
 async function startNext(options: Package.KronOptions) {
-  const { clock, leap } = steppableClock();
+  const { clock, stepClock } = steppableClock();
   const upgrades: unknown[] = [];
   const info = (fields: { format?: number }): void =>
     void (fields.format !== undefined && upgrades.push(fields.format));
@@ -35,7 +35,7 @@ async function startNext(options: Package.KronOptions) {
     count += 1;
     await new Promise<void>((resolve) => void runtime.schedule(`wake-${count}`, { after: 20 }, () => resolve()));
   };
-  return { runtime, raised: upgrades, leap, wake };
+  return { runtime, upgrades, stepClock, wake };
 }
 
 /** Asserts that `start()` and `commands` all reject the directory without modifying it. */
@@ -64,12 +64,12 @@ function copyOf(dataDir: string): string {
 
 test("upgrades the format only once every attached app supports it, after which older versions reject the data", async () => {
   const dataDir = scratchDirectory();
-  const { runtime, raised: upgrades, leap, wake } = await startNext({ dataDir });
+  const { runtime, upgrades, stepClock, wake } = await startNext({ dataDir });
   await wake();
   deepEqual(upgrades, [], "other processes may still connect");
   const older = new Kron({ dataDir, logger: quiet });
   await older.start({ attach: true });
-  leap();
+  stepClock();
   await wake();
   deepEqual(upgrades, [], "the attached app could become the leader");
   await older.shutdown();
@@ -120,26 +120,21 @@ test("a record with an extra field is rejected as a newer format, not as corrupt
 if (postgresMissing === undefined) {
   test("an older version rejects a store with a newer format without writing to it", async () => {
     const make = stores.make();
-    const {
-      runtime,
-      raised: upgrades,
-      leap,
-      wake,
-    } = await startNext({
+    const { runtime, upgrades, stepClock, wake } = await startNext({
       store: { url: stores.url, schema: stores.schema, lease: "1h" },
     });
     const older = make();
     await older.start();
-    leap();
+    stepClock();
     await wake();
     deepEqual(upgrades, [], "the other process could become the leader");
     await older.shutdown();
     await until(() => wake().then(() => upgrades.length > 0), "the format is upgraded");
     await runtime.shutdown();
-    const end = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
-    const before = await end();
+    const lastPosition = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
+    const before = await lastPosition();
     await rejects(make().start(), versionError);
-    deepEqual(await end(), before);
+    deepEqual(await lastPosition(), before);
     await stores.pool.query(`update "${stores.schema}".store set version = version + 1`);
     await rejects(make().start(), versionError);
   });

@@ -17,7 +17,7 @@ import { type DirectoryEvent, GuardedDirectory } from "../../../src/runtime/stor
 import { entryOf, TestClock, TestSink, testRandom } from "../../journal/harness.ts";
 import { until } from "../../support/deadline.ts";
 import { quiet } from "../../support/quiet.ts";
-import { freshDirectory, make } from "../../support/runtimes.ts";
+import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("deleted or moved data directory");
@@ -26,7 +26,7 @@ const test = suite("deleted or moved data directory");
 async function open(directory = join(freshDirectory(), ".kron"), canRecreate = true) {
   const clock = new TestClock();
   const events: DirectoryEvent[] = [];
-  const renewal = canRecreate ? { clock, report: (one: DirectoryEvent) => void events.push(one) } : undefined;
+  const renewal = canRecreate ? { clock, report: (event: DirectoryEvent) => void events.push(event) } : undefined;
   const guarded = new GuardedDirectory(directory, nodeDisk, renewal);
   const journal: FileJournal = await openJournal(
     {
@@ -46,13 +46,13 @@ async function open(directory = join(freshDirectory(), ".kron"), canRecreate = t
   journal.start(sink);
   /** Writes `count` entries. Three large ones fill a segment. */
   const write = async (count: number, bytes = 20_000): Promise<void> => {
-    for (let left = count; left > 0; left -= 1) {
+    for (let remaining = count; remaining > 0; remaining -= 1) {
       journal.propose(entryOf(journal.lastIndex + 1, bytes));
       await journal.drain();
     }
   };
   const kinds = (): string[] => events.map(({ kind }) => kind);
-  return { directory, clock, news: events, kinds, journal, sink, write, disk: guarded.disk };
+  return { directory, clock, events, kinds, journal, sink, write, disk: guarded.disk };
 }
 
 /** Replays every segment, and returns the index of the last entry. */
@@ -137,24 +137,24 @@ test("rotating a segment or closing recreates the directory immediately, whichev
 
 const scenarios = {
   "whose parent is deleted": {
-    take: (directory: string) => rmSync(dirname(directory), { recursive: true }),
-    give: (directory: string) => mkdirSync(dirname(directory)),
+    remove: (directory: string) => rmSync(dirname(directory), { recursive: true }),
+    restore: (directory: string) => mkdirSync(dirname(directory)),
   },
   "that's moved away and back": {
-    take: (directory: string) => renameSync(directory, `${directory}.old`),
-    give: (directory: string) => renameSync(`${directory}.old`, directory),
+    remove: (directory: string) => renameSync(directory, `${directory}.old`),
+    restore: (directory: string) => renameSync(`${directory}.old`, directory),
   },
   "that's moved with its parent and then deleted": {
-    take: (directory: string) => {
+    remove: (directory: string) => {
       renameSync(dirname(directory), `${dirname(directory)}.old`);
       mkdirSync(dirname(directory));
     },
-    give: (directory: string) => rmSync(`${dirname(directory)}.old`, { recursive: true }),
+    restore: (directory: string) => rmSync(`${dirname(directory)}.old`, { recursive: true }),
   },
 };
 
-for (const [how, { take: remove, give: restore }] of Object.entries(scenarios)) {
-  test(`a directory ${how} rejects entries until it's restored, and loses none`, async () => {
+for (const [description, { remove, restore }] of Object.entries(scenarios)) {
+  test(`a directory ${description} rejects entries until it's restored, and loses none`, async () => {
     const { directory, clock, kinds, journal, sink, write } = await open();
     await write(1, 10);
     remove(directory);
@@ -171,7 +171,7 @@ for (const [how, { take: remove, give: restore }] of Object.entries(scenarios)) 
 }
 
 test("saves its files elsewhere if it closes before it can recreate the directory", async () => {
-  const { directory, news: events, journal, write } = await open();
+  const { directory, events, journal, write } = await open();
   await write(4);
   rmSync(dirname(directory), { recursive: true });
   await journal.close();
@@ -195,12 +195,12 @@ test("doesn't recreate the directory while LMDB may be writing the snapshot", as
   await journal.close();
 });
 
-for (const how of ["deleted", "moved"] as const) {
-  test(`a journal whose directory was ${how} and replaced fails without touching the new one`, async () => {
+for (const description of ["deleted", "moved"] as const) {
+  test(`a journal whose directory was ${description} and replaced fails without touching the new one`, async () => {
     const old = await open();
     const { directory } = old;
     await old.write(4);
-    if (how === "moved") renameSync(directory, `${directory}.old`);
+    if (description === "moved") renameSync(directory, `${directory}.old`);
     else rmSync(directory, { recursive: true });
     const next = await open(directory);
     await next.write(1);
@@ -215,7 +215,7 @@ for (const how of ["deleted", "moved"] as const) {
     await next.write(1);
     await next.journal.close();
     is(await lastIndexIn(directory), 2);
-    is(failure?.details?.savedIn === undefined, how === "moved");
+    is(failure?.details?.savedIn === undefined, description === "moved");
     ok((await lastIndexIn(String(failure?.details?.savedIn ?? `${directory}.old`))) >= 4);
   });
 }
@@ -249,7 +249,11 @@ for (const snapshot of ["file", "lmdb"] as const) {
   test(`Kron recreates a deleted directory with its timers, history and socket, and logs a warning (${snapshot})`, async () => {
     const dataDir = freshDirectory();
     const warnings: string[] = [];
-    const kron = make({ dataDir, snapshot, logger: { ...quiet, warn: (_, message) => void warnings.push(message) } });
+    const kron = createKron({
+      dataDir,
+      snapshot,
+      logger: { ...quiet, warn: (_, message) => void warnings.push(message) },
+    });
     await kron.schedule("before", { every: "1h" }, () => undefined);
     await kron.start();
     await (await kron.trigger("before")).finished();
@@ -257,12 +261,12 @@ for (const snapshot of ["file", "lmdb"] as const) {
     rmSync(dataDir, { recursive: true });
     await until(() => existsSync(join(dataDir, "kron.sock")), "a new socket");
     match(warnings.join(), "recreated");
-    const other = make({ dataDir });
+    const other = createKron({ dataDir });
     await other.start({ attach: true });
     await other.schedule("after", { every: "1h", task: "none" });
     await other.shutdown();
     await kron.shutdown();
-    const next = make({ dataDir, snapshot });
+    const next = createKron({ dataDir, snapshot });
     await next.start();
     equal([(await next.list()).map(({ id }) => id), (await next.history("before")).length], [["after", "before"], 1]);
     await next.shutdown();

@@ -3,7 +3,7 @@
 import { equal, is } from "uvu/assert";
 import { VirtualClock } from "../../../src/testing.ts";
 import { kronJson } from "../../bin/command-line.ts";
-import { freshDirectory, make } from "../../support/runtimes.ts";
+import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("tombstones on disk");
@@ -12,7 +12,7 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   const dataDir = freshDirectory();
   const clock = new VirtualClock();
   const open = async () => {
-    const kron = make({ dataDir, clock, concurrency: 1_000, durability: "everysec" });
+    const kron = createKron({ dataDir, clock, concurrency: 1_000, durability: "everysec" });
     kron.task("mail", ({ payload }) => payload);
     kron.task("refund", { retry: false }, () => Promise.reject(new Error("the bank refuses")));
     await kron.start();

@@ -23,7 +23,7 @@ const first = nextRecord(emptyChain, event, "n1", Date.UTC(2026, 5, 10, 10));
 const second = nextRecord(first, { ...event, actor: 'é \u0001 " \u2028' }, "n1", Date.UTC(2026, 5, 10, 10, 0, 0, 120));
 
 test("hashRecord() matches the hashes in logs written by other implementations", () => {
-  const one = {
+  const firstRecord = {
     seq: 1,
     ts: "2026-06-10T10:00:00.123456789Z",
     node_id: "n1",
@@ -37,11 +37,11 @@ test("hashRecord() matches the hashes in logs written by other implementations",
     prev_hash: "",
   };
   const hash = "f6f6afe4524252a2c21b7e68f34645f3a37855940b316c71e4a027ab263ea996";
-  assert.is(hashRecord(one), hash);
-  assert.is(hashRecord({ ...one, ts: one.ts.replace("Z", "+00:00") }), hash);
+  assert.is(hashRecord(firstRecord), hash);
+  assert.is(hashRecord({ ...firstRecord, ts: firstRecord.ts.replace("Z", "+00:00") }), hash);
   const reason = 'unknown token "x" é';
-  const two = { ...one, seq: 2, prev_hash: hash, reason, tenant_id: null, ts: "2026-06-10T10:00:00Z" };
-  assert.is(hashRecord(two), "a9c8628fbe99a5a184c0bd143d69c31c25f0a970b47fc6717bbb1484c6a46909");
+  const secondRecord = { ...firstRecord, seq: 2, prev_hash: hash, reason, tenant_id: null, ts: "2026-06-10T10:00:00Z" };
+  assert.is(hashRecord(secondRecord), "a9c8628fbe99a5a184c0bd143d69c31c25f0a970b47fc6717bbb1484c6a46909");
 });
 
 test("a record's hash is the SHA-256 of its sorted fields", () => {

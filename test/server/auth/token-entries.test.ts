@@ -8,14 +8,14 @@ const test = suite("token entries");
 const digest = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
 
 function entriesOf(...tokens: unknown[]): readonly TokenEntry[] {
-  const read = parseTokenEntries(JSON.stringify({ tokens }));
-  if (read.kind === "refused") throw new Error(read.reason);
-  return read.entries;
+  const parsed = parseTokenEntries(JSON.stringify({ tokens }));
+  if (parsed.kind === "refused") throw new Error(parsed.reason);
+  return parsed.entries;
 }
 
 function reasonOf(text: string): string {
-  const read = parseTokenEntries(text);
-  return read.kind === "refused" ? read.reason : "read";
+  const parsed = parseTokenEntries(text);
+  return parsed.kind === "refused" ? parsed.reason : "read";
 }
 
 test("parses digests in either case, plaintext tokens, validity periods and tenants", () => {
@@ -59,7 +59,7 @@ test("parses digests in either case, plaintext tokens, validity periods and tena
 test("rejects the whole file for one invalid entry, and names the entry", () => {
   const good = { name: "good", token: "x", role: "reader" };
   const bad = (entry: unknown): string => reasonOf(JSON.stringify({ tokens: [good, entry] }));
-  const cases: readonly (readonly [reason: string, want: string | RegExp])[] = [
+  const cases: readonly (readonly [reason: string, expected: string | RegExp])[] = [
     [
       bad({ ...good, name: "a", token_sha256: digest }),
       "token entry 'a' must set exactly one of token or token_sha256",
@@ -90,9 +90,9 @@ test("rejects the whole file for one invalid entry, and names the entry", () => 
     [reasonOf('{"tokens":{}}'), /expected an object with a `tokens` array/],
     [reasonOf(""), /not valid JSON/],
   ];
-  for (const [reason, want] of cases) {
-    if (typeof want === "string") assert.is(reason, want);
-    else assert.match(reason, want);
+  for (const [reason, expected] of cases) {
+    if (typeof expected === "string") assert.is(reason, expected);
+    else assert.match(reason, expected);
   }
 });
 

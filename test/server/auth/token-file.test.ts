@@ -59,7 +59,7 @@ test("authenticate() returns the caller or the reason for rejection", () => {
     ["Bearer token-ä", { failure: "missing bearer token" }],
     ["Basic dG9rZW4tYQ==", { failure: "missing bearer token" }],
   ];
-  for (const [header, want] of cases) assert.equal(file.authenticate(header), want, String(header));
+  for (const [header, expected] of cases) assert.equal(file.authenticate(header), expected, String(header));
 });
 
 test("authenticate() honors validity periods, even when two tokens share a secret", async () => {
@@ -165,9 +165,12 @@ test("rejects an insecure, malformed or oversized file at startup", () => {
       (error: unknown) => isKronError(error, "KRON_TOKEN_INVALID") && message.test(error.message),
     );
   }
-  const api = new TokenFileRig();
-  api.write([hashed("a", "a")], 0, 0o644);
-  assert.ok("actor" in api.open().authenticate("Bearer a"), "a file that holds only digests can be world-readable");
+  const digestOnly = new TokenFileRig();
+  digestOnly.write([hashed("a", "a")], 0, 0o644);
+  assert.ok(
+    "actor" in digestOnly.open().authenticate("Bearer a"),
+    "a file that holds only digests can be world-readable",
+  );
 });
 
 test.run();

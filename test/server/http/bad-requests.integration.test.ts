@@ -287,7 +287,7 @@ test("rejects a chunked body once it exceeds the limit", async () => {
 });
 
 /** Written directly to the socket, because no HTTP client would send them. */
-const broken: readonly (readonly [description: string, bytes: string, status: number])[] = [
+const malformedRequests: readonly (readonly [description: string, bytes: string, status: number])[] = [
   ["not HTTP", "\x16\x03\x01\x02\x00\r\n\r\n", 400],
   [
     "two Content-Length headers",
@@ -305,7 +305,7 @@ const broken: readonly (readonly [description: string, bytes: string, status: nu
   ["2,001 headers", `GET /healthz HTTP/1.1\r\nhost: [::1]\r\n${"a:b\r\n".repeat(2_001)}\r\n`, 431],
 ];
 
-for (const [description, bytes, status] of broken) {
+for (const [description, bytes, status] of malformedRequests) {
   test(`${description}: ${status}, and the connection is closed`, async () => {
     const response = await raw(bytes);
     assert.match(response, new RegExp(`^HTTP/1\\.1 ${status} `));
@@ -324,15 +324,15 @@ test("the server is still healthy afterward", async () => {
 });
 
 test("times out an incomplete request", async () => {
-  const impatient = await startRig({
+  const shortTimeoutRig = await startRig({
     limits: { ...httpLimits, headersTimeoutMs: 20, requestTimeoutMs: 40, checkIntervalMs: 10 },
   });
   try {
-    assert.match(await raw("GET /healthz HT", impatient.port), /^HTTP\/1\.1 408 /);
+    assert.match(await raw("GET /healthz HT", shortTimeoutRig.port), /^HTTP\/1\.1 408 /);
     const late = `POST /v1/timers HTTP/1.1\r\n${head}content-length: 10\r\n\r\n{`;
-    assert.match(await raw(late, impatient.port), /^HTTP\/1\.1 408 /);
+    assert.match(await raw(late, shortTimeoutRig.port), /^HTTP\/1\.1 408 /);
   } finally {
-    await impatient.close();
+    await shortTimeoutRig.close();
   }
 });
 

@@ -33,15 +33,16 @@ test.after(async () => {
 });
 
 test("with forward=true, a follower relays the leader's response and audits the caller", async () => {
-  const ask = (query: string, body: object) => follower.send("POST", `/v1/timers${query}`, { token: "operator", body });
-  const created = await ask("?forward=true&tenant_id=acme", timer);
+  const createTimer = (query: string, body: object) =>
+    follower.send("POST", `/v1/timers${query}`, { token: "operator", body });
+  const created = await createTimer("?forward=true&tenant_id=acme", timer);
   assert.is(created.status, 200, created.text);
   const { json } = await leader.send("GET", "/v1/timers/t?tenant_id=acme", { token: "reader" });
   assert.is((json as { tenant_id: string }).tenant_id, "acme");
-  const rejected = await ask("?forward=true", { ...timer, every: "soon" });
+  const rejected = await createTimer("?forward=true", { ...timer, every: "soon" });
   assert.is(rejected.status, 400);
   assert.match(rejected.text, /KRON_DURATION_INVALID.*"hint"/);
-  assert.is((await ask("", timer)).status, 409, "without forward=true, the follower redirects");
+  assert.is((await createTimer("", timer)).status, 409, "without forward=true, the follower redirects");
   assert.equal(
     follower.audited.map(({ actor, status }) => `${actor} ${status}`),
     ["operator 200", "operator 400", "operator 409"],

@@ -50,12 +50,12 @@ test("a follower responds with the leader's address", async () => {
 test("removes a node by its ID, and directs joins to kron server join", async () => {
   const rig = await startRig({ api: inner.api });
   await withRig(rig, async () => {
-    const ask = (path: string, body: object) => rig.send("POST", `/v1/cluster/${path}`, { token: "admin", body });
-    assert.equal((await ask("leave", { node_id: "n3" })).json, { left: true });
+    const post = (path: string, body: object) => rig.send("POST", `/v1/cluster/${path}`, { token: "admin", body });
+    assert.equal((await post("leave", { node_id: "n3" })).json, { left: true });
     assert.equal(rig.removed, [3]);
-    for (const name of ["east", "rack1-n3", "n3.east"]) assert.is((await ask("leave", { node_id: name })).status, 400);
+    for (const name of ["east", "rack1-n3", "n3.east"]) assert.is((await post("leave", { node_id: name })).status, 400);
     assert.equal(rig.removed, [3]);
-    const joining = await ask("join", { node_id: "n4", http_addr: "10.0.0.4:7379", raft_addr: "10.0.0.4:7380" });
+    const joining = await post("join", { node_id: "n4", http_addr: "10.0.0.4:7379", raft_addr: "10.0.0.4:7380" });
     assert.is(joining.status, 409);
     assert.match(joining.text, /kron server join/);
   });

@@ -66,8 +66,8 @@ export const byName: Authenticator = {
 /** Starts a server on a free local port. */
 export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
   const { clock = systemClock(), limit = unlimited, credentials, limits, authenticator = byName } = options;
-  const own = options.api === undefined ? await openTestApi({ targets: ["task", "command"] }) : undefined;
-  const api = options.api ?? (own as TestApi).api;
+  const ownedApi = options.api === undefined ? await openTestApi({ targets: ["task", "command"] }) : undefined;
+  const api = options.api ?? (ownedApi as TestApi).api;
   const audited: AuditEvent[] = [];
   const removed: number[] = [];
   const limiter = createRateLimiter(limit, clock);
@@ -101,7 +101,7 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
     send: (method, path, requestOptions) => send(port, method, path, requestOptions),
     async close() {
       await server.close(0);
-      await own?.close();
+      await ownedApi?.close();
     },
   };
 }
@@ -116,7 +116,7 @@ export function send(
   const { token, body, headers, signal, isPython = false } = requestOptions;
   const text = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
   return new Promise((resolve, reject) => {
-    const sent = request({
+    const outgoing = request({
       host: "127.0.0.1",
       port,
       method,
@@ -130,18 +130,18 @@ export function send(
         ...headers,
       },
     });
-    sent.once("error", reject);
-    sent.once("response", (response) => {
+    outgoing.once("error", reject);
+    outgoing.once("response", (response) => {
       const chunks: Buffer[] = [];
       response.on("data", (chunk: Buffer) => chunks.push(chunk));
       response.once("error", reject);
       response.once("end", () => {
-        const answered = Buffer.concat(chunks).toString();
+        const responseText = Buffer.concat(chunks).toString();
         const { statusCode: status = 0, headers: received } = response;
-        resolve({ status, headers: received, text: answered, json: tryParseJson(answered) });
+        resolve({ status, headers: received, text: responseText, json: tryParseJson(responseText) });
       });
     });
-    sent.end(text);
+    outgoing.end(text);
   });
 }
 
@@ -155,9 +155,9 @@ function tryParseJson(text: string): unknown {
 
 /** Opens an event stream and accumulates its text. */
 export async function follow(port: number, path: string, headers: Readonly<Record<string, string>> = {}) {
-  const all = { authorization: "Bearer reader", ...headers };
-  const sent = request({ host: "127.0.0.1", port, path, headers: all, agent: false }).end();
-  const [response] = (await once(sent, "response")) as [IncomingMessage];
+  const allHeaders = { authorization: "Bearer reader", ...headers };
+  const outgoing = request({ host: "127.0.0.1", port, path, headers: allHeaders, agent: false }).end();
+  const [response] = (await once(outgoing, "response")) as [IncomingMessage];
   assert.match(String(response.headers["content-type"]), /^text\/event-stream/);
   let text = "";
   response.setEncoding("utf8").on("data", (chunk) => {

@@ -25,7 +25,7 @@ test.afterEach(() => rig.close());
 
 const poll = { worker_id: "w1", tasks: ["send"], wait_ms: 10_000 };
 
-function dueNow(name: string): Promise<HttpResponse> {
+function createDueTimer(name: string): Promise<HttpResponse> {
   return rig.send("POST", "/v1/timers", { token: "operator", body: { name, task: "send", after: "0s" } });
 }
 
@@ -35,11 +35,11 @@ async function untilWaiting(): Promise<void> {
 }
 
 test("a poll returns an array of runs with max, and a single run or null without it", async () => {
-  for (const name of ["a", "b", "c"]) await dueNow(name);
+  for (const name of ["a", "b", "c"]) await createDueTimer(name);
   const two = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, max: 2 } });
   assert.is((two.json as { runs: unknown[] }).runs.length, 2);
-  const one = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
-  assert.is((one.json as { timer_id: string }).timer_id, "c");
+  const single = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
+  assert.is((single.json as { timer_id: string }).timer_id, "c");
   const none = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0 } });
   assert.is(none.text, "null");
   const empty = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0, max: 9 } });
@@ -55,18 +55,18 @@ test("waiting for an unfinished run returns null on timeout", async () => {
 test("a waiting poll returns as soon as a run is due", async () => {
   const waiting = rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
   await untilWaiting();
-  await dueNow("later");
+  await createDueTimer("later");
   assert.is(((await waiting).json as { timer_id: string }).timer_id, "later");
 });
 
 test("an abandoned poll releases its runs", async () => {
-  const gone = new AbortController();
-  const waiting = rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll, signal: gone.signal });
+  const disconnect = new AbortController();
+  const waiting = rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll, signal: disconnect.signal });
   await untilWaiting();
-  gone.abort();
+  disconnect.abort();
   await waiting.then(() => assert.unreachable(), ignore);
   while (rig.api.metrics().workersWaiting > 0) await new Promise(setImmediate);
-  await dueNow("kept");
+  await createDueTimer("kept");
   const next = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
   assert.is((next.json as { timer_id: string }).timer_id, "kept");
 });
@@ -91,17 +91,17 @@ test("no request can start waiting after close()", () => {
 test("only the first of several pipelined polls waits", async () => {
   const socket = connect(rig.port, "127.0.0.1");
   const body = JSON.stringify(poll);
-  const asked =
+  const requestData =
     "POST /v1/workers/poll HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer worker\r\n" +
     `Content-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
-  socket.write(asked.repeat(3));
+  socket.write(requestData.repeat(3));
   let text = "";
   socket.on("data", (data: Buffer) => {
     text += data.toString();
   });
   await untilWaiting();
-  await dueNow("first");
-  await dueNow("second");
+  await createDueTimer("first");
+  await createDueTimer("second");
   while (text.match(/HTTP\/1.1 200 OK/g)?.length !== 3) await once(socket, "data");
   socket.destroy();
   assert.match(text, /"timer":"first".*\r\n\r\nnull.*\r\n\r\nnull/s);
@@ -124,10 +124,10 @@ test("a poll can wait while the previous response is still being written", async
   socket.on("data", (data: Buffer) => {
     text += data.toString();
   });
-  const ended = once(socket, "end");
-  await Promise.race([untilWaiting(), ended]);
-  await dueNow("behind");
-  await ended;
+  const streamEnded = once(socket, "end");
+  await Promise.race([untilWaiting(), streamEnded]);
+  await createDueTimer("behind");
+  await streamEnded;
   await secured.close();
   assert.match(text, /"timer":"behind"/);
 });
@@ -153,14 +153,14 @@ test("a waiting request gets no runs, events or results once its token is revoke
     const waiting = server.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
     const finished = server.send("GET", `/v1/finished/${name}?wait_ms=10000`, { token: "reader" });
     const reader = await follow(server.port, "/v1/events");
-    const ended = once(reader.response, "end");
+    const streamEnded = once(reader.response, "end");
     await untilWaiting();
     await until(() => token.checks === 3, "three requests");
     token.now = now;
     await clock.advance(1);
     await rig.send("POST", `/v1/timers/${name}/trigger`, { token: "operator" });
     assert.is((await waiting).status, 401);
-    await ended;
+    await streamEnded;
     assert.not.match(reader.text(), /secret/);
     const next = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
     assert.equal([(next.json as { timer_id: string }).timer_id, (next.json as { attempt: number }).attempt], [name, 1]);
@@ -176,7 +176,7 @@ test("idle waiting requests end when their token is revoked, but not when it gai
   const { clock, token, server } = await startWithMutableToken();
   const waiting = server.send("POST", "/v1/workers/poll", { token: "worker@acme", body: { ...poll, wait_ms: 60_000 } });
   const reader = await follow(server.port, "/v1/events");
-  const ended = once(reader.response, "end");
+  const streamEnded = once(reader.response, "end");
   await untilWaiting();
   token.now = "admin";
   await clock.advance("1s");
@@ -185,7 +185,7 @@ test("idle waiting requests end when their token is revoked, but not when it gai
   await clock.advance("250ms");
   assert.is(rig.api.metrics().workersWaiting, 0);
   assert.is((await waiting).status, 401);
-  await ended;
+  await streamEnded;
   const { action, outcome, actor } = server.audited.at(-1) ?? {};
   assert.equal([action, outcome, actor], ["worker.poll", "unauthorized", "admin"]);
   await server.close();
@@ -212,9 +212,9 @@ test("rejects a body that arrives after its token was revoked or restricted", as
 });
 
 test("truncates a streaming list when its token is revoked", async () => {
-  await dueNow("first");
-  const pages: ServerApi["pages"] = async function* (...asked) {
-    for await (const { items } of rig.api.pages(...asked)) {
+  await createDueTimer("first");
+  const pages: ServerApi["pages"] = async function* (...requestData) {
+    for await (const { items } of rig.api.pages(...requestData)) {
       yield { items, next: "more" };
       token.now = "revoked";
       await clock.advance(1);
@@ -229,7 +229,7 @@ test("truncates a streaming list when its token is revoked", async () => {
 
 test("a poll counts against the rate limit only once", async () => {
   const strict = await startRig({ api: rig.api, limit: { perSecond: 0.001, burst: 1, maxKeys: 10 } });
-  await dueNow("one");
+  await createDueTimer("one");
   const { status, json } = await strict.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
   assert.equal([status, (json as { timer_id: string }).timer_id], [200, "one"]);
   await strict.close();
@@ -237,8 +237,8 @@ test("a poll counts against the rate limit only once", async () => {
 
 test("the event stream is live, resumes from Last-Event-ID, and ends when the server closes", async () => {
   const first = await follow(rig.port, "/v1/events?timer_id=told&type=TIMER_CREATED,TIMER_PAUSED");
-  await dueNow("told");
-  await dueNow("another");
+  await createDueTimer("told");
+  await createDueTimer("another");
   await first.until(/event: TIMER_CREATED\ndata: .*"timer_id":"told"/);
   first.response.destroy();
   await rig.send("POST", "/v1/timers/told/pause", { token: "operator" });
@@ -247,9 +247,9 @@ test("the event stream is live, resumes from Last-Event-ID, and ends when the se
   await second.until(/event: TIMER_PAUSED/);
   assert.not.match(first.text() + second.text(), /another/);
   assert.not.match(second.text(), /TIMER_CREATED/);
-  const ended = new Promise((resolve) => second.response.once("end", resolve));
+  const streamEnded = new Promise((resolve) => second.response.once("end", resolve));
   await rig.server.close(10_000);
-  await ended;
+  await streamEnded;
 });
 
 test.run();

@@ -21,8 +21,8 @@ function put(token: string, name: string, options: object): Promise<HttpResponse
   return rig.send("PUT", `/v1/timers/${name}`, { token, body: { task: "work", every: "1h", ...options } });
 }
 
-async function statusOf(method: string, path: string, question: RequestOptions): Promise<number> {
-  return (await rig.send(method, path, question)).status;
+async function statusOf(method: string, path: string, requestOptions: RequestOptions): Promise<number> {
+  return (await rig.send(method, path, requestOptions)).status;
 }
 
 test("PATCH changes only the given options: null clears one, and a new schedule replaces the old", async () => {
@@ -135,14 +135,14 @@ test("paginates with Link headers, and doesn't chunk a long list for a client th
 
 test("since accepts the same time expressions as search", async () => {
   await rig.api.call("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } });
-  const ask = (path: string) => rig.send("GET", `/v1/timers${path}`, { token: "reader@words" });
+  const get = (path: string) => rig.send("GET", `/v1/timers${path}`, { token: "reader@words" });
   const paths = ["?since=yesterday", "?since=2h", "?since=2100-01-01", "?since=2000-01-01T00:00:00Z"];
-  const responses = await Promise.all([...paths, "/t/occurrences?since=2h&before=today"].map(ask));
+  const responses = await Promise.all([...paths, "/t/occurrences?since=2h&before=today"].map(get));
   assert.equal(
     responses.map(({ json }) => (json as unknown[]).length),
     [1, 1, 0, 1, 0],
   );
-  assert.is((await ask("?since=soon")).status, 400);
+  assert.is((await get("?since=soon")).status, 400);
 });
 
 test("lists omit large payloads unless requested, and then cap the page size", async () => {

@@ -31,7 +31,7 @@ interface Document {
 }
 
 const ajv = new Ajv({ strict: false, validateFormats: false });
-const checks = new Map<object, ValidateFunction>();
+const validators = new Map<object, ValidateFunction>();
 const seed = seedFromEnvironment();
 
 /** Operations that never finish or that stop the server. */
@@ -48,7 +48,7 @@ test("documents exactly the routes that are served", () => {
     Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
   );
   const served = Object.values(routes).map(({ method, path }) => `${method} ${path}`);
-  assert.equal(documented.sort(), served.map((one) => one.replace(/:(\w+)/g, "{$1}")).sort());
+  assert.equal(documented.sort(), served.map((entry) => entry.replace(/:(\w+)/g, "{$1}")).sort());
   const expected = Object.values<ListedOperation>(operations).flatMap(({ http }) => http ?? []);
   assert.equal(served.sort(), expected.sort(), "each operation with a route is served");
 });
@@ -56,7 +56,9 @@ test("documents exactly the routes that are served", () => {
 test("documents every error status that a route can return", async () => {
   const guide = readFileSync(repositoryPath("docs/guide/http-api.md"), "utf8");
   // 405 applies to methods that a path doesn't support, so no operation lists it.
-  const statuses = [...guide.matchAll(/^\| ([45]\d\d) /gm)].map(([, status]) => status).filter((one) => one !== "405");
+  const statuses = [...guide.matchAll(/^\| ([45]\d\d) /gm)]
+    .map(([, status]) => status)
+    .filter((entry) => entry !== "405");
   assert.ok(statuses.length > 10);
   const { responses = {} } = document.paths["/v1/timers"]?.post ?? {};
   for (const status of statuses) assert.ok(status !== undefined && status in responses, status);
@@ -99,9 +101,9 @@ test("every response matches the document", async () => {
     }),
   );
   const property = fc.asyncProperty(requests, async ({ what, path, body }) => {
-    const answer = await rig.send(what.split(" ", 1)[0] ?? "", path, { token: "admin", body });
-    assertDescribed(operations.get(what) as Operation, answer);
-    assert.ok(answer.status < 500 || answer.status === 503, answer.text);
+    const response = await rig.send(what.split(" ", 1)[0] ?? "", path, { token: "admin", body });
+    assertDescribed(operations.get(what) as Operation, response);
+    assert.ok(response.status < 500 || response.status === 503, response.text);
   });
   await fc.assert(property, { seed, numRuns: 200 });
 });
@@ -149,10 +151,10 @@ function assertDescribed(operation: Operation, { status, headers, text, json }: 
   if (type !== "application/json") return;
   const [, { schema }] = described;
   const actual = "$ref" in schema ? document.components.schemas.ErrorResponse : schema;
-  let check = checks.get(actual);
-  if (check === undefined) {
-    check = ajv.compile(actual);
-    checks.set(actual, check);
+  let validate = validators.get(actual);
+  if (validate === undefined) {
+    validate = ajv.compile(actual);
+    validators.set(actual, validate);
   }
-  assert.ok(check(json), `${operation.operationId} ${status}: ${JSON.stringify(check.errors)} in ${text}`);
+  assert.ok(validate(json), `${operation.operationId} ${status}: ${JSON.stringify(validate.errors)} in ${text}`);
 }

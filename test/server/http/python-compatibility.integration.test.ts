@@ -12,7 +12,10 @@ let rig: HttpRig;
 
 test.before(async () => {
   const started = await startRig();
-  rig = { ...started, send: (method, path, question) => started.send(method, path, { ...question, isPython: true }) };
+  rig = {
+    ...started,
+    send: (method, path, requestOptions) => started.send(method, path, { ...requestOptions, isPython: true }),
+  };
 });
 test.after(() => rig.close());
 
@@ -47,8 +50,15 @@ test("creating a timer returns its summary", async () => {
 test("other clients without a User-Agent, such as node:http, get the standard format", async () => {
   const path = "/v1/timers/usual";
   const stateFor = async (method: string, target: string, headers: object, body?: object) => {
-    const sent = { authorization: "Bearer operator", "content-type": "application/json", ...headers };
-    const outgoing = request({ host: "127.0.0.1", port: rig.port, method, path: target, agent: false, headers: sent });
+    const allHeaders = { authorization: "Bearer operator", "content-type": "application/json", ...headers };
+    const outgoing = request({
+      host: "127.0.0.1",
+      port: rig.port,
+      method,
+      path: target,
+      agent: false,
+      headers: allHeaders,
+    });
     const [response] = await once(outgoing.end(body && JSON.stringify(body)), "response");
     return pick(await readJson(response), "state", "last_status");
   };
@@ -148,9 +158,9 @@ test("rejects invalid schedules and explains why", async () => {
     });
     return [status, (json as { error: string }).error];
   };
-  const several = "invalid cron expression: expected exactly one of cron, every, after, at";
-  assert.equal(await errorFor({}), [400, several]);
-  assert.equal(await errorFor({ every: "1s", after: "1s" }), [400, several]);
+  const scheduleError = "invalid cron expression: expected exactly one of cron, every, after, at";
+  assert.equal(await errorFor({}), [400, scheduleError]);
+  assert.equal(await errorFor({ every: "1s", after: "1s" }), [400, scheduleError]);
   assert.match((await errorFor({ every: "soon" }))[1], /^invalid cron expression: .*"soon"/);
   const missing = await rig.send("POST", "/v1/timers", { token: "operator", body: { name: "x" } });
   assert.is(missing.status, 400);

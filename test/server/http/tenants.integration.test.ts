@@ -18,8 +18,8 @@ const send = (token: string, method: string, path: string, body?: unknown): Prom
   rig.send(method, path, { token, body });
 
 async function create(token: string, name: string, task: string, more: object = {}): Promise<void> {
-  const answer = await send(token, "POST", "/v1/timers", { id: name, task, every: "1d", ...more });
-  assert.is(answer.status, 200, answer.text);
+  const response = await send(token, "POST", "/v1/timers", { id: name, task, every: "1d", ...more });
+  assert.is(response.status, 200, response.text);
 }
 
 async function poll(
@@ -92,12 +92,12 @@ test("no route reveals or changes another tenant's data", async () => {
 });
 
 test("a tenant token can't specify another tenant in the query or body", async () => {
-  const asked = [
+  const sent = [
     await send("reader@acme", "GET", "/v1/timers?tenant_id=globex"),
     await send("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "globex" }),
     await send("operator@acme", "PUT", "/v1/timers/a?tenant_id=globex", { task: "send", every: "1d" }),
   ];
-  for (const { status, json } of asked) {
+  for (const { status, json } of sent) {
     assert.is(status, 400);
     assert.is((json as { error: string }).error, "token tenant does not match requested tenant");
   }
@@ -146,15 +146,15 @@ test("workers can claim and complete only their own tenant's runs", async () => 
     await create(`operator${tenant}`, "due", "send", { every: undefined, after: "0s" });
   const [acme, ...more] = await poll("worker@acme");
   assert.equal([acme?.tenant_id, acme?.timer_id, more.length], ["acme", "due", 0]);
-  const end = (token: string, worker = "w"): Promise<HttpResponse> => {
+  const succeed = (token: string, worker = "w"): Promise<HttpResponse> => {
     const body = { worker_id: worker, fencing_token: acme?.fencing_token };
     return send(token, "POST", `/v1/runs/${acme?.run_id}/succeed`, body);
   };
   // The same worker ID under another tenant is a different worker.
-  assert.is((await end("worker@globex")).status, 400);
-  assert.is((await end("worker")).status, 400);
+  assert.is((await succeed("worker@globex")).status, 400);
+  assert.is((await succeed("worker")).status, 400);
   assert.equal((await poll("worker")).map(({ tenant_id: tenant }) => tenant).sort(), ["globex", null].sort());
-  assert.equal((await end("worker@acme")).json, { ok: true });
+  assert.equal((await succeed("worker@acme")).json, { ok: true });
   const workersOf = async (token: string): Promise<number> =>
     ((await send(token, "GET", "/v1/workers")).json as unknown[]).length;
   assert.equal([await workersOf("reader@acme"), await workersOf("reader@globex")], [1, 0]);
@@ -212,13 +212,13 @@ test("a tenant never receives another tenant's events", async () => {
   for (const name of ["first", "last"]) {
     for (const tenant of ["acme", "globex"]) await create(`operator@${tenant}`, `${name}-of-${tenant}`, "send");
   }
-  for (const [tenant, other] of [
+  for (const [tenant, otherTenant] of [
     ["acme", "globex"],
     ["globex", "acme"],
   ] as const) {
     const received = await eventsUntil(`reader@${tenant}`, `last-of-${tenant}`);
     assert.match(received, `first-of-${tenant}`);
-    assert.not.match(received, `of-${other}`);
+    assert.not.match(received, `of-${otherTenant}`);
   }
 });
 
@@ -226,16 +226,16 @@ test("a tenant never receives another tenant's events", async () => {
 function eventsUntil(token: string, text: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const options = { port: rig.port, path: "/v1/events?after=0-0", headers: { authorization: `Bearer ${token}` } };
-    const asked = get({ ...options, agent: false }, (response) => {
+    const sent = get({ ...options, agent: false }, (response) => {
       let received = "";
       response.setEncoding("utf8").on("data", (more: string) => {
         received += more;
         if (!received.includes(text)) return;
         resolve(received);
-        asked.destroy();
+        sent.destroy();
       });
     });
-    asked.once("error", reject);
+    sent.once("error", reject);
   });
 }
 

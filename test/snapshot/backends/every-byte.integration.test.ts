@@ -73,10 +73,10 @@ async function createDirectory(older: number, newest: number): Promise<{ disk: S
   return { disk, frames };
 }
 
-function flipped(disk: SimDisk, path: string, at: number): SimDisk {
+function flipped(disk: SimDisk, path: string, byteOffset: number): SimDisk {
   const damaged = disk.copy();
   const bytes = disk.contents(path);
-  damaged.put(path, bytes.fill((bytes[at] ?? 0) ^ (1 << (at % 8)), at, at + 1));
+  damaged.put(path, bytes.fill((bytes[byteOffset] ?? 0) ^ (1 << (byteOffset % 8)), byteOffset, byteOffset + 1));
   return damaged;
 }
 
@@ -84,29 +84,29 @@ const filesOf = (disk: SimDisk): unknown => disk.paths().map((path) => [path, di
 const digests = [...entries, later].map((_, count) => digest(stateOf(entries.slice(0, count))));
 
 /** Checks that reading, repair, and startup all retain the first `count` entries. Returns the kinds of notices reported at startup. */
-async function checkRecovered(disk: SimDisk, count: number, what: string): Promise<string[]> {
+async function checkRecovered(disk: SimDisk, count: number, label: string): Promise<string[]> {
   const isComplete = count === entries.length;
   const { state, snapshot, reading } = await readDirectory(directory, disk, clock);
-  await snapshot.file?.store.close();
-  deepEqual([digest(state), reading.verdict.kind === "corrupt"], [digests[count], !isComplete], what);
+  await snapshot.file?.backend.close();
+  deepEqual([digest(state), reading.verdict.kind === "corrupt"], [digests[count], !isComplete], label);
   if (!isComplete) {
     const before = filesOf(disk);
-    await rejects(open(disk), { code: "KRON_JOURNAL_CORRUPT" }, what);
-    deepEqual(filesOf(disk), before, what);
+    await rejects(open(disk), { code: "KRON_JOURNAL_CORRUPT" }, label);
+    deepEqual(filesOf(disk), before, label);
   }
   const base = await readBase(directory, disk, clock);
   const acquireLock = () => ({ release: () => undefined });
   const repair = repairJournal(directory, disk, { base, clock, acquireLock, acceptLoss: true });
   const outcome = isComplete ? "nothing to do" : "repaired";
-  deepEqual([repair.outcome, repair.lastIndex, repair.knownIndex], [outcome, count, entries.length], what);
+  deepEqual([repair.outcome, repair.lastIndex, repair.knownIndex], [outcome, count, entries.length], label);
   const machine = await open(disk);
-  equal(machine.digest, digests[count], what);
+  equal(machine.digest, digests[count], label);
   const notices = machine.notices.map(({ kind }) => kind);
   if (isComplete && notices.every((kind) => kind === "snapshot-quarantined")) return notices;
   const killedImmediately = disk.copy();
   await machine.commit(later);
-  equal((await open(killedImmediately)).digest, digests[count], `${what}, second start`);
-  equal((await open(disk.copy())).digest, machine.digest, `${what}, start after a write`);
+  equal((await open(killedImmediately)).digest, digests[count], `${label}, second start`);
+  equal((await open(disk.copy())).digest, machine.digest, `${label}, start after a write`);
   return notices;
 }
 
@@ -116,20 +116,29 @@ for (const [older, newest] of snapshotIndexes) {
     const firstRead = frames.find(({ index }) => index === Math.min(newest + 1, entries.length))?.path;
     for (const path of disk.paths()) {
       const bytes = disk.contents(path);
-      const frameAt = (at: number) =>
-        frames.find((one) => one.path === path && at >= one.offset && at < one.offset + one.bytes);
-      const isFiller = (at: number): boolean =>
-        frameAt(at) === undefined && bytes[at] === bytes[at - 1] && bytes[at] === bytes[at + 1];
-      for (const at of casesOf([...bytes.keys()].filter((one) => !isFiller(one) || one % 251 === 0))) {
-        const what = `${basename(path)}:${at}`;
-        const index = frameAt(at)?.index ?? 0;
-        const notices = await checkRecovered(
-          flipped(disk, path, at),
-          index > newest ? index - 1 : entries.length,
-          what,
+      const frameAt = (byteOffset: number) =>
+        frames.find(
+          (candidate) =>
+            candidate.path === path &&
+            byteOffset >= candidate.offset &&
+            byteOffset < candidate.offset + candidate.bytes,
         );
-        if (path === newestPath) deepEqual(notices, ["snapshot-quarantined"], what);
-        if (path === firstRead && index > 0 && index <= newest) deepEqual(notices, ["damage-skipped"], what);
+      const isFiller = (byteOffset: number): boolean =>
+        frameAt(byteOffset) === undefined &&
+        bytes[byteOffset] === bytes[byteOffset - 1] &&
+        bytes[byteOffset] === bytes[byteOffset + 1];
+      for (const byteOffset of casesOf(
+        [...bytes.keys()].filter((candidate) => !isFiller(candidate) || candidate % 251 === 0),
+      )) {
+        const label = `${basename(path)}:${byteOffset}`;
+        const index = frameAt(byteOffset)?.index ?? 0;
+        const notices = await checkRecovered(
+          flipped(disk, path, byteOffset),
+          index > newest ? index - 1 : entries.length,
+          label,
+        );
+        if (path === newestPath) deepEqual(notices, ["snapshot-quarantined"], label);
+        if (path === firstRead && index > 0 && index <= newest) deepEqual(notices, ["damage-skipped"], label);
       }
     }
   });
@@ -140,36 +149,48 @@ test("a destroyed sector, truncated file, or missing file loses nothing recovera
     const { disk, frames } = await createDirectory(older, newest);
     for (const path of disk.paths()) {
       const bytes = disk.contents(path);
-      const sectors = [0, 512, 1_024, 1_536].filter((at) => at < bytes.length);
-      const changes = sectors.flatMap((at) => [
-        { from: at, to: at + 512, content: Buffer.from(bytes).fill(0, at, Math.min(at + 512, bytes.length)) },
-        { from: 0, to: at + 512, content: Buffer.from(bytes).fill(0xff, 0, Math.min(at + 512, bytes.length)) },
-        { from: at + 44, to: bytes.length, content: bytes.subarray(0, at + 44) },
+      const sectors = [0, 512, 1_024, 1_536].filter((byteOffset) => byteOffset < bytes.length);
+      const changes = sectors.flatMap((byteOffset) => [
+        {
+          from: byteOffset,
+          to: byteOffset + 512,
+          content: Buffer.from(bytes).fill(0, byteOffset, Math.min(byteOffset + 512, bytes.length)),
+        },
+        {
+          from: 0,
+          to: byteOffset + 512,
+          content: Buffer.from(bytes).fill(0xff, 0, Math.min(byteOffset + 512, bytes.length)),
+        },
+        { from: byteOffset + 44, to: bytes.length, content: bytes.subarray(0, byteOffset + 44) },
       ]);
       for (const { from, to, content } of casesOf([{ from: 0, to: bytes.length, content: undefined }, ...changes])) {
         const damaged = disk.copy();
         if (content === undefined) damaged.drop(path);
         else damaged.put(path, content);
         const lost = frames.find(
-          (one) => one.path === path && one.index > newest && one.offset < to && one.offset + one.bytes > from,
+          (candidate) =>
+            candidate.path === path &&
+            candidate.index > newest &&
+            candidate.offset < to &&
+            candidate.offset + candidate.bytes > from,
         );
-        const what = `${older} and ${newest}, ${basename(path)}:${from} to ${to}`;
-        await checkRecovered(damaged, lost === undefined ? entries.length : lost.index - 1, what);
+        const label = `${older} and ${newest}, ${basename(path)}:${from} to ${to}`;
+        await checkRecovered(damaged, lost === undefined ? entries.length : lost.index - 1, label);
       }
     }
   }
 });
 
 test("recovers as much as possible when both an entry and a snapshot are damaged", async () => {
-  for (const [older, newest] of snapshotIndexes.filter(([, one]) => one > 0)) {
+  for (const [older, newest] of snapshotIndexes.filter(([, candidate]) => candidate > 0)) {
     const { disk, frames } = await createDirectory(older, newest);
     // With no entry 1 and no snapshot, there'd be nothing to start from.
-    for (const { index, path, offset } of frames.filter((one) => one.index > 1 || older > 0)) {
-      const check = (damaged: SimDisk, base: number, how: string) =>
+    for (const { index, path, offset } of frames.filter((candidate) => candidate.index > 1 || older > 0)) {
+      const check = (damaged: SimDisk, base: number, description: string) =>
         checkRecovered(
           damaged,
           index > base ? index - 1 : entries.length,
-          `${older} and ${newest}, entry ${index}, ${how}`,
+          `${older} and ${newest}, entry ${index}, ${description}`,
         );
       const damaged = flipped(disk, path, offset + (index % 2 === 0 ? 10 : 41));
       await check(flipped(damaged, newestPath, 0), older, "damaged");
@@ -184,7 +205,7 @@ test("each recovery table covers every case exactly once and matches docs/intern
   for (const table of [sourceTable, frameTable, endTable] as unknown as (typeof endTable)[]) {
     let combinations: Record<string, string>[] = [{}];
     for (const [name, values] of Object.entries(table.facts)) {
-      combinations = combinations.flatMap((one) => values.map((value) => ({ ...one, [name]: value })));
+      combinations = combinations.flatMap((candidate) => values.map((value) => ({ ...candidate, [name]: value })));
     }
     for (const facts of combinations) {
       const rows = table.rows.filter(([row]) =>

@@ -20,9 +20,9 @@ import { suite } from "../../support/suite.ts";
 import { bytesOf, pairsOf, put } from "../backend-contract.ts";
 import { seededRoll } from "../damage.ts";
 
-function packEntry(text: string, location: { position: number; bytes: number }): Buffer {
-  const entry = Buffer.alloc(entryBytesOf(text));
-  writeEntry(entry, 0, text, location);
+function packEntry(key: string, location: { position: number; bytes: number }): Buffer {
+  const entry = Buffer.alloc(entryBytesOf(key));
+  writeEntry(entry, 0, key, location);
   return entry;
 }
 
@@ -31,7 +31,7 @@ const clock = systemClock();
 const path = "/data/kron.snapshot.pages";
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 
-function newDisk(): SimDisk {
+function createDisk(): SimDisk {
   const disk = new SimDisk();
   disk.createDirectory("/data");
   return disk;
@@ -43,7 +43,7 @@ function open(disk: SimDisk): Promise<SnapshotBackend> {
 
 /** Returns a disk with the initial state already synced. */
 async function createWrittenDisk(): Promise<SimDisk> {
-  const disk = newDisk();
+  const disk = createDisk();
   const store = await open(disk);
   await put(store, { a: "old", b: "old".repeat(500), c: "old" });
   await store.close();
@@ -74,7 +74,7 @@ test("a failure in any disk call leaves the write atomic, and the next write suc
       await change(store).catch((thrown: unknown) => {
         error = thrown;
       });
-      const isOver = disk.calls - before < call;
+      const isPastLastCall = disk.calls - before < call;
       disk.failAt = undefined;
       if (error === undefined) deepEqual(contentOf(store), newer, `call ${call}`);
       else {
@@ -94,7 +94,7 @@ test("a failure in any disk call leaves the write atomic, and the next write suc
       if (failed !== "close") equal(disk.openCount, openFiles, `call ${call}: a file was left open by ${failed}`);
       await store.close();
       deepEqual(contentOf(await open(disk)), newer);
-      if (isOver) break;
+      if (isPastLastCall) break;
     }
   }
 });
@@ -145,14 +145,19 @@ test("power loss at any point leaves either the old file or the new one", async 
 test("detects a flipped, missing, or extra byte on open", async () => {
   const initial = await createWrittenDisk();
   const bytes = initial.contents(path);
-  for (let at = 0; at < bytes.length; at += 1) {
+  for (let offset = 0; offset < bytes.length; offset += 1) {
     const damaged = Buffer.from(bytes);
-    damaged[at] = (damaged[at] ?? 0) ^ (1 << (at % 8));
+    damaged[offset] = (damaged[offset] ?? 0) ^ (1 << (offset % 8));
     initial.put(path, damaged);
     await rejects(open(initial), hasCode("KRON_SNAPSHOT_CORRUPT"));
   }
-  for (const other of [Buffer.alloc(0), bytes.subarray(0, 63), bytes.subarray(0, -1), Buffer.concat([bytes, bytes])]) {
-    initial.put(path, other);
+  for (const malformed of [
+    Buffer.alloc(0),
+    bytes.subarray(0, 63),
+    bytes.subarray(0, -1),
+    Buffer.concat([bytes, bytes]),
+  ]) {
+    initial.put(path, malformed);
     await rejects(open(initial), hasCode("KRON_SNAPSHOT_CORRUPT"));
   }
   equal(initial.openCount, 0);
@@ -165,12 +170,12 @@ function fileOf(...parts: readonly Uint8Array[]): Buffer {
 }
 
 test("rejects a newer version, and treats a malformed file with a valid hash as corrupt", async () => {
-  const disk = newDisk();
-  const later = packHeader();
-  later[8] = 2;
-  disk.put(path, fileOf(later, packFooter(16, 0)));
+  const disk = createDisk();
+  const newerHeader = packHeader();
+  newerHeader[8] = 2;
+  disk.put(path, fileOf(newerHeader, packFooter(16, 0)));
   await rejects(open(disk), hasCode("KRON_DATA_VERSION"));
-  disk.put(path, Buffer.concat([later, packFooter(16, 0), Buffer.alloc(32)]));
+  disk.put(path, Buffer.concat([newerHeader, packFooter(16, 0), Buffer.alloc(32)]));
   await rejects(openFileBackend(path, { disk, clock }), hasCode("KRON_SNAPSHOT_CORRUPT"));
   const entry = packEntry("a", { position: 16, bytes: 8 });
   for (const bad of [
@@ -186,23 +191,23 @@ test("rejects a newer version, and treats a malformed file with a valid hash as 
   }
   disk.put(path, fileOf(packHeader(), packFooter(16, 0)));
   deepEqual(contentOf(await open(disk)), {});
-  const of = (...entries: Uint8Array[]): unknown => unpackIndex(Buffer.concat(entries), 24, entries.length);
-  equal(of(packEntry("", { position: 16, bytes: 8 })), "invalid entry size");
-  equal(of(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "invalid entry size");
-  equal(of(entry, entry), "keys out of order");
-  equal(of(packEntry("a", { position: 15, bytes: 8 })), "value out of bounds");
-  equal(of(packEntry("a", { position: 16, bytes: 7 })), "value out of bounds");
-  equal(of(packEntry("a", { position: 17, bytes: 8 })), "value out of bounds");
-  equal(of(packEntry("a", { position: 2 ** 53, bytes: 8 })), "value out of bounds");
+  const unpack = (...entries: Uint8Array[]): unknown => unpackIndex(Buffer.concat(entries), 24, entries.length);
+  equal(unpack(packEntry("", { position: 16, bytes: 8 })), "invalid entry size");
+  equal(unpack(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "invalid entry size");
+  equal(unpack(entry, entry), "keys out of order");
+  equal(unpack(packEntry("a", { position: 15, bytes: 8 })), "value out of bounds");
+  equal(unpack(packEntry("a", { position: 16, bytes: 7 })), "value out of bounds");
+  equal(unpack(packEntry("a", { position: 17, bytes: 8 })), "value out of bounds");
+  equal(unpack(packEntry("a", { position: 2 ** 53, bytes: 8 })), "value out of bounds");
 });
 
 test("isolates a value that's corrupted after opening, and refuses to copy it", async () => {
   const disk = await createWrittenDisk();
   const store = await open(disk);
   const bytes = disk.contents(path);
-  const at = bytes.indexOf("oldoldold") + 4;
+  const offset = bytes.indexOf("oldoldold") + 4;
   const handle = disk.openWrite(path, { create: false });
-  disk.write(handle, Uint8Array.of(1), at);
+  disk.write(handle, Uint8Array.of(1), offset);
   disk.close(handle);
   throws(() => store.get(bytesOf("b")), hasCode("KRON_SNAPSHOT_CORRUPT"));
   throws(() => contentOf(store), hasCode("KRON_SNAPSHOT_CORRUPT"));
@@ -270,7 +275,7 @@ test("copyTo() leaves no temporary file when any disk call fails", async () => {
 });
 
 test("preserves the cause of an unrecognized disk error", async () => {
-  const disk = newDisk();
+  const disk = createDisk();
   disk.failIf = (call) => (call === "openWrite" ? "EROFS" : undefined);
   const store = await open(disk);
   const error: unknown = await put(store, { a: "1" }).catch((thrown: unknown) => thrown);

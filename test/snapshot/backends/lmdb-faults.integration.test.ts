@@ -12,7 +12,7 @@ import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts"
 import { isDiskError, lmdbWriteError } from "../../../src/snapshot/errors.ts";
 import { suite } from "../../support/suite.ts";
 import { pairsOf, put } from "../backend-contract.ts";
-import { lmdbRig, temporaryDirectory } from "../rigs.ts";
+import { createTempDirectory, lmdbRig } from "../rigs.ts";
 
 const test = suite("lmdb faults");
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
@@ -22,7 +22,7 @@ function open(path: string, disk: Disk = nodeDisk): Promise<SnapshotBackend> {
 }
 
 test("creates private files and leaves no temporary ones", async () => {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot");
   const store = await open(path);
   await put(store, { a: "1" });
@@ -103,7 +103,7 @@ test("rejects empty, truncated, garbage, and wrong-version files", async () => {
 });
 
 test("a read-only backend sees a stable state and writes nothing to the directory", async () => {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot");
   const writer = await open(path);
   await put(writer, { a: "1".repeat(5000), b: "2" });
@@ -146,7 +146,7 @@ test("a reader copies the file again if a commit overlapped its copy", async () 
 });
 
 test("a failed LMDB write changes nothing, and the next one succeeds", async () => {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot");
   let isLockHidden = false;
   const disk: Disk = { ...nodeDisk, exists: (at) => !(isLockHidden && at.endsWith("-lock")) && nodeDisk.exists(at) };
@@ -170,7 +170,7 @@ test("a failed LMDB write changes nothing, and the next one succeeds", async () 
 });
 
 test("a failed copy leaves no files behind", async () => {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot");
   const store = await open(path);
   await put(store, { a: "1" });
@@ -210,13 +210,13 @@ test("maps LMDB errors to KRON_DISK_FULL or KRON_SNAPSHOT_FAILED", () => {
   deepEqual([EIO, EINVAL, -30781, undefined].map(codeOf), Array(4).fill("KRON_SNAPSHOT_FAILED"));
   const missing = { kind: "unavailable", reason: "no binary" } as const;
   equal(lmdbWriteError(path, missing).code, "KRON_SNAPSHOT_FAILED");
-  const isTrouble = (code: number): boolean => isDiskError({ kind: "failed", message: "m", code });
-  deepEqual([ENOSPC, EDQUOT, EIO, EINVAL].map(isTrouble), [true, true, true, false]);
+  const isDiskErrorCode = (code: number): boolean => isDiskError({ kind: "failed", message: "m", code });
+  deepEqual([ENOSPC, EDQUOT, EIO, EINVAL].map(isDiskErrorCode), [true, true, true, false]);
   equal(isDiskError(missing), false);
 });
 
 const temporary = dirname(process.execPath);
-const full = temporaryDirectory();
+const full = createTempDirectory();
 const mounted = spawnSync("mount", ["-t", "tmpfs", "-o", "size=3m", "tmpfs", full.directory]).status === 0;
 
 async function onFullDisk(): Promise<void> {
@@ -227,7 +227,7 @@ async function onFullDisk(): Promise<void> {
   await rejects(writeTooMuch(store), hasCode("KRON_DISK_FULL"));
   deepEqual(readdirSync(full.directory), []);
   await put(store, { a: "1", b: "y".repeat(100_000) });
-  for (let time = 0; time < 3; time += 1) {
+  for (let round = 0; round < 3; round += 1) {
     await rejects(writeTooMuch(store), hasCode("KRON_DISK_FULL"));
     deepEqual(pairsOf(store, "a", "b"), [["a", "1"]]);
     ok(statfsSync(full.directory).bavail > 600, "the failed write's space is freed");

@@ -8,13 +8,13 @@ import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
 import { suite } from "../../support/suite.ts";
 import { seededRoll } from "../damage.ts";
-import { temporaryDirectory } from "../rigs.ts";
+import { createTempDirectory } from "../rigs.ts";
 
 const test = suite("lmdb backend after process death");
 const child = fileURLToPath(new URL("../write-child.js", import.meta.url));
 
-/** Runs the child until it exits, or kills it `afterMs` after its output satisfies `isEnough`. */
-function runChild(path: string, exitMode: string, afterMs: number, isEnough: (output: string) => boolean) {
+/** Runs the child until it exits, or kills it `afterMs` after its output satisfies `shouldKill`. */
+function runChild(path: string, exitMode: string, afterMs: number, shouldKill: (output: string) => boolean) {
   return new Promise<{ code: number | null; signal: string | null; rounds: number[] }>((resolve) => {
     const childProcess = spawn(process.execPath, [child, path, exitMode, String(afterMs)], {
       stdio: ["ignore", "pipe", "ignore"],
@@ -23,7 +23,7 @@ function runChild(path: string, exitMode: string, afterMs: number, isEnough: (ou
     let isKilled = false;
     childProcess.stdout.on("data", (bytes: Buffer) => {
       output += bytes.toString();
-      if (isKilled || !isEnough(output)) return;
+      if (isKilled || !shouldKill(output)) return;
       isKilled = true;
       setTimeout(() => childProcess.kill("SIGKILL"), afterMs);
     });
@@ -52,13 +52,13 @@ async function roundOf(path: string): Promise<number> {
 }
 
 test("kill -9 leaves exactly the last acknowledged write or the next one", async () => {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot");
   const roll = seededRoll(Number(process.env.KRON_SEED ?? 5));
-  for (let time = 0; time < 8; time += 1) {
+  for (let trial = 0; trial < 8; trial += 1) {
     const before = await roundOf(path);
-    const enough = 1 + roll(3);
-    const { signal, rounds } = await runChild(path, "kill", roll(90), (text) => text.split("\n").length > enough);
+    const minLines = 1 + roll(3);
+    const { signal, rounds } = await runChild(path, "kill", roll(90), (text) => text.split("\n").length > minLines);
     equal(signal, "SIGKILL");
     const acknowledged = rounds.at(-1) ?? before;
     const found = await roundOf(path);
@@ -68,7 +68,7 @@ test("kill -9 leaves exactly the last acknowledged write or the next one", async
 });
 
 test("process.exit() or an uncaught error during a write exits without losing acknowledged writes", async () => {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   const path = join(directory, "kron.snapshot");
   for (const afterMs of [1, 30, 60, 80, 95, 105, 120, 140, 170, 200]) {
     const exitMode = afterMs % 3 === 0 ? "throw" : "exit";

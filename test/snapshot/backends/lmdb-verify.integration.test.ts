@@ -4,7 +4,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 import { type BackendRig, pairsOf, put } from "../backend-contract.ts";
-import { bytesAt } from "../damage.ts";
+import { readBytes } from "../damage.ts";
 import { lmdbRig } from "../rigs.ts";
 
 const test = suite("lmdb verification");
@@ -19,15 +19,15 @@ async function createIntactFile(): Promise<Buffer> {
   await put(store, { "key 007": "big ".repeat(1500), "key 200": "big ".repeat(3000) });
   for (const round of ["1", "2", "3"]) await put(store, { "key 100": round, "key 250": round.repeat(5000) });
   await store.close();
-  const bytes = bytesAt(rig.path("kron.snapshot"));
+  const bytes = readBytes(rig.path("kron.snapshot"));
   rig.dispose();
   return bytes;
 }
 
 const intact = await createIntactFile();
-const metaAt = intact.readUInt32LE(152) > intact.readUInt32LE(pageBytes + 152) ? 0 : pageBytes;
-const mainRoot = intact.readUInt32LE(metaAt + 136) * pageBytes;
-const freeRoot = intact.readUInt32LE(metaAt + 88) * pageBytes;
+const metaOffset = intact.readUInt32LE(152) > intact.readUInt32LE(pageBytes + 152) ? 0 : pageBytes;
+const mainRoot = intact.readUInt32LE(metaOffset + 136) * pageBytes;
+const freeRoot = intact.readUInt32LE(metaOffset + 88) * pageBytes;
 const nodeAt = (page: number, index: number): number => page + 24 + intact.readUInt16LE(page + 24 + 2 * index);
 const leaf = intact.readUInt32LE(nodeAt(mainRoot, 0)) * pageBytes;
 const bigNode = nodeAt(leaf, 7);
@@ -59,19 +59,19 @@ async function contentAfterWrites(rig: BackendRig): Promise<[string, string][]> 
 }
 
 const add =
-  (at: number, delta: number): Damage =>
+  (offset: number, delta: number): Damage =>
   (bytes) =>
-    bytes.writeUInt32LE(bytes.readUInt32LE(at) + delta, at);
+    bytes.writeUInt32LE(bytes.readUInt32LE(offset) + delta, offset);
 
 const fatal: Readonly<Record<string, Damage>> = {
   "a wrong magic number": add(24, 1),
   "another data version": add(28, 1),
   "a wrong page size": add(pageBytes + 48, 4096),
-  "unknown flags": add(metaAt + 100, 4),
-  "an absurd last page": (bytes) => bytes.writeUInt8(0x7f, metaAt + 150),
-  "a transaction number that would select the previous commit": add(metaAt + 152, -3),
-  "a root outside the file": add(metaAt + 136, 1_000_000),
-  "a wrong entry count": add(metaAt + 128, 1),
+  "unknown flags": add(metaOffset + 100, 4),
+  "an absurd last page": (bytes) => bytes.writeUInt8(0x7f, metaOffset + 150),
+  "a transaction number that would select the previous commit": add(metaOffset + 152, -3),
+  "a root outside the file": add(metaOffset + 136, 1_000_000),
+  "a wrong entry count": add(metaOffset + 128, 1),
   "a leaf marked as a branch": (bytes) => bytes.writeUInt16LE(1, leaf + 18),
   "a leaf without nodes": (bytes) => bytes.writeUInt16LE(0, leaf + 20),
   "a node that appears twice": (bytes) => bytes.copy(bytes, leaf + 24, leaf + 26, leaf + 28),

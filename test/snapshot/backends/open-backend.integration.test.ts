@@ -16,8 +16,8 @@ import { quarantine } from "../../../src/snapshot/backends/snapshot-files.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
-import { bytesOf, pairsOf, put, testBackendContract, turn } from "../backend-contract.ts";
-import { temporaryDirectory } from "../rigs.ts";
+import { bytesOf, nextTurn, pairsOf, put, testBackendContract } from "../backend-contract.ts";
+import { createTempDirectory } from "../rigs.ts";
 
 const test = suite("snapshot backend selection");
 const clock = systemClock();
@@ -43,7 +43,7 @@ function open(directory: string, options: Partial<OpenBackendOptions> = {}): Pro
 }
 
 async function inDirectory(body: (directory: string) => Promise<void>): Promise<void> {
-  const { directory, dispose } = temporaryDirectory();
+  const { directory, dispose } = createTempDirectory();
   try {
     await body(directory);
   } finally {
@@ -186,8 +186,13 @@ test("reports a damaged file's path, and opens once the file is set aside", () =
 
 test("removes leftovers from interrupted writes", () =>
   inDirectory(async (directory) => {
-    const left = ["kron.snapshot.next", "kron.snapshot.next-lock", "kron.snapshot.1.next", "kron.snapshot.pages.next"];
-    for (const name of [...left, "kron.snapshot.damaged-1"]) writeFileSync(join(directory, name), "x");
+    const leftovers = [
+      "kron.snapshot.next",
+      "kron.snapshot.next-lock",
+      "kron.snapshot.1.next",
+      "kron.snapshot.pages.next",
+    ];
+    for (const name of [...leftovers, "kron.snapshot.damaged-1"]) writeFileSync(join(directory, name), "x");
     await (await open(directory)).close();
     deepEqual(readdirSync(directory), ["kron.snapshot.damaged-1"]);
   }));
@@ -226,9 +231,11 @@ test("reports why the LMDB probe process failed", () =>
 
 test("without the lmdb package, a new directory gets a plain file, and an LMDB file is rejected but left alone", () =>
   inDirectory(async (directory) => {
-    const elsewhere = join(directory, "elsewhere");
-    cpSync(fileURLToPath(new URL("../../../src", import.meta.url)), join(elsewhere, "src"), { recursive: true });
-    writeFileSync(join(elsewhere, "package.json"), '{"type":"module"}');
+    const isolatedDirectory = join(directory, "elsewhere");
+    cpSync(fileURLToPath(new URL("../../../src", import.meta.url)), join(isolatedDirectory, "src"), {
+      recursive: true,
+    });
+    writeFileSync(join(isolatedDirectory, "package.json"), '{"type":"module"}');
     const script = `
       import { nodeDisk } from "./src/journal/fs/node-disk.js";
       import { openSnapshotBackend } from "./src/snapshot/backends/open-backend.js";
@@ -242,9 +249,9 @@ test("without the lmdb package, a new directory gets a plain file, and an LMDB f
       } catch (error) {
         process.stdout.write(error.code);
       }`;
-    writeFileSync(join(elsewhere, "main.js"), script);
+    writeFileSync(join(isolatedDirectory, "main.js"), script);
     const run = (): string =>
-      spawnSync(process.execPath, [join(elsewhere, "main.js"), directory], { encoding: "utf8" }).stdout;
+      spawnSync(process.execPath, [join(isolatedDirectory, "main.js"), directory], { encoding: "utf8" }).stdout;
     equal(run(), "file");
     const store = await open(directory);
     await put(store, { a: "1" });
@@ -262,7 +269,7 @@ test("close() aborts a migration in progress", () =>
     const second = await open(directory, { preference: "lmdb" });
     const writing = second.write(async (batch) => {
       void second.close();
-      await turn();
+      await nextTurn();
       batch.put(bytesOf("b"), bytesOf("2"));
     });
     await rejects(writing, hasCode("KRON_STOPPED"));
@@ -279,7 +286,7 @@ testBackendContract(contract, () => {
   const options = { disk, clock, preference: "file", recency: age } as const;
   return {
     open: () => openSnapshotBackend("/data", options),
-    openAt: (at) => openFileBackend(at, options),
+    openAt: (copyPath) => openFileBackend(copyPath, options),
     path: (name) => join("/data", name),
     readFile: () => disk.contents(path),
     writeFile: (bytes) => disk.put(path, bytes),

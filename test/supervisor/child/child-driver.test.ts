@@ -64,7 +64,7 @@ test("restarts a child that isn't ready in time", async () => {
 test("backs off on repeated failures, then gives up", async () => {
   const rig = new Rig({ maxRestarts: 3 });
   rig.driver.start();
-  const over = rig.driver.whenFinished();
+  const finished = rig.driver.whenFinished();
   for (const delayMs of [0, 1_000, 2_000]) {
     const count = rig.processes.length;
     rig.last.exit(crash);
@@ -74,7 +74,7 @@ test("backs off on repeated failures, then gives up", async () => {
     assert.is(rig.processes.length, count + 1);
   }
   rig.last.exit(crash);
-  await over;
+  await finished;
   assert.is(rig.driver.state, "failed");
   assert.is(rig.processes.length, 4);
 });
@@ -194,12 +194,12 @@ test("force() kills all processes, including replaced ones", async () => {
   const reloaded = rig.driver.reload();
   rig.last.listener.ready();
   await reloaded;
-  const over = rig.driver.whenFinished();
+  const finished = rig.driver.whenFinished();
   rig.driver.force();
   assert.equal([old.signals, rig.last.signals], [["kill"], ["kill"]]);
   old.exit();
   rig.last.exit();
-  await over;
+  await finished;
   await rig.clock.advance(60_000);
   assert.equal(old.signals, ["kill"], "no signal is sent after the exit");
 });
@@ -224,8 +224,8 @@ class FakeProcess implements ChildProcessHandle {
     this.listener = listener;
   }
 
-  signal(how: "term" | "kill"): void {
-    this.signals.push(how);
+  signal(signal: "term" | "kill"): void {
+    this.signals.push(signal);
   }
 
   exit(exit: ExitInfo = { code: 0, signal: undefined, isFailure: false }): void {

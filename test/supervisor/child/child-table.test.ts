@@ -176,13 +176,13 @@ test("restart delays grow exponentially, and reset after a stable run", () => {
     child = { ...step.child, state: { kind: "starting" } };
   }
   assert.equal(delays, [0, 1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 60_000, 60_000]);
-  const lived = (ms: number): number =>
+  const delayAfterUptime = (ms: number): number =>
     delayOf(
       stepChild({ ...child, state: { kind: "ready" }, readyAtMs: 100 }, { kind: "exited", exit: crash }, long, 100 + ms)
         .actions,
     );
-  assert.is(lived(9_999), 60_000);
-  assert.is(lived(10_000), 0);
+  assert.is(delayAfterUptime(9_999), 60_000);
+  assert.is(delayAfterUptime(10_000), 0);
 });
 
 test("gives up when a child exceeds the restart limit within the window", () => {

@@ -6,12 +6,12 @@ import { type AddressInfo, connect, createServer as createTcpServer, type Socket
 import { createHttpServer } from "../../../src/server/http/node-server.ts";
 import { listeningServers, openRequests, trackHttpActivity } from "../../../src/system/net/http-activity.ts";
 import { until } from "../../support/deadline.ts";
-import { codeOf, freshDirectory, make } from "../../support/runtimes.ts";
+import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("HTTP activity tracking");
 
-function requestText(headers = ""): string {
+function formatRequest(headers = ""): string {
   return `GET / HTTP/1.1\r\nHost: test\r\n${headers}\r\n`;
 }
 
@@ -30,7 +30,7 @@ async function withClient(server: Server, body: (client: Socket) => Promise<void
 }
 
 async function send(server: Server, client: Socket, headers?: string): Promise<ServerResponse> {
-  client.write(requestText(headers));
+  client.write(formatRequest(headers));
   return (await once(server, "request"))[1] as ServerResponse;
 }
 
@@ -51,7 +51,7 @@ test("a request counts as open until its response ends, even on a keep-alive con
 
 test("aborted requests are dropped, including pipelined ones", () =>
   withClient(createServer(), async (client) => {
-    client.write(requestText().repeat(3));
+    client.write(formatRequest().repeat(3));
     await until(() => openRequests().length === 3, "three requests");
     client.destroy();
     await until(() => openRequests().length === 0, "no requests");
@@ -69,7 +69,7 @@ test("upgrades and event streams don't count, but a download does", async () => 
       equal(openRequests().length, count);
       await once(response.end(), "close");
     }
-    client.write(requestText("Connection: Upgrade\r\nUpgrade: websocket\r\n"));
+    client.write(formatRequest("Connection: Upgrade\r\nUpgrade: websocket\r\n"));
     const [, socket] = await once(server, "upgrade");
     deepEqual(openRequests(), []);
     (socket as Socket).destroy();
@@ -88,11 +88,11 @@ test("a server that was already listening is found at its next request", async (
 });
 
 test("Kron's own servers and plain TCP servers aren't listed", async () => {
-  const own = createHttpServer(() => undefined, undefined);
-  await withClient(own, async (client) => {
+  const kronServer = createHttpServer(() => undefined, undefined);
+  await withClient(kronServer, async (client) => {
     const tcp = createTcpServer();
     await once(tcp.listen(0, "127.0.0.1"), "listening");
-    await send(own, client);
+    await send(kronServer, client);
     deepEqual([listeningServers(), openRequests().length], [[], 1]);
     tcp.close();
   });
@@ -101,11 +101,11 @@ test("Kron's own servers and plain TCP servers aren't listed", async () => {
 test("tracking lasts from the first start until the last shutdown, and a failed start doesn't extend it", async () => {
   const isTracking = (): boolean => hasSubscribers("http.server.request.start");
   const dataDir = freshDirectory();
-  const [first, second] = [make({ dataDir }), make()];
+  const [first, second] = [createKron({ dataDir }), createKron()];
   equal(isTracking(), false);
   await first.start();
   await second.start();
-  equal(await codeOf(() => make({ dataDir }).start()), "KRON_DIR_LOCKED");
+  equal(await codeOf(() => createKron({ dataDir }).start()), "KRON_DIR_LOCKED");
   await first.shutdown();
   equal(isTracking(), true);
   await second.shutdown();

@@ -4,25 +4,25 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("process name");
 
-function named(script: string, env: Record<string, string> = {}, host = "web-1", title = "node"): string {
-  const { name, host: shown } = processName(
+function nameOf(script: string, env: Record<string, string> = {}, host = "web-1", title = "node"): string {
+  const { name, host: shownHost } = processName(
     { env, argv: ["/usr/bin/node", script], argv0: "node", title, platform: "linux", pid: 7 },
     host,
   );
-  return `${name}@${shown}`;
+  return `${name}@${shownHost}`;
 }
 
 test("processName() uses the environment, process title, package name or script name", () => {
   const shop = { npm_package_name: "shop" };
   assert.equal(
     [
-      named("/srv/shop/worker.mjs"),
-      named("/srv/shop/worker.mjs", shop),
-      named("/app/index.js", shop),
-      named("/srv/shop/dist/main.js"),
-      named("/app/a.js", shop, "web-1", "mailer"),
-      named("/app/a.js", { pm_id: "0", name: "api" }),
-      named("/app/a.js", { KRON_PROCESS_NAME: "own", KRON_HOST_NAME: "rack-2" }, "web-1", "mailer"),
+      nameOf("/srv/shop/worker.mjs"),
+      nameOf("/srv/shop/worker.mjs", shop),
+      nameOf("/app/index.js", shop),
+      nameOf("/srv/shop/dist/main.js"),
+      nameOf("/app/a.js", shop, "web-1", "mailer"),
+      nameOf("/app/a.js", { pm_id: "0", name: "api" }),
+      nameOf("/app/a.js", { KRON_PROCESS_NAME: "own", KRON_HOST_NAME: "rack-2" }, "web-1", "mailer"),
     ],
     ["worker@web-1", "shop/worker@web-1", "shop@web-1", "shop@web-1", "mailer@web-1", "api@web-1", "own@rack-2"],
   );
@@ -31,7 +31,7 @@ test("processName() uses the environment, process title, package name or script 
 test("processName() replaces a container ID with the platform's app name", () => {
   const env = { FLY_APP_NAME: "shop" };
   assert.equal(
-    [named("a.js", env, "3f2a9c1b7d4e"), named("a.js", env), named("a.js", {}, "3f2a9c1b7d4e")],
+    [nameOf("a.js", env, "3f2a9c1b7d4e"), nameOf("a.js", env), nameOf("a.js", {}, "3f2a9c1b7d4e")],
     ["a@shop", "a@web-1", "a@3f2a9c1b7d4e"],
   );
 });

@@ -10,7 +10,7 @@ import { isAlive } from "../../support/processes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("reaper");
-const ownerPath = fileURLToPath(new URL("../../supervisor/reaper-owner.js", import.meta.url));
+const parentPath = fileURLToPath(new URL("../../supervisor/reaper-owner.js", import.meta.url));
 
 interface Parent {
   readonly process: ChildProcess;
@@ -29,11 +29,11 @@ const busy = "trap '' TERM; echo up; while :; do :; done";
 const started: number[] = [];
 
 function spawnParent(phase: string, text: string, graceMs = 300): Parent {
-  const owner = spawn(process.execPath, [ownerPath, phase, String(graceMs), text], {
+  const parent = spawn(process.execPath, [parentPath, phase, String(graceMs), text], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   let printed = "";
-  owner.stdout.on("data", (bytes: Buffer) => {
+  parent.stdout.on("data", (bytes: Buffer) => {
     printed += bytes.toString();
   });
   const lines = (): string[] => printed.split("\n");
@@ -44,15 +44,15 @@ function spawnParent(phase: string, text: string, graceMs = 300): Parent {
     return found;
   };
   return {
-    process: owner,
+    process: parent,
     pid,
     lines,
     waitForLine: async (line) => void (await until(() => lines().includes(line), `the parent prints ${line}`)),
   };
 }
 
-async function assertBothExit(owner: Parent): Promise<void> {
-  const [child, reaper] = [owner.pid("child"), owner.pid("reaper")];
+async function assertBothExit(parent: Parent): Promise<void> {
+  const [child, reaper] = [parent.pid("child"), parent.pid("reaper")];
   assert.ok(child > 1 && reaper > 1, "both were started");
   await until(() => !isAlive(child), "the child is gone");
   await until(() => !isAlive(reaper), "the reaper is gone");
@@ -64,111 +64,111 @@ test.after(() => {
 });
 
 test("a child exits when its parent is killed", async () => {
-  const owner = spawnParent("watched", plain);
-  await owner.waitForLine("up");
-  await owner.waitForLine("ready");
-  assert.ok(isAlive(owner.pid("child")));
-  owner.process.kill("SIGKILL");
-  await assertBothExit(owner);
+  const parent = spawnParent("watched", plain);
+  await parent.waitForLine("up");
+  await parent.waitForLine("ready");
+  assert.ok(isAlive(parent.pid("child")));
+  parent.process.kill("SIGKILL");
+  await assertBothExit(parent);
 });
 
 test("a child that ignores SIGTERM is killed after the grace period", async () => {
-  const owner = spawnParent("watched", stubborn);
-  await owner.waitForLine("up");
-  await owner.waitForLine("ready");
-  owner.process.kill("SIGKILL");
-  await assertBothExit(owner);
+  const parent = spawnParent("watched", stubborn);
+  await parent.waitForLine("up");
+  await parent.waitForLine("ready");
+  parent.process.kill("SIGKILL");
+  await assertBothExit(parent);
 });
 
 test("a CPU-bound child is killed after the grace period", async () => {
-  const owner = spawnParent("watched", busy);
-  await owner.waitForLine("up");
-  await owner.waitForLine("ready");
-  owner.process.kill("SIGKILL");
-  await assertBothExit(owner);
+  const parent = spawnParent("watched", busy);
+  await parent.waitForLine("up");
+  await parent.waitForLine("ready");
+  parent.process.kill("SIGKILL");
+  await assertBothExit(parent);
 });
 
 test("grandchildren in the process group are killed too", async () => {
-  const owner = spawnParent("watched", "sleep 300 & echo grandchild $!; echo up; wait");
-  await owner.waitForLine("up");
-  await owner.waitForLine("ready");
+  const parent = spawnParent("watched", "sleep 300 & echo grandchild $!; echo up; wait");
+  await parent.waitForLine("up");
+  await parent.waitForLine("ready");
   const grandchild = Number(
-    owner
+    parent
       .lines()
       .find((line) => line.startsWith("grandchild"))
       ?.split(" ")[1],
   );
   assert.ok(isAlive(grandchild));
-  owner.process.kill("SIGKILL");
-  await assertBothExit(owner);
+  parent.process.kill("SIGKILL");
+  await assertBothExit(parent);
   await until(() => !isAlive(grandchild), "the grandchild is gone");
 });
 
 test("a child is reaped if its parent dies before the reaper has read the child's PID", async () => {
-  const owner = spawnParent("early", plain);
-  await new Promise((resolve) => owner.process.once("close", resolve));
-  await assertBothExit(owner);
+  const parent = spawnParent("early", plain);
+  await new Promise((resolve) => parent.process.once("close", resolve));
+  await assertBothExit(parent);
 });
 
 if (process.platform === "linux") {
   test("a child is reaped if its parent dies between spawning and registering it", async () => {
-    const owner = spawnParent("expected", plain);
-    await new Promise((resolve) => owner.process.once("close", resolve));
-    await assertBothExit(owner);
+    const parent = spawnParent("expected", plain);
+    await new Promise((resolve) => parent.process.once("close", resolve));
+    await assertBothExit(parent);
   });
 } else {
   test.skip("a child is reaped if its parent dies between spawning and registering it", "requires /proc");
 }
 
 test("a child is reaped when its parent exits without cleaning up", async () => {
-  const owner = spawnParent("exit", stubborn);
-  await new Promise((resolve) => owner.process.once("close", resolve));
-  await assertBothExit(owner);
+  const parent = spawnParent("exit", stubborn);
+  await new Promise((resolve) => parent.process.once("close", resolve));
+  await assertBothExit(parent);
 });
 
 test("a released child is left alone", async () => {
-  const owner = spawnParent("released", plain);
-  await owner.waitForLine("up");
-  await owner.waitForLine("ready");
-  owner.process.kill("SIGKILL");
-  const [child, reaper] = [owner.pid("child"), owner.pid("reaper")];
+  const parent = spawnParent("released", plain);
+  await parent.waitForLine("up");
+  await parent.waitForLine("ready");
+  parent.process.kill("SIGKILL");
+  const [child, reaper] = [parent.pid("child"), parent.pid("reaper")];
   await until(() => !isAlive(reaper), "the reaper is gone");
   assert.ok(isAlive(child));
   process.kill(child, "SIGKILL");
 });
 
 test("close() stops all watched processes and the reaper", async () => {
-  const owner = spawnParent("closed", plain);
-  await owner.waitForLine("ready");
-  await assertBothExit(owner);
-  owner.process.kill("SIGKILL");
+  const parent = spawnParent("closed", plain);
+  await parent.waitForLine("ready");
+  await assertBothExit(parent);
+  parent.process.kill("SIGKILL");
 });
 
 test("a killed reaper is restarted with the current list of children", async () => {
-  const owner = spawnParent("watched", plain);
-  await owner.waitForLine("up");
-  await owner.waitForLine("ready");
-  const first = owner.pid("reaper");
+  const parent = spawnParent("watched", plain);
+  await parent.waitForLine("up");
+  await parent.waitForLine("ready");
+  const first = parent.pid("reaper");
   process.kill(first, "SIGKILL");
-  await until(() => owner.pid("reaper") !== first, "a new reaper has started");
-  assert.is(owner.lines().filter((line) => line.startsWith("warned")).length, 1);
-  owner.process.kill("SIGKILL");
-  await assertBothExit(owner);
+  await until(() => parent.pid("reaper") !== first, "a new reaper has started");
+  assert.is(parent.lines().filter((line) => line.startsWith("warned")).length, 1);
+  parent.process.kill("SIGKILL");
+  await assertBothExit(parent);
 });
 
 test("the reaper ignores SIGTERM, SIGINT and SIGHUP", async () => {
-  const owner = spawnParent("watched", plain);
-  await owner.waitForLine("up");
-  await owner.waitForLine("ready");
-  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.kill(owner.pid("reaper"), signal);
-  owner.process.kill("SIGKILL");
-  await assertBothExit(owner);
+  const parent = spawnParent("watched", plain);
+  await parent.waitForLine("up");
+  await parent.waitForLine("ready");
+  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.kill(parent.pid("reaper"), signal);
+  parent.process.kill("SIGKILL");
+  await assertBothExit(parent);
 });
 
 test("does nothing and warns once on a platform without process groups", () => {
   const warnings: string[] = [];
-  const silent = (): void => undefined;
-  const logger = { debug: silent, info: silent, error: silent, warn: (_: object, text: string) => warnings.push(text) };
+  const noop = (): void => undefined;
+  const logger = { debug: noop, info: noop, error: noop, warn: (_: object, text: string) => warnings.push(text) };
   const reaper = new Reaper({ clock: systemClock(), random: systemRandom(), logger }, "win32");
   reaper.watch(4_711)();
   reaper.expect().drop();

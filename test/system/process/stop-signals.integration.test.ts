@@ -12,7 +12,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("stop signals");
 
 /** Runs `script` in a child process that has a `kron` instance in scope. */
-function processWith(dataDir: string, script: string): LiveProcess {
+function spawnScript(dataDir: string, script: string): LiveProcess {
   const start = `import { Kron } from ${JSON.stringify(libraryPath)}; const kron = new Kron({ dataDir: ${JSON.stringify(dataDir)} });`;
   return new LiveProcess(spawn(process.execPath, ["--input-type=module", "-e", start + script], { stdio: "pipe" }));
 }
@@ -26,33 +26,33 @@ function app(dataDir = scratchDirectory(), attach = false): LiveProcess {
       console.log("done");
     });
     await kron.start({ signals: true, attach: ${attach} });`;
-  return processWith(dataDir, script);
+  return spawnScript(dataDir, script);
 }
 
 test("start({ signals: true }) drains runs on Ctrl-C, then exits", async () => {
   const running = app();
   await running.line(/begun/);
-  const ended = once(running.child, "close");
+  const closed = once(running.child, "close");
   running.child.kill("SIGINT");
   await running.waitForStderr(/Waiting for 1 run to finish/);
   running.child.stdin?.write("end");
-  equal(await ended, [0, null]);
+  equal(await closed, [0, null]);
   equal(running.lines, ["begun", "done"]);
 });
 
 test("a second signal exits immediately", async () => {
   const running = app();
   await running.line(/begun/);
-  const ended = once(running.child, "close");
+  const closed = once(running.child, "close");
   running.child.kill("SIGTERM");
   await running.waitForStderr(/Waiting for 1 run/);
   running.child.kill("SIGTERM");
-  equal(await ended, [143, null]);
+  equal(await closed, [143, null]);
 });
 
 test("an app's own signal listener is called once and decides when to exit", async () => {
   for (const method of ["on", "once"]) {
-    const running = processWith(
+    const running = spawnScript(
       scratchDirectory(),
       `setInterval(() => undefined, 1000);
       process.${method}("SIGTERM", async () => {
@@ -75,7 +75,7 @@ test("an app's own signal listener is called once and decides when to exit", asy
 });
 
 test("under Next.js, runs finish before the framework's own listener exits the process", async () => {
-  const running = processWith(
+  const running = spawnScript(
     scratchDirectory(),
     `const cleanup = (signal) => { "start-server process cleanup"; console.log("Next.js got", signal, kron.state); process.exit(143); };
     process.on("SIGINT", cleanup).on("SIGTERM", cleanup).on("SIGTERM", () => console.log("app"));
@@ -99,7 +99,7 @@ test("under Next.js, runs finish before the framework's own listener exits the p
 });
 
 test("under Next.js, a failed start hands the signals back to the framework", async () => {
-  const running = processWith(
+  const running = spawnScript(
     join(scratchDirectory(), ".next/standalone/.kron"),
     `const cleanup = () => { "start-server process cleanup"; process.exit(7); };
     process.on("SIGTERM", cleanup);
@@ -112,7 +112,7 @@ test("under Next.js, a failed start hands the signals back to the framework", as
 });
 
 test("after a signal, requests can enqueue jobs until the app closes its web server", async () => {
-  const running = processWith(
+  const running = spawnScript(
     scratchDirectory(),
     `const { createServer } = await import("node:http");
     const server = createServer(async (request, response) => {
@@ -134,7 +134,7 @@ test("after a signal, requests can enqueue jobs until the app closes its web ser
 });
 
 test("runs still drain when a listener re-raises the signal, as NestJS does", async () => {
-  const running = processWith(
+  const running = spawnScript(
     scratchDirectory(),
     `const close = async () => {
       console.log("closed");
@@ -161,7 +161,7 @@ test("runs still drain when a listener re-raises the signal, as NestJS does", as
 });
 
 test("a second signal exits immediately even if a listener was removed after the first", async () => {
-  const running = processWith(
+  const running = spawnScript(
     scratchDirectory(),
     `const close = async () => {
       await new Promise((resolve) => process.stdin.once("data", resolve));
@@ -186,7 +186,7 @@ test("a second signal exits immediately even if a listener was removed after the
 });
 
 test("exits when a listener re-raises the signal just as the shutdown completes", async () => {
-  const running = processWith(
+  const running = spawnScript(
     scratchDirectory(),
     `const close = () => undefined;
     process.on("SIGTERM", close);
@@ -206,7 +206,7 @@ test("exits when a listener re-raises the signal just as the shutdown completes"
 });
 
 test("signal-exit's passive listener doesn't keep the process alive", async () => {
-  const running = processWith(
+  const running = spawnScript(
     scratchDirectory(),
     `const { onExit } = await import("signal-exit");
     onExit((code) => console.log("exit", code));
@@ -222,16 +222,16 @@ test("signal-exit's passive listener doesn't keep the process alive", async () =
 
 test("an attached process drains its runs even after losing the leader", async () => {
   const dataDir = scratchDirectory();
-  const holder = processWith(dataDir, `await kron.start(); console.log("holds");`);
-  await holder.line(/holds/);
+  const leader = spawnScript(dataDir, `await kron.start(); console.log("holds");`);
+  await leader.line(/holds/);
   const attached = app(dataDir, true);
   await attached.line(/begun/);
-  holder.child.kill("SIGKILL");
+  leader.child.kill("SIGKILL");
   await attached.waitForStderr(/The leader has exited/);
-  const ended = once(attached.child, "close");
+  const closed = once(attached.child, "close");
   attached.child.kill("SIGTERM");
   attached.child.stdin?.write("end");
-  equal(await ended, [0, null]);
+  equal(await closed, [0, null]);
   equal(attached.lines, ["begun", "done"]);
 });
 
@@ -279,9 +279,9 @@ test("a signal during a blocked startup exits cleanly", async () => {
   const child = spawn(process.execPath, ["--input-type=module", "-e", script], { stdio: "pipe" });
   const app = new LiveProcess(child);
   await once(server, "connection");
-  const ended = once(child, "close");
+  const closed = once(child, "close");
   child.kill("SIGTERM");
-  equal(await ended, [0, null]);
+  equal(await closed, [0, null]);
   equal(app.stderr, "");
 
   const token = join(scratchDirectory(), "token");
