@@ -12,8 +12,11 @@ const test = suite("supervisor under systemd");
 const skipReason = receiverSkipReason();
 
 const title = "notifies systemd on ready, reload and stop, and hides the notify socket from the app";
-if (skipReason !== undefined) test.skip(title, skipReason);
-else {
+const earlyReloadTitle = "a reload that fails before the app was ever ready doesn't report readiness";
+if (skipReason !== undefined) {
+  test.skip(title, skipReason);
+  test.skip(earlyReloadTitle, skipReason);
+} else {
   test(title, async () => {
     const directory = scratchDirectory();
     const address = join(directory, "notify");
@@ -32,6 +35,21 @@ else {
     await receiver.waitFor(/^STOPPING=1/);
     assert.is((await supervised.exited).code, 0);
     await receiver.close();
+  });
+
+  test(earlyReloadTitle, async () => {
+    const directory = scratchDirectory();
+    const address = join(directory, "notify");
+    const receiver = await NotifyReceiver.listen(address);
+    const options = ["--wait-ready", "--ready-timeout", "1h", "--max-restarts", "1"];
+    const supervised = Supervised.start("never", options, { directory, environment: { NOTIFY_SOCKET: address } });
+    await supervised.line(/app \d+ generation/);
+    supervised.setGeneration("crash");
+    supervised.signal("SIGHUP");
+    await receiver.waitFor(/^STOPPING=1/);
+    assert.is((await supervised.exited).code, 1);
+    await receiver.close();
+    assert.not.match(receiver.messages.join("\n"), /READY=1/);
   });
 }
 

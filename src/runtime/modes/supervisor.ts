@@ -219,7 +219,8 @@ export class Supervisor {
    * `AppInstances` for `mayRestart`.
    */
   async reload(mayRestart = false): Promise<void> {
-    const { onPhase } = this.#deps;
+    // Until the app has been ready once, the service is still starting, and `#report` announces its readiness.
+    const onPhase = this.#wasReady ? this.#deps.onPhase : undefined;
     onPhase?.("reloading");
     try {
       await this.#instances.reload(mayRestart);
