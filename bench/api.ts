@@ -114,7 +114,7 @@ printTable(
       `${quantile(late, 0.5)} ms`,
       `${quantile(late, 0.99)} ms`,
       `${formatNumber(idleBytes)} bytes`,
-      `${formatNumber(100 * idleCpu, 1)} % of a core`,
+      `${formatNumber(100 * idleCpu, 1)}% of a core`,
     ],
   ],
 );

@@ -121,18 +121,18 @@ async function rates(timers: number): Promise<void> {
   const row = (name: string, digits: number, of: (rate: Rate) => number): string[] => {
     const [offs, ons] = [median(off.map(of)), median(on.map(of))];
     const percentages = on.map((each, i) => (100 * of(each)) / of(off[i] as Rate));
-    const range = `${formatNumber(Math.min(...percentages))} to ${formatNumber(Math.max(...percentages))} %`;
+    const range = `${formatNumber(Math.min(...percentages))} to ${formatNumber(Math.max(...percentages))}%`;
     return [
       name,
       formatNumber(offs, digits),
       formatNumber(ons, digits),
-      `${formatNumber((100 * ons) / offs)} %`,
-      `${formatNumber(median(percentages))} %`,
+      `${formatNumber((100 * ons) / offs)}%`,
+      `${formatNumber(median(percentages))}%`,
       range,
     ];
   };
   printTable(
-    `Checkpoint overhead with ${formatNumber(timers)} timers (goal: 90 % of the throughput without checkpoints)`,
+    `Checkpoint overhead with ${formatNumber(timers)} timers (goal: 90% of the throughput without checkpoints)`,
     ["", "off", "on", "on ÷ off", "median of pairs", "range of pairs"],
     [row("runs/s", 0, ({ perSecond }) => perSecond), row("CPU µs/run", 2, ({ cpuUsPerRun }) => cpuUsPerRun)],
   );

@@ -56,7 +56,7 @@ async function measureIdle(nodes: Nodes, forMs: number): Promise<string[]> {
   return inOrder.map((node, at) => {
     const [from, to] = [before[at], usage(node)];
     const [cpuMs, sleeps] = [to.cpuMs - (from?.cpuMs ?? 0), to.sleeps - (from?.sleeps ?? 0)];
-    return `${formatNumber((cpuMs * 100) / forMs, 2)} %, ${formatNumber((sleeps * 1_000) / forMs)}/s`;
+    return `${formatNumber((cpuMs * 100) / forMs, 2)}%, ${formatNumber((sleeps * 1_000) / forMs)}/s`;
   });
 }
 

@@ -86,7 +86,7 @@ async function main(): Promise<void> {
     ["CPU", "wake-ups"],
     [
       [
-        `${formatNumber(median(busy.map((result) => result.cpuPercent)), 3)} %`,
+        `${formatNumber(median(busy.map((result) => result.cpuPercent)), 3)}%`,
         formatNumber(median(busy.map((result) => result.wakeUps))),
       ],
     ],

@@ -61,11 +61,11 @@ async function echo(directory: string): Promise<void> {
 }
 
 async function child(role: "serve" | "echo", directory: string): Promise<ChildProcess> {
-  const started = spawn(process.execPath, [fileURLToPath(import.meta.url), role, directory], {
+  const childProcess = spawn(process.execPath, [fileURLToPath(import.meta.url), role, directory], {
     stdio: ["ignore", "pipe", "inherit"],
   });
-  await once(started.stdout as NonNullable<typeof started.stdout>, "data");
-  return started;
+  await once(childProcess.stdout as NonNullable<typeof childProcess.stdout>, "data");
+  return childProcess;
 }
 
 /** Returns requests per second, with `inFlight` callers each making calls back to back. */
@@ -126,24 +126,24 @@ function echoed(socket: Socket, frame: Uint8Array, count: number, durationMs: nu
   const startMs = performance.now();
   let bytes = 0;
   let echoedFrames = 0;
-  let due = 0;
+  let unsentFrames = 0;
   return new Promise((resolve) => {
     const send = (): void => {
-      if (due > 0) socket.write(many.subarray(0, due * frame.length));
-      due = 0;
+      if (unsentFrames > 0) socket.write(many.subarray(0, unsentFrames * frame.length));
+      unsentFrames = 0;
     };
-    const received = (chunk: Buffer): void => {
+    const onData = (chunk: Buffer): void => {
       bytes += chunk.length;
       const completeFrames = Math.floor(bytes / frame.length);
-      if (due === 0) setImmediate(send);
-      due += completeFrames - echoedFrames;
+      if (unsentFrames === 0) setImmediate(send);
+      unsentFrames += completeFrames - echoedFrames;
       echoedFrames = completeFrames;
       if (performance.now() - startMs < durationMs) return;
-      due = 0;
-      socket.off("data", received);
+      unsentFrames = 0;
+      socket.off("data", onData);
       resolve((echoedFrames * 1_000) / (performance.now() - startMs));
     };
-    socket.on("data", received);
+    socket.on("data", onData);
     socket.write(many);
   });
 }
@@ -151,13 +151,13 @@ function echoed(socket: Socket, frame: Uint8Array, count: number, durationMs: nu
 function echoOnce(socket: Socket, frame: Uint8Array): Promise<void> {
   return new Promise((resolve) => {
     let bytes = 0;
-    const received = (chunk: Buffer): void => {
+    const onData = (chunk: Buffer): void => {
       bytes += chunk.length;
       if (bytes < frame.length) return;
-      socket.off("data", received);
+      socket.off("data", onData);
       resolve();
     };
-    socket.on("data", received);
+    socket.on("data", onData);
     socket.write(frame);
   });
 }
@@ -191,7 +191,7 @@ async function measure(directory: string, durationMs: number): Promise<void> {
   const row = (name: string, values: readonly number[]): string[] => [
     name,
     formatNumber(median(values)),
-    `${formatNumber((100 * median(values)) / baseline)} %`,
+    `${formatNumber((100 * median(values)) / baseline)}%`,
   ];
   printTable(
     `Throughput with ${inFlight} in flight, ${frame.length} bytes per frame`,
@@ -203,14 +203,14 @@ async function measure(directory: string, durationMs: number): Promise<void> {
       row("link messages", rates.link),
     ],
   );
-  const wait = (name: string, values: readonly number[]): string[] => [
+  const latencyRow = (name: string, values: readonly number[]): string[] => [
     name,
-    ...[0.5, 0.99].map((share) => formatNumber(quantile(values, share))),
+    ...[0.5, 0.99].map((fraction) => formatNumber(quantile(values, fraction))),
   ];
   printTable(
     "Latency of sequential calls, µs",
     ["operation", "p50", "p99"],
-    [wait("echo", latencies.echo), wait("call", latencies.calls)],
+    [latencyRow("echo", latencies.echo), latencyRow("call", latencies.calls)],
   );
   await client.close();
 }
@@ -225,7 +225,7 @@ if ((first === "serve" || first === "echo") && second !== undefined) {
   try {
     await measure(directory, Number(first ?? 1) * 1_000);
   } finally {
-    for (const started of children) started.kill();
+    for (const childProcess of children) childProcess.kill();
     rmSync(directory, { recursive: true, force: true });
   }
 }

@@ -211,7 +211,7 @@ for (const [name, perEntry] of [
       journals.push(await runJournal(callers, perEntry));
     }
     const journal = median(journals);
-    const formatPercent = (of: number[]): string => `${((100 * journal) / median(of)).toFixed(0).padStart(7)} %`;
+    const formatPercent = (of: number[]): string => `${((100 * journal) / median(of)).toFixed(0).padStart(7)}%`;
     const columns = `${perSecond(median(disks))} ${perSecond(median(baselines))} ${perSecond(journal)}`;
     console.log(
       `${name.padEnd(9)}${String(callers).padStart(8)} ${columns} ${formatPercent(disks)} ${formatPercent(baselines)}`,

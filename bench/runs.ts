@@ -113,7 +113,7 @@ for (const inFlight of [1, 64, 4_096]) {
     formatNumber(rate),
     formatNumber(median(results.map((result) => result.diskRunsPerSecond))),
     formatNumber(baseline),
-    `${formatNumber((100 * rate) / baseline)} %`,
+    `${formatNumber((100 * rate) / baseline)}%`,
     formatNumber(median(results.map((result) => result.bytesPerRun))),
     inFlight === 1
       ? `${formatNumber(cycle)} µs (${formatNumber(cycle / baselineUs, 1)} × ${formatNumber(baselineUs)} µs)`

@@ -194,7 +194,7 @@ function main(rounds: number): void {
     for (const percent of dirtyPercents) {
       stalls.push([
         formatNumber(count),
-        percent === 0 ? "no checkpoint" : `${percent} %`,
+        percent === 0 ? "no checkpoint" : `${percent}%`,
         formatNumber(medianOf(stallRuns, `stall${percent}`), 1),
         percent === 0 ? "" : formatNumber(medianOf(stallRuns, `ms${percent}`)),
       ]);

@@ -154,7 +154,7 @@ async function steady(directory: string, seconds: number): Promise<void> {
     terminal.press(key);
     await wait(1_000);
     const [cpu, runs] = await cpuPercent(terminal, busy, seconds);
-    rows.push([`CPU, ${name}`, `${formatNumber(cpu, 1)} %`, `${formatNumber(runs)} runs/s`]);
+    rows.push([`CPU, ${name}`, `${formatNumber(cpu, 1)}%`, `${formatNumber(runs)} runs/s`]);
   }
   terminal.close();
   await busy.end();

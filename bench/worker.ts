@@ -185,7 +185,7 @@ async function measure(directory: string, durationMs: number, rounds: number): P
         formatNumber(concurrency),
         formatNumber(measured),
         formatNumber(baseline),
-        `${formatNumber((100 * measured) / baseline)} %`,
+        `${formatNumber((100 * measured) / baseline)}%`,
       ]);
     }
     printTable("Worker throughput, durable runs", ["concurrency", "runs/s", "echo", "vs. echo"], rows);
@@ -201,7 +201,7 @@ async function measureWaiting(directory: string): Promise<void> {
     const latencies = [0.5, 0.99].map((share) => formatNumber(quantile(values, share), 1));
     const { kibEach, cpuShare } = await waiting(server);
     printTable("Start latency with an idle worker, ms", ["p50", "p99"], [latencies]);
-    const costs = [formatNumber(kibEach), `${formatNumber(100 * cpuShare, 1)} %`];
+    const costs = [formatNumber(kibEach), `${formatNumber(100 * cpuShare, 1)}%`];
     printTable(
       `${formatNumber(waitingWorkers)} idle workers`,
       ["server memory per worker, KiB", "server CPU"],

@@ -146,7 +146,7 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
   const clock = (atMs: number): string => times.clock(atMs, spanMs < 5 * minuteMs);
   const label = `${pluralize(attempts.length, "attempt")}: ${formatList(attempts.map(({ fromMs }) => clock(fromMs)))}`;
   const lastLeft = leftOf(attempts.length - 1);
-  let freeFrom = 0;
+  let nextLabelX = 0;
   return (
     <div ref={element}>
       <svg class="chart" width={width} height={62} role="img" aria-label={label}>
@@ -155,8 +155,8 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
             const next = attempts[index + 1];
             const left = leftOf(index);
             const right = left + baseWidth + pixels(toMs - fromMs);
-            const hasLabel = next === undefined || (left >= freeFrom && left + 70 < Math.min(lastLeft, width - 64));
-            if (hasLabel) freeFrom = left + 70;
+            const hasLabel = next === undefined || (left >= nextLabelX && left + 70 < Math.min(lastLeft, width - 64));
+            if (hasLabel) nextLabelX = left + 70;
             const at = left + 64 > width ? ({ x: width, "text-anchor": "end" } as const) : { x: left };
             const waitLabel = `waited ${formatDurationLabel((next?.fromMs ?? 0) - toMs)}`;
             const waitWidth = next === undefined ? 0 : leftOf(index + 1) - right;

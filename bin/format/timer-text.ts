@@ -139,7 +139,7 @@ export function eventJson({ type, event, index }: PrintableEvent): object {
   return { version: jsonVersion, ...(index !== undefined && { index }), type, ...eventFields(event) };
 }
 
-/** For example: `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms: Error: boom`. */
+/** For example: `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms Error: boom`. */
 export function formatEventLine({ type, event }: PrintableEvent, zone: DisplayZone, output: Output): string {
   const fields = eventFields(event);
   const { atMs, timerId } = fields;

@@ -59,17 +59,17 @@ function Search({
   // A retried job has several runs.
   const jobIds = new Set(items.flatMap(({ task, timerId }) => (task === undefined ? [] : timerId)));
   const noun = jobIds.size === items.length ? "job" : "run";
-  const amount =
+  const countLabel =
     items.length === 0
       ? `No ${isLaterPage ? "more " : ""}runs`
       : pluralize(items.length, `${isLaterPage ? "more " : ""}${noun}`);
-  const s = items.length === 1 ? "s" : "";
+  const isSingular = items.length === 1;
   const isPlain = texts.length > 0 && Object.keys(filter).length === 1;
   const name = isPlain
-    ? `${amount} mention${s} ${formatList(texts.map(bidiIsolate))}`
+    ? `${countLabel} ${isSingular ? "mentions" : "mention"} ${formatList(texts.map(bidiIsolate))}`
     : words === ""
       ? "Recent runs"
-      : `${amount} ${s ? "matches" : "match"}`;
+      : `${countLabel} ${isSingular ? "matches" : "match"}`;
   const count = (isCounted: (item: SearchItem) => boolean): number => items.filter(isCounted).length;
   const failedCount = count(({ outcome }) => outcome === "DEAD");
   const waitingCount = count(({ state }) => state === "waiting" || state === "retrying");

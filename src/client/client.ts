@@ -370,7 +370,7 @@ export class Client implements Disposable {
    * a `LOST` event.
    */
   async *events(filter: EventsFilter = {}): AsyncGenerator<ServerEvent, void, void> {
-    validateOptions(filter, "the filter of events()", "", eventsFilterNames);
+    validateOptions(filter, "the events() filter", "", eventsFilterNames);
     const { types, timerId, signal = new AbortController().signal } = filter;
     const input = { type: types?.join(","), timerId };
     const feedOptions = { random: this.#random, deadlineMs: this.#deadlineMs, signal };

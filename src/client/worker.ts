@@ -171,7 +171,7 @@ export class Worker implements AsyncDisposable {
    * if none arrives. Rejects if the server rejects the worker or is unreachable.
    */
   async runOnce(options: { readonly wait?: DurationInput | undefined } = {}): Promise<boolean> {
-    const { wait = 20_000 } = validateOptions(options, "the options of runOnce()", "", new Set(["wait"]));
+    const { wait = 20_000 } = validateOptions(options, "the runOnce() options", "", new Set(["wait"]));
     const waitMs = parseDuration(wait, "wait", { maxMs: maxWaitMs });
     const worker = await this.#open();
     await this.#register(worker);
@@ -185,7 +185,7 @@ export class Worker implements AsyncDisposable {
    * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs, which the server will retry.
    */
   async shutdown(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
-    const { drain } = validateOptions(options, "the options of shutdown()", "", new Set(["drain"]));
+    const { drain } = validateOptions(options, "the shutdown() options", "", new Set(["drain"]));
     const drainMs = parseDrain(drain, "drain");
     this.#stopping ??= this.#stop(drainMs);
     await this.#stopping;

@@ -1,4 +1,4 @@
-/** Determines whether two processes share a PID namespace or a loopback interface. */
+/** Identifiers that two processes can compare to find out whether they share a PID namespace or a loopback interface. */
 
 import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";

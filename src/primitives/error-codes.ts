@@ -264,7 +264,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: A cluster's leader lost its majority after receiving the change. A `Client`, an attached app, or an instance with a `store`
    *   also reports this if it gets no response, even after retrying.
-   * - **What to do**: Check the state, or retry. Every change except `trigger()` is safe to retry.
+   * - **What to do**: Check the state, or retry. Every change except `trigger()` and `retry()` is safe to retry.
    */
   KRON_OUTCOME_UNKNOWN: "the change was sent but not confirmed, so it may or may not have taken effect",
   /**
@@ -416,8 +416,8 @@ export const ERROR_CODES = {
    */
   KRON_UNAUTHORIZED: "the token is missing or wrong",
   /**
-   * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect. Every call from an
-   *   attached app also fails this way while it's disconnected. With `store`, the message includes the leader's address. See
+   * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect. An attached app's
+   *   calls also fail this way once it has been disconnected for 10 seconds. With `store`, the message includes the leader's address. See
    *   [networking](docs/operations/postgres.md#networking).
    * - **What to do**: Start your app, `kron supervise`, `kron runtime start`, or the server. Check `--data-dir` and `KRON_HOME`. Lost
    *   connections are restored automatically.

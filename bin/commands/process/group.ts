@@ -146,7 +146,7 @@ function addSuperviseCommands(program: KronCommand): void {
     )
     .option("--concurrency <count>", "Maximum concurrent runs (default: 64)")
     .optionWithSuggestions(
-      "--durability <how>",
+      "--durability <mode>",
       "When to sync to disk: always, group:<duration>, or everysec (default: always)",
       durabilityChoices,
     )
@@ -246,7 +246,7 @@ export function addConfigOptions(command: KronCommand): KronCommand {
     .optionWithSuggestions("--log-level <level>", "Minimum log level (env: KRON_LOG_LEVEL)", logLevels)
     .option("--concurrency <count>", "Maximum concurrent runs (env: KRON_CONCURRENCY)")
     .optionWithSuggestions(
-      "--durability <how>",
+      "--durability <mode>",
       "When to sync to disk: always, group:<duration>, or everysec (env: KRON_DURABILITY)",
       durabilityChoices,
     )

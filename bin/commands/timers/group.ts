@@ -238,7 +238,7 @@ function addPauseCommands(program: KronCommand): void {
     .note(
       "You can still enqueue jobs, but nothing new starts. When the pause ends, each timer's misfire policy decides what happens to the runs that came due.",
     )
-    .example('kron pause --all --for 2h --reason "move"', "Pause for two hours")
+    .example('kron pause --all --for 2h --reason "database migration"', "Pause for two hours")
     .example("kron pause --all --for 2h --dry-run", "Preview how many runs would be delayed or missed")
     .handler(loadPauseAll, "pauseAll");
   add("resume")

@@ -285,13 +285,13 @@ export function reportHistory({ damaged, missingRows }: HistoryInspection, repor
     const where = `Cannot read ${pluralize(damaged.length, "block")} of history (first: series "${first.series}", row ${first.firstN})`;
     report.problem(
       "history-damaged",
-      `${where}; ${pluralize(missingRows, "row")} missing. No timers are lost. Check the disk, then ${remedy}`,
+      `${where}; ${pluralize(missingRows, "row")} missing. No timers were lost. Check the disk, then ${remedy}`,
     );
   } else if (missingRows > 0) {
     const summary = `${pluralize(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
     report.problem(
       "history-missing",
-      `${summary}: files were truncated or deleted. No timers are lost. To fix this, ${remedy} and writes off the rest`,
+      `${summary}: files were truncated or deleted. No timers were lost. To fix this, ${remedy} and writes off the rest`,
     );
   }
 }

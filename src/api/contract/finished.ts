@@ -48,7 +48,7 @@ export function validateRunId(id: unknown): string {
 
 /** Validates the options of `finished()`. Throws `KRON_OPTION_INVALID`. */
 export function parseFinishedOptions(options: unknown): FinishedOptions {
-  const { runId, signal } = validateOptions(options, "the options of finished()", "", optionNames);
+  const { runId, signal } = validateOptions(options, "the finished() options", "", optionNames);
   if (signal !== undefined && !(signal instanceof AbortSignal)) {
     const hint = "Write { signal: AbortSignal.timeout(5_000) }";
     throw optionError("signal", `Expected signal to be an AbortSignal, got ${describe(signal)}`, hint);

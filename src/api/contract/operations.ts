@@ -492,7 +492,7 @@ export const operations = {
         "Each job has a `task`, and optionally a `payload`, an `id` and the options of `enqueue()`",
         maxJobsPerEnqueue,
       ),
-      tenant,
+      tenant: optional(string("The tenant that the jobs belong to. Defaults to none")),
       traceparent,
     }),
     output: typed<readonly ScheduleResult[]>(

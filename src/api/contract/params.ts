@@ -42,7 +42,7 @@ export function parseInput<Name extends MethodName>(name: Name, params: unknown)
 /** Builds the input for a single-timer change from `Kron` or `Client` method arguments. Throws `KRON_OPTION_INVALID`. */
 export function parseTimerChange(name: TimerChange, id: string, options: object): InputOf<TimerChange> {
   const propertyNames = optionsOf(name).map(([property]) => property);
-  validateOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(propertyNames));
+  validateOptions(options, `the ${name.slice("timer.".length)}() options`, "", new Set(propertyNames));
   return parseInput(name, { ...options, id });
 }
 
@@ -133,7 +133,7 @@ const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "c
 /** Builds the `selection.change` input from the arguments of `changeSelection()`. Throws `KRON_OPTION_INVALID`. */
 export function parseSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {
   const { state, ...rest } = validateOptions(selection, "the selection", "", selectionNames);
-  const validOptions = validateOptions(options, "the options of changeSelection()", "", selectionOptionNames);
+  const validOptions = validateOptions(options, "the changeSelection() options", "", selectionOptionNames);
   // Treating null as an omitted filter would silently widen the selection.
   const [name] = Object.entries({ ...rest, state }).find(([, value]) => value === null) ?? [];
   if (name !== undefined) throw optionError(name, `Expected ${name} to have a value, got null`);
@@ -157,7 +157,7 @@ export interface HistoryQuery {
   /** From 1 to 100,000; default 100. */
   readonly limit?: number | undefined;
   /**
-   * Only runs that finished at or after this time: an instant, a day in UTC, `"today"`, `"yesterday"`, or an age such
+   * Only runs that finished at or after this time: an instant, a UTC date, `"today"`, `"yesterday"`, or an age such
    * as `"24h"`.
    */
   readonly since?: InstantInput | undefined;
@@ -186,7 +186,7 @@ export interface PauseAllOptions {
 /** Builds the input for `all.pause` or `all.resume` from the method's options. Throws `KRON_OPTION_INVALID`. */
 export function parsePauseOptions(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
   const propertyNames = Object.keys(operations[name].input.json.properties).filter((property) => property !== "tenant");
-  validateOptions(options, `the options of ${name.slice("all.".length)}All()`, "", new Set(propertyNames));
+  validateOptions(options, `the ${name.slice("all.".length)}All() options`, "", new Set(propertyNames));
   const { for: length, until } = options;
   return parseInput(name, {
     ...options,
@@ -201,8 +201,8 @@ export type TimerChanges<Payload = unknown> = {
 };
 
 const filters = {
-  "timer.list": { label: "the filter of list()", names: ["prefix", "state", "task", "tags"] },
-  "run.list": { label: "the filter of runs()", names: ["timerId", "state"] },
+  "timer.list": { label: "the list() filter", names: ["prefix", "state", "task", "tags"] },
+  "run.list": { label: "the runs() filter", names: ["timerId", "state"] },
 };
 
 /**

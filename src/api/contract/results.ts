@@ -28,7 +28,7 @@ export interface PauseResult {
   readonly changed: boolean;
   /** The pause that covers these timers after the call, if any. */
   readonly pause?: Pause | undefined;
-  /** When the pause ends: now for `all.resume`, or an hour from now for an indefinite pause. */
+  /** When the pause ends: now for `resumeAll`, or an hour from now for an indefinite pause. */
   readonly asOfMs: number;
   /** Timers and jobs covered by the pause. */
   readonly timerCount: number;

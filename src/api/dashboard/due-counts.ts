@@ -82,7 +82,7 @@ export class DueCounts {
   readonly #firstMs: number;
   readonly #untilMs: number;
   readonly #sums: Float64Array;
-  /** Runs per bucket that start at each index and continue through all later buckets. */
+  /** A difference array: each element adds that many runs to its own bucket and to every later one. */
   readonly #rates: Float64Array;
   readonly #crons = new Map<number, CronGroup>();
 

@@ -92,7 +92,7 @@ export interface PageOptions<Item, Sent> {
   readonly serialize: (item: Item) => Sent;
 }
 
-/** Yields a list's pages, always at least one. Throws the list's errors, or the reason of `signal`. */
+/** Yields a list's pages, always at least one. Throws the list's errors, or `signal.reason`. */
 export async function* paginate<Name extends ListName, Sent>(
   context: QueryContext,
   name: Name,
@@ -372,7 +372,7 @@ export function delayedBy({ data, scheduler, clock }: Engine, timerIndex: number
   return isDue ? "all slots are busy" : undefined;
 }
 
-/** Visits every timer in time slices. Resolves to the milliseconds spent, excluding yields. Rejects with the reason of `signal`. */
+/** Visits every timer in time slices. Resolves to the milliseconds spent, excluding yields. Rejects with `signal.reason`. */
 export async function scanTimers(
   { engine, realClock }: Pick<ServedRuntime, "engine" | "realClock">,
   visit: (timerIndex: number) => void,

@@ -36,7 +36,7 @@ const budgetMs = 1_000;
 const maxPageBytes = 256 * 1024;
 const timersPerCheck = 16;
 
-/** Returns one page of results. Rejects with `KRON_OPTION_INVALID`, a history read error, or the reason of `signal`. */
+/** Returns one page of results. Rejects with `KRON_OPTION_INVALID`, a history read error, or `signal.reason`. */
 export async function search(
   context: QueryContext,
   { tenant, limit = 100, cursor, ...query }: InputOf<"search">,

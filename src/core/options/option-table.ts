@@ -27,13 +27,17 @@ export const scheduleOptions = {
   cron: { type: string("expression", 1_000), help: "run on a cron schedule" },
   every: {
     type: duration,
-    help: "run at this interval, measured from the end of each run (or from its due time, unless overlap is delay)",
+    help: "run at this interval, measured from the end of each run if overlap is delay, or else from its due time",
   },
   after: { type: duration, help: "run once, after this delay" },
   at: { type: string("instant", 100), help: "run once, at this time (RFC 3339, with an offset)" },
   // The command line uses its global --tz.
   timezone: { type: string("zone", 100), help: "the time zone (default: UTC)", requires: "cron", flag: false },
-  dst: { type: oneOf("policy", dstPolicies), help: "how to handle clock changes (default: vixie)", requires: "cron" },
+  dst: {
+    type: oneOf("policy", dstPolicies),
+    help: "how to handle daylight saving time (default: vixie)",
+    requires: "cron",
+  },
   dayMatch: {
     type: oneOf("rule", dayMatches),
     help: "whether either day field (or) or both day fields (and) must match (default: or)",

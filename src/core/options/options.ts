@@ -106,7 +106,7 @@ export interface HistoryOptions {
   readonly age?: DurationInput | undefined;
   /**
    * The disk space limit, at least 4 KiB. Defaults to 256 MiB, and can't be set per timer. Above it, Kron prunes the oldest runs, starting
-   * with busy timers and leaving dead runs for last.
+   * with high-frequency timers and leaving dead runs for last.
    */
   readonly size?: SizeInput | undefined;
 }

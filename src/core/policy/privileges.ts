@@ -18,15 +18,15 @@ export const applicationTargets: readonly string[] = ["task", "callback"];
 export function checkMayDefine({ target, heartbeat }: TimerDefinition, allowed: AllowedTargets): void {
   // The runtime sends a heartbeat from its own network, just like an `http` target.
   if (heartbeat !== undefined) requireTarget("http", allowed, "define a timer with a heartbeat");
-  requireTarget(target.kind, allowed, `define a timer with a ${target.kind} target`);
+  requireTarget(target.kind, allowed, `define ${target.kind} targets`);
 }
 
 /** Throws `KRON_FORBIDDEN` unless the caller may run this timer with its own payload, which can decide what a command does. */
 export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allowed: AllowedTargets): void {
-  if (!applicationTargets.includes(kind)) requireTarget(kind, allowed, `pass a payload to a ${kind} target`);
+  if (!applicationTargets.includes(kind)) requireTarget(kind, allowed, `pass a payload to ${kind} targets`);
 }
 
-/** Whether changing a timer's target gives its payloads to a kind of target that their senders may not be allowed to use. */
+/** Whether a target change could escalate privileges, by passing existing payloads to a target that their senders can't use. */
 export function isPrivilegeChange(from: string, to: string): boolean {
   // Only the application defines callbacks, so nobody else can set up a change from one.
   return from !== to && from !== "callback" && !applicationTargets.includes(to);

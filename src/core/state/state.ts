@@ -20,11 +20,11 @@ import { WorkerTable } from "./worker-table.ts";
 export interface StateLimits {
   /** How many finished timers the engine keeps in the state. Dead, cancelled, and other timers each get this many. */
   readonly maxRetired: number;
-  /** The most timers of any status. The default and maximum is 2^24. */
+  /** The maximum number of timers, including finished ones. The default and maximum is 2^24. */
   readonly maxTimers?: number;
 }
 
-/** Keeps 10,000 retired timers of each kind. */
+/** Keeps 10,000 finished timers of each kind. */
 export const defaultStateLimits: StateLimits = { maxRetired: 10_000 };
 
 /** The replicated state, as of `appliedIndex`. */

@@ -26,7 +26,7 @@ writeUtf8(tenantSeparator, separatorBytes, 0);
 
 /** A timer table's limits. Tests use smaller ones. */
 export interface TimerTableLimits {
-  /** The most timers of any status. At most 2^24. */
+  /** The maximum number of timers, including finished ones. At most 2^24. */
   readonly maxTimers?: number;
   /** How many times an index is reused before it's abandoned. At most 2^29 - 1. */
   readonly maxGeneration?: number;

@@ -1,5 +1,5 @@
 /**
- * Keeps a copy of the data, such as a backup restored on staging, from contacting the original's webhooks and heartbeats.
+ * Prevents a copy of the data, such as a backup restored on staging, from calling the original's webhooks and heartbeat URLs.
  *
  * The copy's first leader removes what it inherited, with ordinary records. Whatever the application or its configuration declares on
  * the copy then counts as new, so production gets its hooks back when it starts from a backup.
@@ -16,10 +16,10 @@ import type { Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
-/** Knows whether the data is still where its hooks were declared. */
+/** Detects whether the data has been copied since its hooks were declared. */
 export interface DataOrigin {
   isCopy(): boolean;
-  /** Makes this the original. Cheap to call again. */
+  /** Marks this copy as the original. Cheap to call again. */
   claim(): void;
 }
 

@@ -2,9 +2,10 @@
  * The runtime for an engine in another process: a supervisor, a server, the holder of the data directory, or a store's leader. Calls go
  * over a connection, and handlers run here.
  *
- * If the connection is lost, a supervised process exits. Any other process reconnects and registers its handlers again. Calls wait for
- * that, since a deploy may be replacing the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With `promote`,
- * this process becomes the leader once the log is free. Attempts keep running throughout (see `app-attempts.ts`).
+ * If the connection is lost, this process reconnects and registers its handlers again. Calls wait for that, since a deploy may be replacing
+ * the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With `promote`, this process becomes the leader once
+ * the log is free. Attempts keep running throughout (see `app-attempts.ts`). A supervised process is the exception: it aborts its attempts,
+ * and exits unless it reconnects within `orphanTimeoutMs`.
  */
 
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";

@@ -201,7 +201,7 @@ export class EngineHost {
       await journal.close();
       throw error;
     }
-    // A heartbeat that's declared again must not be compared with the one that's being removed.
+    // Wait until the inherited heartbeats are removed (see `inherited-hooks.ts`), or redeclaring one would look like a no-op.
     if (origin?.isCopy() === true) await engine.logWriter.caughtUp();
     removeSpooledResults(directory, engine.data);
     snapshots.pruneHistory();
@@ -555,9 +555,9 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "snapshot-quarantined": "Set aside a damaged snapshot. Nothing was lost",
   "history-damaged":
     "Some history is damaged and won't be shown. No timers were lost. Run `kron doctor` and check the disk",
-  "history-lost": "Some history was lost because it couldn't be written for too long. No timers were lost",
+  "history-lost": "Some history was lost because writes kept failing. No timers were lost",
   "history-missing":
-    "Some history is missing because it was truncated or deleted. No timers are lost. Run `kron doctor`",
+    "Some history is missing because it was truncated or deleted. No timers were lost. Run `kron doctor`",
   "dead-runs-pruned":
     "Dead runs have filled history.size, so the oldest are being pruned. Fix the failures or raise the limit",
   "history-not-dropped": "Cannot prune old history. Kron will retry",

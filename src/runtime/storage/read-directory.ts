@@ -29,7 +29,7 @@ import {
 export interface DirectoryReadResult {
   /** The snapshot's state, with the later journal entries applied. */
   readonly state: State;
-  /** The snapshot that the replay started from. The caller must close its store. */
+  /** The snapshot that the replay started from. The caller must close its backend. */
   readonly snapshot: LoadedSnapshot;
   /** The part of the journal after the snapshot. */
   readonly reading: JournalReadResult;
@@ -53,8 +53,8 @@ export interface ReadDirectoryOptions {
 const maxTries = 20;
 
 /**
- * Reads `directory`. Rejects like `readSnapshot`, with `KRON_DATA_VERSION`, or with a disk error. If the journal is damaged, `verdict` says
- * so, and the state includes everything before the damage.
+ * Reads `directory`. Rejects like `readSnapshot`, with `KRON_DATA_VERSION`, or with a disk error. If the journal is damaged, that's
+ * reported in `reading.verdict`, and the state includes everything before the damage.
  */
 export async function readDirectory(
   directory: string,

@@ -57,7 +57,7 @@ export class HttpConnections {
 
   /**
    * Sends a request, and resolves once the response headers arrive. Both this and reading the response reject with an `ExchangeError` or
-   * with the reason of `signal`. Aborting `connecting` only has an effect until a connection is established.
+   * with `signal.reason`. Aborting `connecting` only has an effect until a connection is established.
    */
   send(message: HttpMessage, signal: AbortSignal, connecting?: AbortSignal): Promise<IncomingMessage> {
     const { isSecure, body, timeout = 0, ...rest } = message;

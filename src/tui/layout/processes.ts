@@ -102,7 +102,7 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
   if (cluster === null) return [row(), row(["  Not part of a cluster.", "dim"])];
   const { nodeId, leaderId, term, commitIndex, appliedIndex, nodes } = cluster;
   const leader: Span = leaderId === null ? ["no leader", "bad"] : [`led by node ${leaderId}`, "good"];
-  const hint = "  Only the leader has the missing values. Connect to it to see them.";
+  const hint = "  Connect to the leader to see every node's health and replication lag.";
   return [
     heading("Cluster", columns, `${formatCount(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
     row(

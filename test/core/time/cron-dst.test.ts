@@ -100,7 +100,7 @@ test("handles Lord Howe's 30-minute transitions", () => {
   assert.deepEqual(dueTimes("45 * * * *", zone, "2026-04-04T14:00Z", "2026-04-04T16:00Z"), ["04T14:45", "04T15:15"]);
 });
 
-test("when Apia skips December 30, 2011, fixed-time schedules run once and wildcard schedules keep their pace", () => {
+test("when Apia skips December 30, 2011, fixed-time schedules run once and wildcard schedules keep their interval", () => {
   const days = ["2011-12-29T22:00Z", "2011-12-31T22:00Z"] as const;
   assert.deepEqual(dueTimes("0 12 * * *", "Pacific/Apia", ...days), ["29T22:00", "30T10:00", "30T22:00"]);
   assert.deepEqual(dueTimes("0 12 30 12 *", "Pacific/Apia", ...days), ["30T10:00"]);

@@ -59,7 +59,7 @@ test("daily, weekly, and monthly schedules advance without gaps in every zone, 2
   }
 });
 
-test("wildcard schedules keep their pace through every transition in every zone, 2015 to 2037", () => {
+test("wildcard schedules keep their interval through every transition in every zone, 2015 to 2037", () => {
   let changes = 0;
   for (const name of Intl.supportedValuesOf("timeZone")) {
     const zone = zones.get(name);

@@ -20,7 +20,7 @@ function createShop(options?: RigOptions) {
   return { rig, executed, enqueue };
 }
 
-test("a batch creates no job if a concurrent call takes one of its IDs", async () => {
+test("a batch creates no jobs if a concurrent call takes one of its IDs", async () => {
   const { rig, executed, enqueue } = createShop();
   const results = await rig.settle(Promise.all([enqueue("refund", "b"), enqueue("charge", "a", "b", "c")]));
   assert.equal(results, [["created"], "KRON_ID_TAKEN"]);
@@ -40,7 +40,7 @@ test("overlapping batches of the same task create each job once", async () => {
   assert.equal(executed, ["charge a", "charge b", "charge c"]);
 });
 
-test("a batch creates no job if only some of them fit, and a cancelled ID needs no extra room", async () => {
+test("a batch creates no jobs if only some of them fit, and a cancelled ID needs no extra room", async () => {
   const { rig, executed, enqueue } = createShop({ limits: { maxTimers: 2 } });
   assert.is(await rig.settle(enqueue("charge", "a", "b", "c")), "KRON_TIMERS_FULL");
   assert.equal(executed, []);
