@@ -271,8 +271,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Defines a task: a named handler that runs every job and timer with `task: name`, including those created by an earlier process.
    * Handlers aren't stored, so define your tasks every time your app starts.
    *
-   * Pass a Standard Schema as `payload` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, and `grace` become
-   * the defaults for the task's jobs and timers, including existing ones. See [Background jobs](docs/guide/background-jobs.md).
+   * Pass a Standard Schema as `payload` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, `grace`, `expect`,
+   * and `onDead` become the defaults for the task's jobs and timers, including existing ones. See [Background
+   * jobs](docs/guide/background-jobs.md).
    *
    * @example
    * ```ts
@@ -316,7 +317,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is durable, not when it
-   * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing.
+   * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled or has been pruned from
+   * the history.
    *
    * Pass an array to enqueue up to 1,000 jobs atomically. Kron creates either all of them or none.
    *
@@ -451,7 +453,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * callback, and it keeps its due time unless you change the schedule. Updating a finished timer rejects with `KRON_TIMER_STATE`, unless
    * you give it a new schedule.
    *
-   * @throws The same errors as `schedule` and `cancel`.
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, and the same errors as `schedule`.
    * @example
    * ```ts
    * await kron.update("daily-report", { cron: "0 9 * * *", timeout: null });
@@ -477,7 +479,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /**
    * Permanently cancels a timer or job, along with its pending runs. A running attempt is allowed to finish unless `abort` is true.
    *
-   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
+   * @throws `KRON_TIMER_NOT_FOUND`
    * @example
    * ```ts
    * await kron.cancel("remind:bob", { abort: true });
@@ -561,9 +563,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Waits for a run to finish in any process, and resolves immediately if it already has. It doesn't reject when the run fails, so check
-   * `outcome`. `id` is a run ID or a timer ID. A timer ID refers to the run that's due or running, or else the most recent one.
+   * `outcome`. `id` is a run ID or a timer ID. With a timer ID, it waits until the timer has no unfinished runs (and a one-time timer is no
+   * longer scheduled), then returns the most recent result.
    *
-   * @throws `KRON_RUN_NOT_FOUND` if the run has been pruned from the history, or the signal's reason if `signal` is aborted.
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_RUN_NOT_FOUND` if the history has no such run (it may have been pruned), or the signal's reason
+   * if `signal` is aborted.
    * @example
    * ```ts
    * const { outcome, result, error } = await kron.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
@@ -669,7 +673,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return row?.timer;
   }
 
-  /** Lists timers and jobs, sorted by ID. Excludes tenants' timers: use `tenant(name).list()` for those. */
+  /**
+   * Lists timers and jobs, sorted by ID. Excludes tenants' timers: use `tenant(name).list()` for those. Without a filter, it also leaves
+   * out older finished jobs, unless they're dead.
+   */
   async list(filter: TimersFilter = {}): Promise<TimerView[]> {
     return this.#listFor(null, filter);
   }

@@ -75,7 +75,7 @@ export interface EngineOptions
   readonly keepAlive: boolean;
   /** This process's name for the log (see `formatProcess`). Omitted by default. */
   readonly process?: string;
-  /** Probes disconnected apps' processes. By default, their condition is unknown. */
+  /** Probes the processes of attached apps. By default, their condition is unknown. */
   readonly processProbe?: ProcessProbe;
   /** Adopts running handler attempts when another engine becomes leader (see `RuntimeStarted`). If omitted, they're aborted. */
   readonly adoptAttempts?: ((attempts: readonly Attempt[]) => void) | undefined;
@@ -665,7 +665,10 @@ export class Engine implements LogWriterListener {
     onIdle();
   }
 
-  /** Whether nothing is executing here, about to start, or waiting to be committed. The last only counts while the log accepts entries. */
+  /**
+   * Whether nothing is executing here, about to start, or waiting to be committed. While retiring or following, or once the log has failed
+   * or closed, only executing attempts count.
+   */
   #isIdle(): boolean {
     const { dispatcher } = this;
     const isWriting = this.logWriter.failure === undefined && this.#state !== "following";

@@ -1,6 +1,6 @@
 /**
- * The only writer to the log. Records proposed in the same event loop iteration are batched into one entry. Once the entry commits, it's
- * applied to the state and the callers get their outcomes, so nothing is acknowledged before it's durable.
+ * The only writer to the log. Proposed records are batched into one entry, which is flushed in a microtask or when it's full. Once the
+ * entry commits, it's applied to the state and the callers get their outcomes, so nothing is acknowledged before it's durable.
  *
  * An invalid record must not take the rest of its entry with it. When an entry can't be written, it's split into groups (the records of one
  * `together` call, or a single record), and only the invalid group is rejected.

@@ -2,7 +2,7 @@
  * Assigns paths to run logs and enforces their retention limits.
  *
  * The directories of timers that have run are swept incrementally, about `filesPerStep` files at a time, so the scheduler is never blocked.
- * The first sweep covers every directory. As a result, limits can be exceeded for a few seconds.
+ * As a result, limits can be exceeded for a few seconds. The first sweep covers every directory.
  */
 
 import { readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs";

@@ -128,8 +128,8 @@ export class RunCommands {
   }
 
   /**
-   * Returns a plan equivalent to `retry`. The history is read up front so that the plan itself is fast. Both steps can throw `retry`'s
-   * errors.
+   * Returns a plan that works like `retry`, except that it advances all of the timer's retrying runs. The history is read up front so that
+   * the plan itself is fast. Both steps can throw `retry`'s errors.
    */
   async planRetry(timerId: string, timerIndex: number, by?: string): Promise<ChangePlan> {
     const { runs } = this.#engine.data;

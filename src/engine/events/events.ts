@@ -35,8 +35,8 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `ending`.
  * - `RUN_LOST`: The attempt's process or thread exited, or the runtime was killed. Has `durationMs` and `error`.
  * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
- * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Has `retryAtMs`.
- * - `RUN_DEAD`: Follows a failure if no attempts are left. The run is finished. Has `error`.
+ * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
+ * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`.
  * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason` and
  *   `ending`.
  */
@@ -184,7 +184,7 @@ export interface KronEvents {
   writable: [isWritable: boolean];
   /** Kron hit a fatal error and no longer accepts changes. If there's no listener, the error is logged rather than thrown. */
   error: [error: KronError];
-  /** Something nonessential failed, such as the CLI socket. Kron keeps running. */
+  /** Something needs attention, such as a missing handler or a failed CLI socket. Kron keeps running. */
   warning: [error: KronError];
   /** A client requested a shutdown, which is now starting. Use this to close your app's own resources. */
   shutdown: [event: ShutdownEvent];

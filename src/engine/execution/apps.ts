@@ -13,8 +13,8 @@
  *
  * An app enforces timeouts and grace periods itself, and holds on to each result until it hears that the result is committed
  * (`app-protocol.ts`). Every message renews its lease. Leases are counted in once-a-second checks, so time that the engine spends suspended
- * or blocked doesn't count. An unresponsive app gets no new runs, and keeps its attempts past the lease only while it's known to be
- * CPU-bound.
+ * or blocked doesn't count. An unresponsive app gets no new runs, and keeps its attempts past the lease only if the OS shows that its
+ * process is CPU-bound or blocked, rather than suspended.
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
@@ -58,7 +58,7 @@ const freeBatchSize = 100;
 /** What the OS reports about an app's process. `unknown` means that it's on another machine or in another container. */
 export type ProcessCondition = "gone" | "stopped" | "cpu-bound" | "sleeping" | "unknown";
 
-/** How an engine finds out about disconnected apps. */
+/** How an engine finds out about apps that are disconnected or unresponsive. */
 export interface ProcessProbe {
   /** Real time, even if the engine has a virtual clock. */
   readonly realClock: Clock;

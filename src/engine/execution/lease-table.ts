@@ -145,7 +145,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     lease.stopByMs = Math.min(lease.stopByMs, this.#deps.clock.monotonicMs() + withinMs);
   }
 
-  /** Proposes the attempt's result. Does nothing if the lease is already finishing, and neither do `revoke` and `release`. */
+  /** Proposes the attempt's result. Like `revoke` and `release`, it does nothing if the lease is already finishing. */
   complete(lease: Lease<Holder, Reason>, report: ResultReport): void {
     if (!this.#markFinishing(lease)) return;
     const { results, logWriter, lostKind } = this.#deps;

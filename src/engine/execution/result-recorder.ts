@@ -129,7 +129,7 @@ export class ResultRecorder {
     return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending];
   }
 
-  /** Returns the backoff after a failure, or undefined if there are no attempts left. */
+  /** Returns the backoff after a failure, or undefined if there are no attempts left or the error isn't retriable. */
   #backoffMs(run: Run, error: LoggedError): number | undefined {
     const { retry } = this.#state.definitionOf(run.timerIndex);
     if (run.attempt >= lastAttemptOf(run, retry) || isNonRetriable(error)) return undefined;
