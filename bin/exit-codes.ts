@@ -17,15 +17,15 @@ export const ExitCode = {
   NOT_FOUND: 3,
   /** The runtime is unreachable, or the connection was lost. */
   UNREACHABLE: 4,
-  /** Another process has locked the directory. Nothing was changed. */
+  /** Another process has locked the directory or store. Nothing was changed. */
   LOCKED: 5,
-  /** `doctor`, `journal verify` or `audit` found problems. For other commands, acknowledged data can't be read. */
+  /** `doctor`, `journal verify`, `store check` or `audit` found problems. For other commands, acknowledged data can't be read. */
   PROBLEMS: 6,
   /** A shutdown interrupted attempts that outlasted the drain timeout. They run again after the next start. */
   INCOMPLETE: 7,
-  /** A second SIGINT stopped `runtime start` or `supervise` immediately. */
+  /** A second SIGINT forced a runtime, supervisor, server or worker to exit. */
   FORCED_BY_SIGINT: 130,
-  /** A second SIGTERM stopped `runtime start` or `supervise` immediately. */
+  /** A second SIGTERM forced a runtime, supervisor, server or worker to exit. */
   FORCED_BY_SIGTERM: 143,
 } as const;
 

@@ -21,7 +21,10 @@ import type { WritableState } from "./offline-client.ts";
 export interface Storage {
   /** Connects to the runtime. The connection outlives `close`. Rejects with `KRON_UNREACHABLE` if no runtime responds. */
   dial(): Promise<DialedRuntime>;
-  /** Like `dial`, but resolves to undefined if no runtime is running. Rejects only if one is running but can't be used. */
+  /**
+   * Like `dial`, but resolves to undefined if no runtime is running or, for a data directory, if it doesn't respond. Rejects only if a
+   * runtime is running but can't be used.
+   */
   findRuntime(): Promise<DialedRuntime | undefined>;
   /** Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result before closing the storage. */
   read(): Promise<Offline>;
@@ -35,7 +38,10 @@ export interface Storage {
   examine(): Promise<DoctorResult>;
   /** Verifies the checksums of the log and the snapshots. */
   verify(): Promise<VerifiedJournal>;
-  /** Visits the log entries starting at index `from`. Resolves to the journal's read result, unless the scan stopped early. */
+  /**
+   * Visits the log entries starting at index `from`. Resolves to the journal's read result, or to undefined for PostgreSQL or if the scan
+   * stopped early.
+   */
   scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined>;
   /** Writes a backup file. `withUncommitted` only matters for a cluster node. */
   backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup>;

@@ -111,7 +111,7 @@ export class AppInstances {
     await Promise.all(this.#drivers.map((driver) => driver.stop()));
   }
 
-  /** Kills every process and its children. */
+  /** Kills every instance's processes. Use `AppProcesses.force` to kill their descendants too. */
   force(): void {
     this.#isStopping = true;
     for (const driver of this.#drivers) driver.force();

@@ -237,7 +237,10 @@ export class AppProcess implements ChildProcessHandle {
     return this.#drained;
   }
 
-  /** Asks the main process to exit, or kills it. Its descendants get their own timeout afterward. */
+  /**
+   * Asks the main process to exit, or kills it. Its descendants get their own timeout afterward, except that a kill includes them if the
+   * app is a command or the platform has no process groups.
+   */
   signal(how: "term" | "kill"): void {
     const mains = this.#mains();
     if (how === "term") {

@@ -271,7 +271,7 @@ type RuntimeProbe =
     }
   | { readonly isReachable: false; readonly why: string };
 
-/** Queries the runtime's status. Resolves to undefined if there is no socket, or only a stale one left by a killed process. */
+/** Queries the runtime's status. Resolves to undefined with `--offline`, or if no runtime is running, even if one left a socket behind. */
 async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | undefined> {
   const { isOffline, dataDir, store } = context;
   if (isOffline || (store === undefined && !hasEndpoint(dataDir))) return undefined;

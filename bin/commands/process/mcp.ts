@@ -50,7 +50,7 @@ interface ExposedTool {
   readonly fixed: RawOptions;
 }
 
-/** These are either endless streams or formatted for the dashboards and Prometheus. */
+/** These are endless streams, or are only meant for the dashboards, the CLI and Prometheus. */
 const excludedOperations: readonly string[] = [
   "events",
   "stats",

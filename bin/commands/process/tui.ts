@@ -18,8 +18,8 @@ const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const niceness = 10;
 
 /**
- * Runs the dashboard until the user quits, showing stored data while no runtime is running. Exits with 4 if there is no stored data either.
- * The `cluster` view needs a runtime (exit code 4) that is part of a cluster (exit code 1).
+ * Runs the dashboard until the user quits, showing stored data while no runtime is running. Exits with 4 if the data directory doesn't
+ * exist. The `cluster` view needs a runtime (exit code 4) that is part of a cluster (exit code 1).
  */
 export async function tui(context: CommandContext, view: ViewName | undefined): Promise<ExitCodeValue> {
   const { stdin, stdout, env } = process;

@@ -153,7 +153,11 @@ function addBulkCommand(timer: KronCommand, action: (typeof selectionActions)[nu
     .option("--prefix <text>", "Filter by ID prefix")
     .repeatableOption("--tag <tag>", "Filter by tag (repeatable)")
     .option("--task <name>", "Filter by task")
-    .choices("--state <states>", "Filter by state (comma-separated; default: unfinished states)", timerStates)
+    .choices(
+      "--state <states>",
+      "Filter by state (comma-separated; default: unfinished states, plus dead for retry)",
+      timerStates,
+    )
     .option("--error <text>", "Filter by text in the last error")
     .option("-n, --limit <count>", "Change at most this many timers, in ID order")
     .option("--cursor <cursor>", "Continue a previous command that reached its --limit")

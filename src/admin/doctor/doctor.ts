@@ -52,7 +52,7 @@ import { type DirectoryOptions, retryOnConcurrentWrite } from "../offline.ts";
 import { checkDirectory, checkHasJournal, findRuntime, type RuntimePresence } from "../presence.ts";
 import { formatSkipped, formatVerdict, isStale, predictStartup, type StartupPrediction } from "./next-start.ts";
 
-/** How many pending occurrences to list. The rest are only counted. */
+/** How many unfinished runs to list, and how many due timers. The rest are only counted. */
 export const maxPendingListed = 100;
 
 /** Everything that `kron doctor` found. */

@@ -23,7 +23,7 @@ import { stepChild } from "./child-table.ts";
 /** A spawned process. */
 export interface ChildProcessHandle {
   readonly pid: number | undefined;
-  /** Asks the process to exit, or kills it and its children. Does nothing once it has exited. */
+  /** Asks the process to exit, or kills it. Safe to call after it has exited. */
   signal(how: "term" | "kill"): void;
 }
 
@@ -81,7 +81,7 @@ export class ChildDriver {
     return this.#current;
   }
 
-  /** The number of restarts within the policy's window. */
+  /** The number of restarts in the policy's window, as of the latest restart. */
   get restartCount(): number {
     return this.#child.restartsAtMs.length;
   }
@@ -103,7 +103,7 @@ export class ChildDriver {
     return this.whenFinished();
   }
 
-  /** Kills the process and its children. */
+  /** Kills the process, along with any replaced ones that haven't exited. */
   force(): void {
     this.#step({ kind: "forceRequested" });
   }

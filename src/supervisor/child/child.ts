@@ -89,7 +89,7 @@ export type ReloadFailure =
 /** Actions for the driver to execute. */
 export type ChildAction =
   | { readonly do: "spawn"; readonly role: "current" | "next" }
-  /** Asks the current process to exit, or kills it and its children. */
+  /** Asks the current process to exit, or kills it. */
   | { readonly do: "signal"; readonly how: "term" | "kill" }
   /** Lets the current process finish its work for up to the stop timeout, then asks it to exit. */
   | { readonly do: "finish" }
@@ -107,7 +107,7 @@ export type ChildAction =
 /** An immutable snapshot of a child. */
 export interface Child {
   readonly state: ChildState;
-  /** The monotonic times of the restarts within the policy's window. */
+  /** The monotonic times of recent restarts. Those older than the policy's window are dropped at the next restart. */
   readonly restartsAtMs: readonly number[];
   /** Consecutive failures with no stable period in between. */
   readonly failures: number;
@@ -133,7 +133,7 @@ export interface ChildPolicy {
   readonly restart: "always" | "on-failure" | "never";
   /** How long a process gets to become ready. */
   readonly readyTimeoutMs: number;
-  /** Whether to stop a process that isn't ready by then. Otherwise it's assumed to be ready. */
+  /** Whether to stop a process that isn't ready by then. Otherwise it's assumed to be ready, except during a reload, which fails. */
   readonly waitReady: boolean;
   readonly stopTimeoutMs: number;
   /**
