@@ -1,4 +1,4 @@
-/** `npm run bench`: runs the benchmarks one after another. Takes about 40 minutes. */
+/** `npm run bench`: runs the benchmarks listed here, one after another. Takes about 40 minutes. */
 
 import { spawnSync } from "node:child_process";
 import { arch, cpus, release, totalmem } from "node:os";

@@ -9,8 +9,8 @@
  *   node dist/bench/journal.js [directory]        default: .bench in the working directory
  *
  * Callers run in a closed loop, each proposing again as soon as its entry commits. "single" uses one entry per record. "batched" groups up
- * to 64 records per entry, like the engine, which batches each event loop iteration. Rounds are interleaved, and results are medians. The
- * last measurement is replay speed.
+ * to 64 records per entry. (The engine batches each event loop iteration, up to 4,096 records per entry.) Rounds are interleaved, and
+ * results are medians. The last measurement is replay speed.
  */
 
 import { randomFillSync } from "node:crypto";

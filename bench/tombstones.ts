@@ -41,7 +41,7 @@ console.log(`${count} tombstones, node ${process.version}`);
 const before = await usedBytes();
 const [status, lastOutcome] = [Status.COMPLETED, outcomeCode("SUCCEEDED")];
 const batch: NamedTombstone[] = [];
-// The engine evicts timers in batches of 1,000.
+// The engine typically evicts about 1,000 timers per batch.
 printEach("add", (n) => {
   batch.push({ id: idOf(n), lastRow: n, status, lastOutcome, rowCount: 1, taskHash: 0 });
   if (n % 1_000 === 0 || n === count) ids.add(batch.splice(0), "secret");

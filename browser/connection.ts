@@ -179,7 +179,7 @@ export function callApi<Name extends CallableName>(name: Name, input: InputOf<Na
     post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callTimeoutMs))
       .then((response) => response.json())
       .catch((error: unknown) => {
-        // The host app checks the session only when the stream opens, so a stream can outlive its login. Reopen it to find out.
+        // The host app loads the session only when the stream opens, so a stream can outlive its login. Reopen it to find out.
         if (toApiError(error).login !== undefined) connection.open();
         throw toApiError(error);
       })

@@ -131,7 +131,7 @@ export class Tui {
     else this.#onPaste(input.text);
   }
 
-  /** Pasted text is ignored outside the filter and the palette, where each character would trigger a shortcut. */
+  /** Only the filter and the palette accept pasted text, and only its first line. In a view, each character would trigger a shortcut. */
   #onPaste(text: string): void {
     for (const key of text.replace(/[\r\n].*/s, "")) {
       const { kind } = this.#model.overlay;

@@ -112,7 +112,7 @@ export interface TimersQuery {
   readonly descending: boolean;
   readonly match: string;
   readonly state: TimerState | undefined;
-  /** The window starts `before` rows ahead of this row's cursor, or of `"end"`. */
+  /** The window starts up to `before` rows above the row with this cursor, or above the end of the list for `"end"`. */
   readonly cursor: string | undefined;
   readonly before: number;
   readonly limit: number;

@@ -60,7 +60,8 @@ export async function handleNodeRequest<Native>(
       if (server?.listening === false) return void response.end(() => socket.destroy());
       if (!response.write(line)) await once(response, "drain", { signal });
     }
-    // Session middleware saves on `end()`. A long-lived stream's copy of the session is stale, and saving it could undo a logout.
+    // Skip `end()` after a disconnect. Session middleware saves on `end()`, and saving this stream's stale copy of the session could undo a
+    // logout.
     if (!disconnected.signal.aborted) response.end();
   } catch {
     // The browser disconnected, or the framework has already responded.

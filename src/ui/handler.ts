@@ -264,8 +264,8 @@ const hostHints: Readonly<Record<Login, string>> = {
 };
 
 /**
- * Guards against DNS rebinding (see `isAllowedHostName`). Kron doesn't know a host app's domain names, so in that mode it serves the page, which
- * contains no data, under any name. It also accepts calls from any HTTPS origin, whose certificate vouches for the name.
+ * Guards against DNS rebinding (see `isAllowedHostName`). Kron doesn't know a host app's domain names, so inside an app it serves the page,
+ * which contains no data, under any name. It also accepts calls from any HTTPS origin, whose certificate vouches for the name.
  */
 function isAllowedHost(
   { method, header }: DashboardRequest<unknown>,

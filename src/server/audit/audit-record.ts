@@ -29,7 +29,10 @@ export interface AuditEvent {
   readonly actor: string;
   readonly role: Role | "none";
   readonly tenant: string | null;
-  /** The required role for `forbidden`, why authentication failed for `unauthorized`, the message for `error`, and null for `ok`. */
+  /**
+   * Usually the required role for `forbidden`, why authentication failed for `unauthorized`, the message for `error`, and null for `ok`.
+   * Kron's own events, such as `audit.expire`, put their details here.
+   */
   readonly reason: string | null;
   /** What the request acts on. See `auditTarget`. */
   readonly target?: string | undefined;

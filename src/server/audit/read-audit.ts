@@ -40,7 +40,7 @@ export interface AuditSummary {
 export interface AuditReadOptions {
   /** Read only this many records from the end. Defaults to all. */
   readonly last?: number | undefined;
-  /** A previously seen record that the log must still contain. */
+  /** A previously seen record. The log must reach its sequence number, and its hash must match if it's among the records read. */
   readonly known?: ChainEnd | undefined;
   readonly progress?: Progress;
 }
@@ -54,7 +54,7 @@ interface RecordLocation {
 
 /**
  * Yields the records of the log in `directory`, oldest first, and returns a summary. Throws `KRON_AUDIT_TAMPERED` at the first modified
- * record, or if the `known` record is missing.
+ * record, or if the log ends before the `known` record or has a different hash for it.
  */
 export function* readAudit(
   disk: Disk,

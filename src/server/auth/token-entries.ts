@@ -258,8 +258,8 @@ export function readEditable(disk: Disk, path: string): EditableTokens | undefin
 }
 
 /**
- * Adds a token. If an unexpired token has the same name, it's set to expire within `keepOldMs` of `nowMs`. Without `keepOldMs`, that throws
- * `KRON_CONFLICT`.
+ * Adds a token. Any unexpired token with the same name is set to expire within `keepOldMs` of `nowMs`. If there is such a token and
+ * `keepOldMs` is undefined, throws `KRON_CONFLICT`.
  */
 export function withToken(
   tokens: EditableTokens,

@@ -153,7 +153,10 @@ export class HttpError extends Error {
   }
 }
 
-/** HTTP statuses for errors that clients can cause or need to handle. Any other code is a 500. */
+/**
+ * HTTP statuses for errors that clients can cause or need to handle. Any other code is a 500, except `KRON_NOT_LEADER` (see
+ * `notLeaderError`).
+ */
 const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...withStatus(400, "KRON_CRON_INVALID", "KRON_DURATION_INVALID", "KRON_ID_INVALID", "KRON_OPTION_INVALID"),
   ...withStatus(400, "KRON_PAYLOAD_INVALID", "KRON_ZONE_INVALID"),

@@ -136,7 +136,7 @@ export class ServedRoute {
     return (this.#deps.handlers[this.#name] as (call: AnyCall) => unknown)(call);
   }
 
-  /** With `forward=true`, a follower runs the handler on the leader. It still authenticates, audits, and responds itself. */
+  /** With `forward=true`, a follower has the leader run the handler. The follower still authenticates, audits, and sends the response. */
   async #handleOrForward(call: AnyCall, isForwarded: boolean): Promise<unknown> {
     const { cluster } = this.#deps;
     try {

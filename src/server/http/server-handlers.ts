@@ -217,7 +217,7 @@ function errorResponseObject(description: string): JsonSchema {
 
 /** The heartbeat interval, which shows proxies and clients that the connection is alive. */
 const heartbeatMs = 15_000;
-/** A client that reads nothing for this many heartbeats is disconnected. */
+/** A client that reads nothing for more than this many heartbeats is disconnected. */
 const maxIdleHeartbeats = 4;
 
 /** Dependencies of `EventStream`. */

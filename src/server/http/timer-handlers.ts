@@ -24,7 +24,7 @@ type TimerRoute = Extract<HttpName, HandlerName | `timer.${string}`>;
 
 /** Pages are cut short at this size, because serializing one blocks the event loop. */
 const maxPageBytes = 1024 * 1024;
-/** Larger payloads are omitted from lists unless the client requests them. */
+/** Larger payloads are omitted from lists, unless the client requests them or is Kron for Python fetching the whole list. */
 const maxPayloadBytes = 4 * 1024;
 
 /** Creates the handlers for the timer, job, and run routes. */

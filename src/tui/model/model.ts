@@ -74,7 +74,7 @@ export interface RunsPane extends ListPane<RunInfo> {
   readonly progress: ReadonlyMap<string, number>;
 }
 
-/** Returns a unique key for a run. On PostgreSQL, runs in different tenants can share a run ID. */
+/** Returns a key that identifies a run, from either the run or one of its events. */
 export function runKey(run: Pick<EventInfo, "timerId" | "runId"> | undefined): string {
   return `${run?.runId} ${run?.timerId}`;
 }
