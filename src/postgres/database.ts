@@ -2,9 +2,9 @@
  * PostgreSQL connections. Statements are short and don't depend on session state, so they also work through a pooler in transaction mode.
  * The `pg` driver is the application's dependency, and is loaded when the first store is opened.
  *
- * A connection can break during any statement, and the next connection may reach a different server. We close a connection after any
- * failure, even if the server is merely read-only: after a failover, the database's host name may keep pointing at the old primary for a
- * while.
+ * A connection can break during any statement, and the next connection may reach a different server. We close a connection after a failure,
+ * unless it's in a transaction that we can roll back. We always close it if the server is read-only, because after a failover the
+ * database's host name may keep pointing at the old primary for a while.
  */
 
 import { createHash } from "node:crypto";
@@ -151,7 +151,7 @@ export class Database {
     return shouldReserve ? new Database(new ReservingPool(target), undefined) : Database.open(target);
   }
 
-  /** Rejects with the driver's or server's error (see `isTransient`). Retries a `select` once if its connection breaks. */
+  /** Rejects with the driver's or server's error (see `isTransient`). In our own pool, retries a `select` once if its connection breaks. */
   async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
     const send = (): Promise<PgResult> => this.#withTimeout(this.#pool.query(text, [...values]));
     if (this.#ownPool === undefined || !text.startsWith("select")) return send();
@@ -263,7 +263,7 @@ export class Database {
     return connection?.stream?.localAddress;
   }
 
-  /** Returns connection settings for another thread, or undefined if they depend on a function that can't cross threads. */
+  /** Returns connection settings for another thread, or undefined if we're sharing the caller's pool or its options can't be cloned. */
   forThread(): ThreadConnection | undefined {
     const options = this.#ownPool?.options;
     if (options === undefined || options.stream !== undefined) return undefined;

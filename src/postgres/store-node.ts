@@ -142,8 +142,8 @@ export class StoreNode {
   }
 
   /**
-   * Connects to the database and creates any missing tables. Rejects with `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE` or
-   * `KRON_DIR_UNUSABLE`.
+   * Connects to the database and, unless `requiresTables` is set, creates any missing tables. Rejects with `KRON_STORE_FAILED`,
+   * `KRON_STORE_UNUSABLE`, `KRON_DATA_VERSION` or `KRON_JOURNAL_CORRUPT`.
    */
   static async open(settings: StoreSettings, deps: StoreNodeDeps): Promise<StoreNode> {
     const database = Database.openReserved(settings.connection);

@@ -41,9 +41,12 @@ export interface RunContext<Payload = unknown> {
   readonly idempotencyKey: string;
   /** Increases with every attempt. To guard against late writes from an abandoned attempt, have your database reject lower tokens. */
   readonly fencingToken: number;
-  /** Aborted when the attempt times out, the run is cancelled or replaced, or Kron shuts down. */
+  /**
+   * Aborted when the attempt times out, the run is cancelled or replaced, or Kron shuts down. Also aborted if this process loses its claim
+   * on the run.
+   */
   readonly signal: AbortSignal;
-  /** Writes log lines that are stored with the run and emitted as `log` events. */
+  /** Writes log lines, which are emitted as `log` events. Lines at `info` level and above are also stored with the run. */
   readonly log: RunLog;
   /**
    * Reports progress as a fraction from 0 to 1. It's recorded with the run and emitted as a `progress` event. Passing a percentage or an
@@ -52,7 +55,7 @@ export interface RunContext<Payload = unknown> {
   readonly progress: (fraction: number, note?: string) => void;
 }
 
-/** A logger whose lines are stored with the run. */
+/** A run's logger. Its lines are stored with the run, except for `debug` lines. */
 export interface RunLog {
   debug(message: string, fields?: object): void;
   info(message: string, fields?: object): void;

@@ -24,7 +24,7 @@ export interface StartOptions {
   readonly dataDir?: string | undefined;
   /**
    * Attach to the process that holds the data directory instead of opening it. Handlers still run in this process. Defaults to false, but
-   * an app run by `kron supervise` always attaches to its supervisor.
+   * an app run by `kron supervise` attaches to its supervisor regardless, unless it specifies a different data directory.
    */
   readonly attach?: boolean | undefined;
   /**

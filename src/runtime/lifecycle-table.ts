@@ -12,7 +12,7 @@
 
 /** The states of a `Kron` instance. */
 export type LifecycleState =
-  /** Changes are queued in memory, and reads use the files. */
+  /** Changes are queued in memory, and reads use a copy of the stored state. */
   | "new"
   /** Opening a runtime, or cleaning up after an attempt that failed. */
   | "starting"

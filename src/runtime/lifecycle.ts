@@ -166,18 +166,18 @@ export class Lifecycle {
     }
   }
 
-  /** Like `call`, but reads from the files before the start. */
+  /** Like `call`, but before `start()` it reads from a copy of the stored state. */
   read<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const query = (runtime: TimerCalls) => runtime.execute(name, input);
     return this.#state === "new" ? this.beforeStart.query(query) : this.call(query);
   }
 
-  /** Like `call`, but queues the change before the start. */
+  /** Like `call`, but before `start()` it queues the change. */
   change<Result>(request: (runtime: TimerCalls) => Promise<Result>, scope: ChangeScope): Promise<Result> {
     return this.#state === "new" ? this.beforeStart.change(request, scope) : this.call(request);
   }
 
-  /** Schedules a timer, or queues it before the start. */
+  /** Schedules a timer, or queues it if `start()` hasn't been called. */
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id } = registration;
     if (registration.isDeclared === true && isLikeEnqueuedJob(registration.definition)) this.#declaredIds.add(id);

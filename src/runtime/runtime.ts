@@ -56,6 +56,6 @@ export interface Runtime {
   drain(): Promise<void>;
   /** Gives runs `timeoutMs` to finish, stops the rest, and closes everything. Rejects like `kron.shutdown()`. */
   close(timeoutMs: number): Promise<void>;
-  /** Closes everything without waiting for runs. Used after a failed start. */
+  /** Closes everything without waiting for runs, for example after a failed start or on losing leadership. */
   closeNow(): Promise<void>;
 }

@@ -190,7 +190,7 @@ const frameLocation = /([^/\\():\s]+:\d+):\d+\)?$/;
 
 /**
  * Formats `line` as text. The first line has the message, the error, and its location in the application: `charge: attempt 1 of 3 failed,
- * next in 30s: Error: payment gateway down (app.mjs:12)`. Stack frames follow, then any hint.
+ * retrying in 30s: Error: payment gateway down (app.mjs:12)`. Stack frames follow, then any hint.
  */
 export function formatLogLine({ fields, message }: LogLine, directories: LogDirectories): string[] {
   const { error, err = error, hint, timerId } = fields as Readonly<Record<string, unknown>>;

@@ -1,6 +1,6 @@
 /**
- * The real clock, randomness, and event loop helpers. This is the only file in `src` that uses `Date`, `performance`, `setTimeout`, or
- * `setImmediate`. Everything else is handed a `Clock` and a `Random`.
+ * The real clock, randomness, and event loop helpers. Apart from the supervisor's standalone preload script, this is the only file in `src`
+ * that uses `Date`, `performance`, `setTimeout`, or `setImmediate`. Everything else goes through a `Clock` and a `Random`.
  */
 
 import { randomBytes } from "node:crypto";

@@ -33,7 +33,7 @@ export interface PoolDeps {
 export type PoolListener = (message: PoolMessage, acknowledge?: () => void) => void;
 
 const defaultLoadTimeoutMs = 10_000;
-/** Idle threads exit after this long, except for the last one in a pool. */
+/** Idle threads exit after this long. A pool of reusable threads keeps its last one. */
 const idleTimeoutMs = 30_000;
 /**
  * How long to wait for a terminated thread, which can't exit while it's in a system call. This must be longer than the caller waits before

@@ -46,7 +46,7 @@ export interface Abort {
   readonly reason: LoggedError;
 }
 
-/** A message from a pool. `atMs` is on the machine's monotonic clock. */
+/** A message from a pool. In `started`, `atMs` is on the machine's monotonic clock. In output, it's wall-clock time. */
 export type PoolMessage =
   | { readonly kind: "started"; readonly id: number; readonly atMs: number }
   | { readonly kind: "result"; readonly id: number; readonly result: TaskResult }

@@ -244,7 +244,7 @@ export class ModuleRunner implements TargetRunner {
     this.#sendSoon();
   }
 
-  /** Every idle thread could be about to die of a leftover error, so an attempt that never started gets one more chance per thread. */
+  /** Every idle thread could be about to crash from a leftover error, so an attempt that never started gets one retry per thread. */
   #onThreadLost({ attempt, startedAtMs }: SentTask, error: Error): void {
     attempt.dropCount += 1;
     const canRetry = startedAtMs === undefined && !attempt.isTerminated && attempt.dropCount <= this.#deps.threads;

@@ -48,8 +48,8 @@ export interface RemoteRuntimeDeps {
   /** Undefined unless a supervisor started this process. */
   readonly supervision: Supervision | undefined;
   /**
-   * Makes this process the leader and switches to the new runtime. Rejects with `KRON_DIR_LOCKED` while another process holds the
-   * directory.
+   * Makes this process the leader and switches to the new runtime. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_LOCKED` while another
+   * process holds the directory or store.
    */
   readonly promote?: ((successor: Successor) => Promise<Runtime>) | undefined;
   /** Connects to a store's leader. If set, `dataDir` is only a label for messages. */

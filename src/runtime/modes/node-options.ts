@@ -84,7 +84,8 @@ const minTokenLength = 16;
 const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
 
 /**
- * Parses the flags, falling back to `KRON_CLUSTER_TOKEN` and `KRON_WORKER_LEASE_SECONDS` in `environment`. Throws `KRON_OPTION_INVALID`.
+ * Parses the flags, falling back to `KRON_CLUSTER_TOKEN` and `KRON_WORKER_LEASE_SECONDS` in `environment`. Throws `KRON_OPTION_INVALID`, or
+ * `KRON_ID_INVALID` for the node ID, or `KRON_DURATION_INVALID` for the lease.
  */
 export function parseNodeFlags(
   flags: NodeFlags,

@@ -37,7 +37,10 @@ const rejoinDelayMs = 1_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
 
-/** A `wait` is a read that can take arbitrarily long. A `non-idempotent change` is never resent once it may have arrived. */
+/**
+ * A `wait` is a read that can take arbitrarily long. This class never resends a `non-idempotent change` once it may have arrived, although
+ * a `RemoteRuntime` does its own retries.
+ */
 type CallKind = "read" | "wait" | "change" | "non-idempotent change";
 
 /** Makes a call on the current runtime. */

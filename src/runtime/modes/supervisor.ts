@@ -51,7 +51,7 @@ export interface SupervisorDeps {
   readonly logFormat: LogFormat;
   /** Prints a line for the operator. The level defaults to `info`. */
   readonly print: (line: string, level?: "info" | "warn" | "error") => void;
-  /** Called on each phase change: `ready` once the first instance is ready, and `stopping` when shutdown starts. */
+  /** Called with `ready` once the first instance is ready, `reloading` and then `ready` around a reload, and `stopping` at shutdown. */
   readonly onPhase?: ((phase: SupervisorPhase) => void) | undefined;
 }
 

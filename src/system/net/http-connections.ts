@@ -1,4 +1,4 @@
-/** Sends HTTP requests over keep-alive connections, for clients, for `http` timers, and for a server that forwards to its leader. */
+/** Sends HTTP requests over keep-alive connections, for clients, workers, `http` timers, webhooks and heartbeats. */
 
 import { Agent, type IncomingHttpHeaders, type IncomingMessage, type RequestOptions, request } from "node:http";
 import { type AgentOptions, Agent as SecureAgent, request as secureRequest } from "node:https";
