@@ -80,8 +80,8 @@ export class Membership {
   }
 
   /**
-   * Transfers leadership to `to`, which defaults to the most up-to-date voter, and resolves to its ID. Rejects with `KRON_CONFLICT` on
-   * failure.
+   * Transfers leadership to `to`, which defaults to the most up-to-date voter, and resolves to its ID. Rejects with `KRON_NOT_LEADER`, or
+   * with `KRON_CONFLICT` if there's no eligible voter or the transfer times out.
    */
   async transferLeadership(to = this.#node.bestTransferee): Promise<number> {
     this.#requireLeadership();

@@ -165,7 +165,10 @@ function loadOrCreateIncarnation(directory: string, { disk, random }: ReplaceCon
   return incarnation;
 }
 
-/** Replaces this node's state with the leader's. If no node provides it, leaves the directory unchanged and resolves to the error. */
+/**
+ * Replaces this node's state with the leader's. If no node provides it, keeps the existing state, clears the `markBehind` marker, and
+ * resolves to the error.
+ */
 async function tryReplaceState(
   directory: string,
   settings: ClusterSettings,

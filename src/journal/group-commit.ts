@@ -1,6 +1,7 @@
 /**
  * Group commit. Entries proposed during a sync accumulate in a batch. When the sync finishes, we write that batch and start syncing it,
- * then deliver the previous batch's entries to the sink.
+ * then deliver the previous batch's entries to the sink. That's the `always` policy. With `group`, a batch first waits for more entries.
+ * With `everysec`, entries are delivered as soon as they're written.
  *
  *            propose            turn ends / timer           write           sync done
  *    idle ──────────▶ gathering ────────────────▶ flush ────────────▶ syncing ──────────▶ flush, commit

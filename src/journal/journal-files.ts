@@ -78,7 +78,7 @@ interface ScanJournalOptions {
   readonly base?: Base | undefined;
   /** How many times to reread apparent damage, which may be a write in progress. Use 0 while holding the lock. */
   readonly rereads?: number;
-  /** Also emit entries that may not be committed. For recovering from the permanent loss of a cluster. */
+  /** Also emit a cluster node's entries that may not be committed, such as when recovering from the permanent loss of a cluster. */
   readonly withUncommitted?: boolean;
   /** Receives the position of every entry, committed or not. */
   readonly index?: EntryIndex | undefined;

@@ -43,7 +43,9 @@ export interface JournalReadResult {
   readonly firstIndex: number;
   /** The last valid index, or `firstIndex - 1` if there is none. */
   readonly lastIndex: number;
-  /** The term at `lastIndex`. `kron journal verify` prints it so operators can pick the most up-to-date node in disaster recovery. */
+  /**
+   * The term at `lastIndex`. `kron journal verify --json` reports it, so operators can pick the most up-to-date node in disaster recovery.
+   */
   readonly lastTerm: number;
   /** The highest index known to be synced. */
   readonly durableIndex: number;

@@ -2,8 +2,9 @@
  * Preallocates the next segment as `kron.aof.next`: a header, then zeros up to its full size, all synced. Syncing a write to preallocated
  * space takes about half as long.
  *
- * The zeros are written in the background, in slices, so a journal write never waits for more than one slice. If the segment is needed
- * before it's complete, it's used at whatever size it has reached.
+ * The zeros are written in the background, in slices, so the event loop isn't blocked for long. If the active segment is filling faster
+ * than that, `fillTo` catches up synchronously. A segment that's needed before it's complete is used at whatever size it has reached, after
+ * being filled to `minSegmentBytes` if necessary.
  */
 
 import { join } from "node:path";

@@ -31,7 +31,10 @@ export interface CheckpointedJournal {
   synced(index: number): Promise<void>;
   /** `writtenBytes` is that counter's value as of the entry before `index`. */
   dropBefore(index: number, writtenBytes: number): Promise<unknown>;
-  /** Whether the log wants to be compacted now, because startup has to read every entry after the snapshot copy. */
+  /**
+   * Whether a checkpoint and a new snapshot copy are due regardless of the triggers. PostgreSQL uses this to limit how many entries startup
+   * has to replay.
+   */
   isCopyDue?(): boolean;
 }
 

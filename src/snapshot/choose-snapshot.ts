@@ -16,7 +16,7 @@ export interface JournalSummary {
   readonly uuid: Uint8Array | undefined;
   /** The first entry it contains. */
   readonly firstIndex: number;
-  /** If there are no segments, even entry 1 is missing. */
+  /** Without any segments, the journal can't be replayed from entry 1, even if `firstIndex` is 1. */
   readonly hasSegments: boolean;
   /** See `JournalInfo`. If set, the snapshot doesn't need to be loaded again. */
   readonly state?: State | undefined;

@@ -28,7 +28,7 @@ export type SnapshotNotice =
   | { readonly kind: "history-missing"; readonly rows: number }
   /** Dead runs were dropped to stay within `history.size`, which is `sizeBytes`. Reported once. */
   | { readonly kind: "dead-runs-pruned"; readonly sizeBytes: number }
-  /** Old history couldn't be pruned. The next checkpoint will retry. */
+  /** Old history couldn't be pruned. Pruning is retried after a minute, or at the next checkpoint if that's sooner. */
   | { readonly kind: "history-not-dropped"; readonly cause: unknown }
   /**
    * A checkpoint failed and will be retried. Nothing is lost, because the journal still has every entry. Not reported again until a

@@ -68,7 +68,7 @@ export const FRAME_KIND = {
 export const FRAME_FLAG = {
   /** Marks the last frame of a batch. A batch is written and synced as a unit. */
   lastOfBatch: 1,
-  /** The body continues in the next frame. Not used in the journal. */
+  /** Reserved for a body that continues in the next frame. Nothing sets it. */
   moreFragments: 2,
   /** Sync marker only: a sync failed, so data past the durable index may exist only in the page cache. */
   syncFailed: 4,

@@ -33,7 +33,7 @@ export interface ReplicaOptions extends Omit<JournalOptions, "durability"> {
 /** A new cluster's first term. */
 const bootstrapTerm = 1;
 
-/** Creates the journal for a joining node, in an empty directory. Throws the same errors as `createJournal`. */
+/** Creates the journal and vote file for a joining node. Throws the same errors as `createJournal`. */
 export function createReplica(
   directory: string,
   options: Pick<ReplicaOptions, "disk" | "acquireLock">,

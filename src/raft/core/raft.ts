@@ -34,7 +34,10 @@ export class Raft {
   /** Ticks since we last heard from the leader, voted, or started an election. On the leader, ticks since the last quorum check. */
   electionElapsed = 0;
   heartbeatElapsed = 0;
-  /** The randomized election timeout in ticks, before the backoff in `raw-node.ts`. It's redrawn on every change of term or role. */
+  /**
+   * The randomized election timeout in ticks, before the backoff in `raw-node.ts`. It's redrawn on every change of term or role, except
+   * when a pre-vote starts.
+   */
   electionTimeout = 0;
   /** The last term known to have had a leader, or else the term this node started in. */
   lastTermWithLeader = 0;

@@ -273,7 +273,10 @@ export interface DialedConnection extends DialedNode {
   readonly link: FrameSocket;
 }
 
-/** Connects to `address` and runs the handshake. Rejects with `KRON_UNREACHABLE`, or with the peer's error if it rejects the connection. */
+/**
+ * Connects to `address` and runs the handshake. Rejects with `KRON_UNREACHABLE`, `KRON_UNAUTHORIZED` if TLS or authentication fails,
+ * `KRON_DISCONNECTED`, or the peer's error if it rejects the connection.
+ */
 export async function dial(address: string, context: HandshakeContext, hello: NodeHello): Promise<DialedConnection> {
   const { signal } = context;
   signal?.throwIfAborted();

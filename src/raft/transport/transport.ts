@@ -235,7 +235,9 @@ function createReceiptSender(link: FrameSocket, clock: Clock): () => void {
   };
 }
 
-/** Sends one RPC to the node at `address`. Rejects with that node's error, `KRON_UNREACHABLE`, `KRON_DEADLINE`, or `KRON_UNAUTHORIZED`. */
+/**
+ * Sends one RPC to the node at `address`. Rejects with that node's error, `KRON_DEADLINE`, `KRON_DISCONNECTED`, or an error from `dial`.
+ */
 export async function callNode(
   address: string,
   context: HandshakeContext,
@@ -331,7 +333,7 @@ class Acceptor {
       this.#unauthenticated.markAuthenticated(socket);
       this.#context.onLink(link, hello);
     } catch (error) {
-      // An authenticated node has already been told why. Anyone else gets no explanation.
+      // A peer that knows the key or has an untrusted certificate has already been told why. Anyone else gets no explanation.
       this.#logRejection(remoteAddress, messageOf(error));
       link.end();
       link.socket.destroySoon();
@@ -386,7 +388,7 @@ privateRanges.addAddress("::1", "ipv6");
 privateRanges.addSubnet("fc00::", 7, "ipv6");
 privateRanges.addSubnet("fe80::", 10, "ipv6");
 
-/** Whether `host` may be public, meaning it's neither loopback nor in a private range (RFC 1918, 4193, 6598). */
+/** Whether `host` may be public, meaning it isn't loopback, link-local, or in a private range (RFC 1918, 4193, 6598). */
 function isPublicHost(host: string): boolean {
   if (host === "localhost") return false;
   const version = isIP(host);

@@ -4,9 +4,9 @@
  * A small snapshot is a plain file, which takes milliseconds to write. LMDB has to start a thread and load its binary for every checkpoint,
  * which costs about 250 ms of CPU. A larger snapshot uses LMDB if it works here, and otherwise stays a plain file.
  *
- * We don't probe LMDB until a write needs it, so a process that never gets there doesn't pay for it. Until then, the existing file is read
- * in whichever format it has. A write that switches backends copies everything across, and deletes the old file once the new one is
- * durable.
+ * In `auto` mode, we don't probe LMDB until a write needs it, so a process that never gets there doesn't pay for it. Until then, the
+ * existing file is read in whichever format it has. A write that switches backends copies everything across, and deletes the old file once
+ * the new one is durable.
  */
 
 import { ignoreErrors, removeIfExists } from "../../journal/fs/files.ts";
@@ -23,7 +23,7 @@ const loadFileBackend = lazily(() => import("./file-backend.ts"));
 const loadLmdbBackend = lazily(() => import("./lmdb-backend.ts"));
 const loadLmdbProbe = lazily(() => import("./lmdb-write.ts"));
 
-/** In `auto` mode, snapshots smaller than this are plain files. */
+/** In `auto` mode, a plain file moves to LMDB once it reaches this size. It doesn't move back if the snapshot shrinks. */
 export const maxPlainBytes = 4 * 1024 * 1024;
 
 /** The requested backend. `auto` uses a plain file while the snapshot is small, then switches to LMDB if it's available. */

@@ -8,7 +8,7 @@
  *     30 timer index:4          a payload too large for its page
  *     40 series:1 last row:7    backups only: a history block
  *     41                        backups only: the record of pruned history
- *     60                        the tombstone header: hash key, limits, and count
+ *     60                        the tombstone header: hash key, pruning watermarks, and count
  *     61 group:5                the tombstones for a range of 4,096 history rows
  */
 
