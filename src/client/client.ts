@@ -388,8 +388,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Closes all connections, failing any requests in flight. This is optional: idle connections close on their own and don't keep the
-   * process alive.
+   * Closes all connections. This is optional: idle connections close on their own and don't keep the process alive. It doesn't cancel calls
+   * in flight, which reconnect if they're safe to retry.
    */
   close(): void {
     void this.#calls?.then((calls) => calls.close());

@@ -113,7 +113,7 @@ interface Message {
   readonly data: string | undefined;
 }
 
-/** Treat the connection as lost after this long without data. The server sends a keep-alive every few seconds. */
+/** Treat the connection as lost after this long without data. The server sends a heartbeat every 15 seconds. */
 const idleTimeoutMs = 60_000;
 const maxMessageChars = 1024 * 1024;
 

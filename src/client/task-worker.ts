@@ -234,7 +234,8 @@ export class TaskWorker {
 
   /**
    * Stops accepting work and waits up to `drainMs` for runs to finish. It then aborts their signals, and finally abandons them, leaving the
-   * server to retry them when their leases expire. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any.
+   * server to retry them when their leases expire. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any runs or unacknowledged
+   * results.
    */
   async stop(drainMs: number): Promise<void> {
     const { clock, transport } = this.#deps;

@@ -152,8 +152,8 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Executes runs until `shutdown()` is called, reconnecting after any failure. Only rejects if the server rejects the initial
-   * registration, for example with `KRON_UNAUTHORIZED`.
+   * Executes runs until `shutdown()` is called, reconnecting after any failure. Only rejects if it can't start: the worker has no tasks or
+   * has been shut down, or the server rejects its registration, for example with `KRON_UNAUTHORIZED`.
    */
   async run(): Promise<void> {
     if (this.#stopping !== undefined) throw stoppedError();
@@ -168,7 +168,8 @@ export class Worker implements AsyncDisposable {
 
   /**
    * Executes a single run and reports its result. Waits up to `wait` for one (default 20 seconds, maximum 1 minute), and resolves to false
-   * if none arrives. Rejects if the server rejects the worker or is unreachable.
+   * if none arrives. Rejects if the server rejects the worker or the poll fails. The first call also registers the worker, and keeps
+   * retrying that until a server is reachable.
    */
   async runOnce(options: { readonly wait?: DurationInput | undefined } = {}): Promise<boolean> {
     const { wait = 20_000 } = validateOptions(options, "the runOnce() options", "", new Set(["wait"]));
@@ -182,7 +183,7 @@ export class Worker implements AsyncDisposable {
    * Shuts down gracefully. Stops accepting runs and waits up to `drain` (default 10 seconds) for active ones, then aborts their signals,
    * and finally abandons them. `run()` resolves afterward.
    *
-   * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs, which the server will retry.
+   * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs or couldn't deliver their results. The server will retry those runs.
    */
   async shutdown(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
     const { drain } = validateOptions(options, "the shutdown() options", "", new Set(["drain"]));

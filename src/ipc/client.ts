@@ -1,4 +1,4 @@
-/** The socket client for the runtime that holds a data directory. Used by the CLI and by supervised apps. */
+/** The socket client for a running Kron instance, local or remote. Used by the CLI and by attached apps. */
 
 import { randomBytes } from "node:crypto";
 import { realpathSync } from "node:fs";
@@ -102,7 +102,8 @@ export class IpcClient {
 
   /**
    * Calls a method and returns its response. Rejects with the method's own `KronError`, `KRON_DEADLINE`, `KRON_CANCELLED`,
-   * `KRON_DISCONNECTED` if the connection closes first, or `KRON_PAYLOAD_INVALID` if the parameters can't be encoded.
+   * `KRON_IPC_METHOD_UNKNOWN`, `KRON_IPC_OVERLOADED`, `KRON_DISCONNECTED` if the connection closes first, or `KRON_PAYLOAD_INVALID` if the
+   * parameters can't be encoded.
    */
   call(method: string, params: unknown = null, options: CallOptions = {}): Promise<unknown> {
     return new Promise((resolve, reject) => {

@@ -21,7 +21,7 @@ export const portFileName = "kron.port";
 /** The loopback address that servers listen on. */
 export const loopback = "127.0.0.1";
 
-// The OS limit of 107 bytes, minus the suffix that `server.ts` adds while creating the socket.
+// Linux's limit of 107 bytes, minus the suffix that `temporarySocketPath` adds.
 const maxSocketPathBytes = 103;
 const maxPortFileBytes = 1_024;
 

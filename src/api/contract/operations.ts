@@ -2,7 +2,8 @@
  * The table of every operation that Kron supports. Socket methods, HTTP routes, input validation, permissions and call types are all
  * derived from it. It also records which operations require the cluster leader, and which can be served offline from disk.
  *
- * Every operation with an `input` has a handler in `handlers.ts` or `service.ts`. Response types are in `results.ts`.
+ * Every operation with an `input` has a handler in `handlers.ts`, `service.ts` or, for lists, `reads.ts`. Response types are in
+ * `results.ts`.
  */
 
 import { runOutcomes } from "../../core/model/outcome.ts";
@@ -173,7 +174,7 @@ const pauseResult = object({
   changed: boolean("False if the request was a no-op"),
   pause: optional(pause),
   asOfMs: instant("When the pause ends, or an hour from now if it's indefinite"),
-  timerCount: integer("Timers and jobs covered by the pause"),
+  timerCount: integer("Timers and jobs covered by the pause, excluding those paused individually"),
   pausedCount: integer("Timers that are paused individually and will stay paused"),
   runningCount: integer("Attempts in progress, which keep running"),
   waitingCount: integer("Runs that will start an attempt when the pause ends"),
@@ -310,7 +311,9 @@ export const operations = {
         string("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
       ),
       tenant,
-      limit: optional(integer("The maximum number of timers to change, in ID order", 1, maxSelectionSize)),
+      limit: optional(
+        integer("The maximum number of timers to change, in ID order, or in the order of `ids`", 1, maxSelectionSize),
+      ),
       cursor: optional(string("The `next` value from an earlier request that reached its `limit`")),
       dryRun: optional(boolean("Report what would change without changing anything")),
       abort: optional(boolean("For `cancel`: also abort active runs")),
@@ -496,7 +499,7 @@ export const operations = {
       traceparent,
     }),
     output: typed<readonly ScheduleResult[]>(
-      "`[{ timerId, action }]`, where `action` is `created`, or `unchanged` if the ID already existed",
+      "`[{ timerId, action }]`, where `action` is `created`, or `unchanged` if the job already existed",
     ),
     http: "POST /v1/jobs",
   },
@@ -613,10 +616,10 @@ export const operations = {
     ...read,
     worksOffline: false,
     audit: "work",
-    summary: "Wait for a run's result, by run ID or timer ID. Returns null if it doesn't finish within `wait_ms`",
+    summary: "Wait for a run's result, by run ID or timer ID",
     input: object({ id: string("A timer ID or a run ID"), runId: optional(runId) }),
     output: typed<HistoryEntry>(
-      "its history entry, once it has finished; `runId` defaults to the run that is due, or else the latest",
+      "the run's history entry, once it has finished; `runId` defaults to the run that is due or running, or else the latest",
     ),
     http: "GET /v1/finished/:id",
   },
@@ -670,7 +673,7 @@ export const operations = {
   events: {
     ...stream,
     isLinearizable: false,
-    summary: "Stream server-sent events. Use `Last-Event-ID` to resume after a disconnect",
+    summary: "Stream events as they happen",
     input: object({
       types: optional(array(oneOf(eventTypeNames as readonly EventType[]), "", 100)),
       timerId: optional(timerId),
@@ -710,7 +713,7 @@ export const operations = {
     role: "admin",
     scope: "server",
     requiresLeader: false,
-    summary: "Shut down the server. Not available to tenant-scoped tokens",
+    summary: "Shut down Kron gracefully. Over HTTP, tenant-scoped tokens are rejected",
     input: object({ drainMs: optional(integer("Defaults to the configured drain timeout", 0, 2 ** 31 - 1)) }),
     output: typed<{
       readonly pid: number;

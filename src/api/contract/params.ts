@@ -88,7 +88,10 @@ export type SelectionAction = "pause" | "resume" | "cancel" | "trigger" | "retry
 export interface SelectionOptions {
   /** Reports what would change without changing anything. */
   readonly dryRun?: boolean | undefined;
-  /** The maximum number of timers to change, in ID order; up to 10,000. Without it, a larger selection is rejected. */
+  /**
+   * The maximum number of timers to change, up to 10,000. They're taken in ID order, or in the order of `ids`. Without a limit, a selection
+   * that would change more than 10,000 is rejected.
+   */
   readonly limit?: number | undefined;
   /** The `next` value from an earlier call that reached its `limit`. */
   readonly cursor?: string | undefined;

@@ -30,7 +30,7 @@ export interface PauseResult {
   readonly pause?: Pause | undefined;
   /** When the pause ends: now for `resumeAll`, or an hour from now for an indefinite pause. */
   readonly asOfMs: number;
-  /** Timers and jobs covered by the pause. */
+  /** Timers and jobs covered by the pause, excluding those in `pausedCount`. */
   readonly timerCount: number;
   /** Timers that are paused individually and will stay paused. */
   readonly pausedCount: number;

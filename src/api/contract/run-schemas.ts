@@ -100,7 +100,7 @@ export const claim = object({
   tenantId: nullable(string()),
   runId: string(),
   task: string(),
-  payload: optional(anything("Omitted if there is no payload, or null if the request had no `max`")),
+  payload: optional(anything("If there is no payload, this is omitted, or null if the request had no `max`")),
   attempt: integer("", 1),
   maxAttempts: integer("", 1),
   fencingToken: integer("Greater than every earlier token. Send it with every report"),
@@ -196,7 +196,13 @@ export const runRouteSchemas = {
     id: "finished",
     query: object({
       runId: optional(string("Wait for this run instead of the timer's latest", { max: 200 })),
-      waitMs: optional(integer("How long to wait for the run to finish before returning null. Default 0", 0, 60_000)),
+      waitMs: optional(
+        integer(
+          "How long to wait for the run to finish. If it doesn't finish in time, the response is null. Default 0",
+          0,
+          60_000,
+        ),
+      ),
     }),
     response: nullable(occurrence),
   },
@@ -205,7 +211,9 @@ export const runRouteSchemas = {
     body: object({
       workerId,
       tasks,
-      leaseMs: optional(integer("From 1 second to 1 day. Default 30,000")),
+      leaseMs: optional(
+        integer("From 1 second to 1 day. If omitted or 30,000, the server's `--lease` applies (default 30 seconds)"),
+      ),
       leaseSeconds: optional(nullable(number("Kron for Python compatibility: an alternative to `lease_ms`"))),
       limits: optional(array(taskLimit, "Per-task limits", 1_000)),
       tags: optional(array(taskTags, "Per-task tags, which apply to each task's timers and jobs", 1_000)),
@@ -268,7 +276,7 @@ export const runRouteSchemas = {
   },
   "run.succeed": {
     id: "succeedRun",
-    body: object({ workerId, fencingToken, result: optional(anything("Stored in the history, up to 64 KiB")) }),
+    body: object({ workerId, fencingToken, result: optional(anything("Stored in the history, up to 16 KiB")) }),
     response: okResponse,
   },
   "run.fail": {

@@ -50,7 +50,7 @@ export interface LengthLimits {
   readonly max?: number | undefined;
 }
 
-/** A string. Lengths are in code points. */
+/** A string. Lengths are measured in code points over HTTP, and in UTF-16 code units by `parseInput`. */
 export function string(description = "", { min, max }: LengthLimits = {}): Schema<string> {
   return {
     json: {

@@ -68,9 +68,13 @@ export const serverRouteSchemas = {
     query: object({
       timerId: optional(string("Filter by timer", { max: 200 })),
       type: optional(string("A comma-separated list of event types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
-      after: optional(string("An alternative to the `Last-Event-ID` header", { max: 200 })),
+      after: optional(
+        string("Resume after the event with this ID. An alternative to the `Last-Event-ID` header", { max: 200 }),
+      ),
     }),
-    response: string("A stream of events, each with `id`, `event` and `data` fields"),
+    response: string(
+      "Server-sent events, each with `id`, `event` and `data` fields. Use `Last-Event-ID` to resume after a disconnect",
+    ),
     mediaType: "text/event-stream",
   },
   "cluster.status": {

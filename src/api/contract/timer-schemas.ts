@@ -206,7 +206,9 @@ export const timerRouteSchemas = {
         object({
           task: string("The task to run. A worker must handle it", { max: 200 }),
           id: maybe(
-            string("If a timer with this ID already exists, no job is created. Defaults to a random ID", { max: 200 }),
+            string("If a job with this ID and task already exists, no new job is created. Defaults to a random ID", {
+              max: 200,
+            }),
           ),
           ...jobSchemas,
         }),

@@ -1,9 +1,10 @@
 /**
  * Types for the server's worker API, which hands out task runs under a lease.
  *
- * A claim starts an attempt and grants the worker a lease. Only heartbeats renew it: other requests don't, because the response that
- * carried the run may have been lost. When a lease expires, the attempt is lost and the retry policy applies. Each claim's fencing token is
- * greater than every earlier token across all timers, and only the current token can complete an attempt.
+ * A claim starts an attempt and grants the worker a lease. Heartbeats, progress reports and re-registration renew it. Polls and results
+ * don't, because the response that carried the run may have been lost. When a lease expires, the attempt is lost and the retry policy
+ * applies. Each claim's fencing token is greater than every earlier token across all timers, and only the current token can complete an
+ * attempt.
  */
 
 import type { Tenant } from "../../core/model/ids.ts";
@@ -20,7 +21,7 @@ export interface WorkerRegistration {
   readonly tenant: Tenant;
   /** Up to 1,000 task names. Informational only, since each claim specifies its own tasks. */
   readonly tasks: readonly string[];
-  /** The lease duration, from 1 second to 1 day. Default: 30 seconds. */
+  /** The lease duration, from 1 second to 1 day. If it's omitted or exactly 30 seconds, the server's default applies. */
   readonly leaseMs?: number | undefined;
   readonly limits?: readonly TaskLimit[] | undefined;
   /** Omits tasks that have no tags. */

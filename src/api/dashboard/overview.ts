@@ -99,7 +99,10 @@ function failingChannels({ data, clock }: Engine): Issue[] {
   );
 }
 
-/** Timers in one group that share a condition. `atMs` and `id` belong to the earliest of them. */
+/**
+ * Timers in one group that share a condition. `atMs` and `id` belong to the earliest of them. For missed timers, `atMs` is negated, so they
+ * belong to the latest.
+ */
 interface TimerGroup {
   readonly subject: GroupKey;
   count: number;
@@ -185,7 +188,7 @@ class OverviewScan {
       const id = this.#grouping.nameOf(state.timers.idOf(timerIndex) ?? "");
       getOrCreate(this.zones, schedule.timezone, () => []).push({ id, schedule });
     }
-    // Timers that run more often than hourly are always due soon, so they don't count toward a peak.
+    // `every` timers that run more often than hourly are always due soon, so they don't count toward a peak.
     if (dueMs > this.atMs + dayMs || (schedule.kind === "every" && schedule.everyMs < hourMs)) return;
     const minute =
       Math.floor((dueMs + jitterOf(state, timerIndex, dueMs)) / minuteMs) - Math.floor(this.atMs / minuteMs);

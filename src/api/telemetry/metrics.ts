@@ -90,7 +90,7 @@ type Load = Pick<ApiMetrics, "timers" | "waiting" | "workersAlive" | "workersWai
 export function loadMetrics(load: Load & { readonly running: number | readonly Sample[] }): Metric[] {
   return [
     gauge("kron_timers", "Timers, including finished ones.", load.timers),
-    gauge("kron_attempts_running", "Running attempts. The where label is server or workers.", load.running),
+    gauge("kron_attempts_running", "Running attempts, by where they run (server or workers).", load.running),
     gauge("kron_runs_waiting", "Due runs waiting for a worker or a slot.", load.waiting),
     gauge("kron_workers", "Workers with a live heartbeat.", load.workersAlive),
     gauge("kron_workers_waiting", "Workers polling for work.", load.workersWaiting),

@@ -13,7 +13,7 @@ const defaultBacklog = 4_096;
 /** For each open stream with a `streamId`, the function that ends it once its backlog is sent. */
 const finishers = new Map<string, () => void>();
 
-/** Sends events until the client disconnects. */
+/** Sends events until the client cancels or disconnects, or a stream with the same `streamId` replaces this one. */
 export function sendEvents(
   runtime: ServedRuntime,
   { types = eventTypeNames, timerId, keep = defaultBacklog, begin = false, streamId }: InputOf<"events">,

@@ -239,7 +239,7 @@ export class AppService {
     return commands.schedule(registration, attach, connection.scheduled);
   }
 
-  /** Returns the IDs of timers that no longer exist. */
+  /** Registers the app's callbacks, and returns the IDs of timers that were cancelled or no longer exist. */
   #register(ids: readonly string[], connection: Connection): object {
     const { engine } = this.#options;
     const { timers } = engine.data;
