@@ -4,8 +4,10 @@
  */
 export const ERROR_CODES = {
   /**
-   * - **When**: You call `start()` after `shutdown()`. Calling it while Kron is starting or running is a no-op.
-   * - **What to do**: Create a new instance with `new Kron()`. `kron.state` shows the state of this one.
+   * - **When**: You call `start()` after `shutdown()`. Calling it while Kron is starting or running is a no-op. `Worker.task()` also throws
+   *   this once the worker has started.
+   * - **What to do**: Create a new instance with `new Kron()`. `kron.state` shows the state of this one. On a worker, add all tasks before
+   *   you start it.
    */
   KRON_ALREADY_STARTED: "`start()` was called on an instance that has been shut down",
   /**
@@ -14,7 +16,7 @@ export const ERROR_CODES = {
    *   `process.send("ready")`. During a reload, it must also listen on as many ports as the old process. If a reload fails, the old process
    *   keeps running, whereas `kron restart` stops it first.
    */
-  KRON_APP_FAILED: "a supervised app didn't become ready, or crashed too often",
+  KRON_APP_FAILED: "a supervised app didn't become ready",
   /**
    * - **When**: `kron audit` finds a record that was changed, removed, or added, or can't find the record given by `--known`. A server also
    *   reports this if it can't find the last record at startup. The message says which.
@@ -23,8 +25,10 @@ export const ERROR_CODES = {
    */
   KRON_AUDIT_TAMPERED: "the audit log was tampered with",
   /**
-   * - **When**: An app makes changes faster than the disk can sync them, without awaiting their promises. The rejected call had no effect.
-   * - **What to do**: Await each call, or keep at most a few hundred in flight.
+   * - **When**: An app makes changes faster than the disk, the database, or a cluster's majority can store them, usually because it doesn't
+   *   await them. The rejected call had no effect.
+   * - **What to do**: Await each call, or keep at most a few hundred in flight. In a cluster, check `kron server status` for nodes that are
+   *   down or slow.
    */
   KRON_BACKLOG_FULL: "too many changes are waiting to be written to disk",
   /**
@@ -85,7 +89,8 @@ export const ERROR_CODES = {
    */
   KRON_DATA_VERSION: "the data was written by an incompatible version of Kron",
   /**
-   * - **When**: Kron is running but didn't respond in time, or `kron timer trigger --wait` timed out.
+   * - **When**: Kron is running but didn't respond in time, a command timed out waiting for it to start, or a cluster's majority didn't
+   *   confirm a read or membership change in time.
    * - **What to do**: Check `kron runtime status` and the machine's load. The request may still take effect, so check before you retry.
    */
   KRON_DEADLINE: "the request timed out",
@@ -140,9 +145,10 @@ export const ERROR_CODES = {
    */
   KRON_DURATION_INVALID: "a duration is malformed or out of range",
   /**
-   * - **When**: A client defines a module, command, or HTTP timer, or passes a payload to one, without `--allow` or an admin token. You
-   *   also get this code if `within(tx).schedule` changes a recurring timer. Use `kron.schedule` for that.
-   * - **What to do**: Use a task that a worker executes, or an admin token that has no tenant. See [tokens.md](docs/operations/tokens.md).
+   * - **When**: A client defines a module, command, or HTTP timer, or passes a payload to one, without permission. That takes `--allow`
+   *   and, on a server, an admin token that has no tenant. The dashboard uses this code when it denies a request. You also get it if
+   *   `within(tx).schedule` would change a timer that isn't a one-time job for the same task. Use `kron.schedule` for that.
+   * - **What to do**: Use a task that a worker executes, or grant the permission. See [tokens.md](docs/operations/tokens.md).
    */
   KRON_FORBIDDEN: "the token is valid but doesn't allow this request, or this change isn't allowed in a transaction",
   /**
@@ -152,7 +158,7 @@ export const ERROR_CODES = {
   KRON_FRAME_INVALID: "the data isn't a valid frame",
   /**
    * - **When**: An `http` attempt fails. `details` has `status`, `retryAfter`, and the start of the `body`, or else a `cause` such as
-   *   `ECONNREFUSED`.
+   *   `ECONNREFUSED`. A `Client` also throws this if it can't understand the server's response.
    * - **What to do**: Inspect the response with `kron timer history <timer> --json`. Use `http.success` to choose which status codes count
    *   as success.
    */
@@ -218,20 +224,22 @@ export const ERROR_CODES = {
    */
   KRON_JOURNAL_FAILED: "a sync to disk failed, so Kron has stopped",
   /**
-   * - **When**: A `task` attempt fails because its worker crashed, hung, or lost its connection. The run is retried. When the worker
-   *   notices, it aborts the handler's `signal` with this code.
+   * - **When**: A `task` attempt fails because its worker crashed, hung, or lost its connection. The run is retried if its retry policy
+   *   allows it. When the worker notices, it aborts the handler's `signal` with this code.
    * - **What to do**: Nothing, if the worker was restarted. If your tasks block the event loop for a long time, use a longer lease.
    */
   KRON_LEASE_LOST: "the worker's lease expired without a heartbeat",
   /**
    * - **When**: `kron server start` finds that the port is in use, the address doesn't belong to this machine, or the address is reachable
-   *   from other machines and there's no certificate. `start()` also reports this if it can't use `store.listen` or the `metrics` address.
+   *   from other machines and there's no certificate. `start()` also reports this if it can't use `store.listen` or the `metrics` address,
+   *   and so does `kron ui` if it can't use its port.
    * - **What to do**: Choose another address with `--http`, or pass `--tls-cert` and `--tls-key`. On a private network, you can use
    *   `--insecure` instead.
    */
   KRON_LISTEN_FAILED: "the server can't listen on its address, or needs a certificate for it",
   /**
-   * - **When**: A `module` attempt fails because the file doesn't exist, throws while loading, or doesn't have the export.
+   * - **When**: A `module` attempt fails because the file doesn't exist, throws while loading, or doesn't have the export, or because Kron
+   *   was bundled into the app. `kron worker start` also reports this if it can't load its tasks.
    * - **What to do**: Check `baseDir` (relative paths are resolved against it), `export`, and the cause in the history.
    */
   KRON_MODULE_UNUSABLE: "a timer's module can't be loaded, or doesn't export a function with that name",
@@ -252,8 +260,10 @@ export const ERROR_CODES = {
    */
   KRON_NOT_LEADER: "only the cluster's leader accepts this request",
   /**
-   * - **When**: You call `trigger()`, `enqueue()`, `retry()`, `retryRun()`, `cancelRun()`, or `checkpoint()` before `start()`.
-   * - **What to do**: Call `await kron.start()` first. Other methods work before that. See the [API](docs/guide/api.md#lifecycle).
+   * - **When**: Before `start()`, you call a method that needs a running scheduler, such as `trigger()`, `enqueue()`, `finished()`,
+   *   `retry()`, `retryRun()`, `cancelRun()`, `checkpoint()`, or `metrics()`.
+   * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that. See the
+   *   [API](docs/guide/api.md#lifecycle).
    */
   KRON_NOT_STARTED: "Kron hasn't been started",
   /**
@@ -287,7 +297,7 @@ export const ERROR_CODES = {
    */
   KRON_PLATFORM_UNSUPPORTED: "this version of Node.js is too old for Kron",
   /**
-   * - **When**: During an election or leadership transfer, or when changes arrive faster than a majority can write them. The rejected
+   * - **When**: Only used internally, when Raft drops a change. You'll see `KRON_NOT_LEADER` or `KRON_BACKLOG_FULL` instead. The rejected
    *   change had no effect.
    * - **What to do**: Try again in a moment.
    */
@@ -295,22 +305,23 @@ export const ERROR_CODES = {
     "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
    * - **When**: `trigger()` finds that `maxWaiting` of the timer's runs are already waiting for a slot, an earlier run, or a retry. You
-   *   also get this code if more than 10,000 runs are waiting in total while the process is using 80% of Node's memory limit, or if there
-   *   are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can retry.
+   *   also get this code if 10,000 or more runs are waiting in total while the process is using over 80% of Node's heap limit, if too many
+   *   tenants are paused, or if there are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can
+   *   retry.
    * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting`, or `node --max-old-space-size`.
    */
   KRON_QUEUE_FULL: "too many runs are waiting",
   /**
-   * - **When**: The run passed to `cancelRun()`, `kron run cancel`, or `kron run logs --run` has finished, never existed, or is no longer
-   *   in the history.
+   * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron run cancel` has finished or never existed. Calls that also accept a
+   *   finished run, such as `finished()`, report this if the run isn't in the history.
    * - **What to do**: `kron.runs()` and `kron run list` show unfinished runs, and `history(id)` shows finished ones.
    */
   KRON_RUN_NOT_FOUND: "no unfinished run has this ID",
   /**
    * - **When**: An attempt is interrupted by running out of memory, `process.exit()`, a crash, or a supervised app exiting. It also happens
    *   if an attached app is unresponsive for its whole 10-second lease.
-   * - **What to do**: Check the output of the run and the app. Kron retries the run, so use `idempotencyKey` to make the work safe to
-   *   repeat.
+   * - **What to do**: Check the output of the run and the app. Kron retries the run up to `retry.maxInterruptions` times, so use
+   *   `idempotencyKey` to make the work safe to repeat.
    */
   KRON_RUNNER_LOST: "an attempt's process or thread exited before it finished",
   /**
@@ -424,7 +435,8 @@ export const ERROR_CODES = {
    */
   KRON_UNREACHABLE: "Kron isn't running in the data directory, or the server is unreachable",
   /**
-   * - **When**: A worker registers while 10,000 others are alive.
+   * - **When**: A worker registers while 10,000 others are alive, or its tenant has used its share. One tenant can have at most half of
+   *   them.
    * - **What to do**: Use one worker per process, with a higher concurrency. Workers that exit stop counting automatically.
    */
   KRON_WORKERS_FULL: "the worker limit has been reached",

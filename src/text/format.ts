@@ -1,4 +1,4 @@
-/** Formats counts, sizes, and durations, and measures terminal text. Shared by the CLI and the terminal UI. */
+/** Formats counts, sizes, and durations, and measures terminal text. */
 
 /** Formats an integer with thousands separators: `12,345`. */
 export function formatCount(count: number): string {

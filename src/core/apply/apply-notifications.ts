@@ -2,8 +2,9 @@
  * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
  * A *subject* is what gets a line in a message: a timer, or all of a tenant's jobs for one task. A *group* is a series of notifications
- * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `gather`, and
- * later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither hidden nor delayed.
+ * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `batchWindow`,
+ * and later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither hidden nor
+ * delayed.
  *
  * Invariants:
  * - Rules don't share groups or incidents, so one rule can't delay another.
@@ -28,7 +29,7 @@ import type { Applied } from "./applied.ts";
 import { applyTimer } from "./apply-timer.ts";
 import { errorPattern } from "./error-pattern.ts";
 
-/** The upper limit for a rule's `gather` and `repeat`. */
+/** The upper limit for a rule's `batchWindow` and `repeat`. */
 export const maxRuleIntervalMs = 86_400_000;
 /** A task has recovered once no attempt has failed for this long after a success. */
 const taskRecoveryMs = 60_000;

@@ -199,7 +199,7 @@ function complete(state: State, timerIndex: number, applied: Applied): void {
   retireIfDone(state, timerIndex, applied);
 }
 
-/** The due time can only be kept if the schedule is unchanged. A new one must be later than the timer's past occurrences. */
+/** The due time can only be kept if the schedule is unchanged. A recurring timer's new one must be later than its past occurrences. */
 function checkDueTime(
   state: State,
   timerIndex: number,

@@ -41,9 +41,9 @@ export type OverlapPolicy = "delay" | "skip" | "allow" | "queue" | "replace";
 
 /** What to do with occurrences that passed while nothing could run them. */
 export interface MisfirePolicy {
-  /** `skip` runs none of them, `once` starts a single run for all of them, and `all` runs each one. */
+  /** `once` starts a single run for all of them, and `all` runs each one. `skip` only runs the latest, if it's at most a minute late. */
   readonly mode: "skip" | "once" | "all";
-  /** Occurrences older than this many milliseconds are missed, whatever the mode. */
+  /** Occurrences older than this many milliseconds are missed. `skip` uses `lateGraceMs` instead. */
   readonly withinMs: number;
   /** With `all`, the most occurrences to run. Any older ones are missed. */
   readonly max: number;

@@ -226,7 +226,7 @@ export type RunStart = 0 | 1 | 2;
  * An occurrence became a run.
  *
  * - `timer` may be `previousTimer`.
- * - `nextAtMs` is 0 if the next due time depends on when the run finishes.
+ * - `nextAtMs` is 0 if there are no more occurrences, or the next due time depends on when the run finishes.
  * - `start` is nonzero if attempt 1 starts now: 2 for a task, and 1 for any other target.
  * - `worker` holds the attempt's lease. If it's 0 or absent, the runtime executes the attempt.
  * - `waitedFor` is a `waitCode`.
@@ -333,7 +333,7 @@ export type RunClaimed = readonly [
   countsMs?: number,
   waitedFor?: number,
 ];
-/** A worker or the runtime returns an attempt that it never executed. The attempt doesn't count, and the run goes back to waiting. */
+/** A worker or the runtime returns an attempt that it never executed. It doesn't count, and the run goes back to waiting or retrying. */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
 /** Advances a retrying run's next attempt to `retryAtMs`, or to now. */
 export type RunRetryAdvanced = readonly [kind: typeof Kind.RUN_RETRY_ADVANCED, run: number, retryAtMs?: number];

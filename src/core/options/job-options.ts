@@ -82,7 +82,7 @@ export interface TaskSettings {
   readonly attempts: RawOptions;
 }
 
-/** Parses a task's options, or a `Worker` task's if `isForWorker`. Throws `KRON_OPTION_INVALID`. */
+/** Parses a task's options, or a `Worker` task's if `isForWorker`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function parseTaskOptions(task: string, options: unknown, isForWorker = false): TaskSettings {
   const names = isForWorker ? workerTaskNames : taskNames;
   const raw = validateOptions(options, "the task options", "", names);

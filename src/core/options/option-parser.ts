@@ -1,8 +1,8 @@
 /**
  * Parsers for user-supplied options. Each returns a validated value, or throws an error that names the option.
  *
- * Options follow the same conventions in the API, in config files, and on the command line (`test/option-names.test.ts`). Durations go
- * through `parseDuration` and sizes through `parseSize`, so names don't carry units. Limits start with `max`.
+ * Options follow the same conventions in the API, in config files, and on the command line (`test/option-names.integration.test.ts`).
+ * Durations go through `parseDuration` and sizes through `parseSize`, so names don't carry units. Limits start with `max`.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";

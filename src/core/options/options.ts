@@ -76,7 +76,10 @@ export interface RetryOptions {
 
 /** What to do with occurrences that came due while nothing could run them. */
 export interface MisfireOptions {
-  /** `"skip"` runs none of them, `"once"` (the default) starts a single run for all of them, and `"all"` runs each one. */
+  /**
+   * `"once"` (the default) starts a single run for all of them, and `"all"` runs each one. `"skip"` only runs the latest, and only if
+   * it's at most a minute late.
+   */
   readonly mode?: MisfirePolicy["mode"] | undefined;
   /** How late an occurrence may be and still run. Defaults to one day, or to no limit for one-time timers. Not allowed with `"skip"`. */
   readonly within?: DurationInput | undefined;
@@ -153,7 +156,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
   readonly overlap?: OverlapPolicy | undefined;
   /**
    * What to do with occurrences that came due while nothing could run them. Defaults to `"once"`, within a day. One-time timers have no
-   * cutoff by default.
+   * cutoff by default, except that an `at` is missed if it's already more than a day old when it's declared before `start()`.
    */
   readonly misfire?: MisfirePolicy["mode"] | MisfireOptions | undefined;
   /** The maximum delay to add to each due time, so that timers don't all start at once. It can't exceed `every`. Defaults to none. */

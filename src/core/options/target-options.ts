@@ -58,7 +58,7 @@ export interface TargetOptions {
   readonly maxRunsPerThread?: number | undefined;
   /** Replaces the host process when its resident memory exceeds this. No limit by default. Only with `module`. */
   readonly maxMemory?: SizeInput | undefined;
-  /** A program and up to 1,000 arguments, such as `["pg_dump", "--file", "x.sql"]`. With `shell`, a single string. */
+  /** A program and its arguments, up to 1,000 strings, such as `["pg_dump", "--file", "x.sql"]`. With `shell`, a single string. */
   readonly command?: readonly string[] | string | undefined;
   /** The working directory. Defaults to the scheduler's `baseDir`. Only with `command`. */
   readonly cwd?: string | undefined;

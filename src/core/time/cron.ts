@@ -27,7 +27,7 @@ import type { Zone, ZoneSpan } from "./zone.ts";
  * How to handle due times when the clocks change. A gap is the local times skipped when clocks go forward, and an overlap is the local
  * times repeated when they go back.
  *
- * - `vixie`: use `wildcard` if the minute or hour field starts with `*`, and `fixed` otherwise.
+ * - `vixie`: use `wildcard` if the minute or hour field starts with `*` or `?`, and `fixed` otherwise.
  * - `fixed`: due times in a gap run once, at its end. In an overlap, only the first pass runs.
  * - `wildcard`: due times in a gap are skipped. In an overlap, both passes run.
  * - `skip`: due times in a gap are skipped. In an overlap, only the first pass runs.

@@ -69,13 +69,13 @@ export interface TimerView {
   readonly nextRunAtMs: number | undefined;
   /** When a failed run's next attempt is due. */
   readonly nextRetryAtMs: number | undefined;
-  /** The scheduled time of the most recently finished occurrence. */
+  /** The scheduled time of the latest occurrence that became a run, or was missed or skipped. Manual runs don't count. */
   readonly lastScheduledAtMs: number | undefined;
-  /** When that occurrence finished. */
+  /** When the most recent run finished. */
   readonly lastFinishedAtMs: number | undefined;
-  /** How long its last attempt took. */
+  /** How long the most recent attempt took. */
   readonly lastDurationMs: number | undefined;
-  /** Its outcome. */
+  /** The outcome of the most recent run, or missed or skipped occurrence. */
   readonly lastOutcome: RunOutcome | undefined;
   /** The most recent error. Cleared when a run succeeds on its first attempt. */
   readonly lastError: ErrorInfo | undefined;
@@ -93,7 +93,10 @@ export interface TimerView {
   readonly skippedCount: number;
   /** Retry attempts in the last seven days. */
   readonly retriesIn7Days: number;
-  /** The fencing token of the latest attempt, or 0 before the first. It never decreases, even if the timer is cancelled and re-created. */
+  /**
+   * The fencing token of the latest attempt leased to a worker or an attached app, or 0 if there hasn't been one. It doesn't decrease when
+   * the timer is cancelled and re-created, unless it was evicted in between.
+   */
   readonly fencingToken: number;
   /**
    * What's blocking the timer's runs: a global pause, a missing handler, a task limit, or the concurrency limit. Lists only report the
