@@ -480,7 +480,7 @@ export class Engine implements LogWriterListener {
       return;
     }
     // 5. Requeue the timers that changed.
-    for (const timerIndex of applied.slots) this.scheduler.arm(timerIndex);
+    for (const timerIndex of applied.timerIndexes) this.scheduler.arm(timerIndex);
     this.#alerts?.applied(entry, applied);
     this.clockMonitor.onApplied();
   }

@@ -28,7 +28,7 @@ export type Outcome = Run | TimerChange | Rejection | Accepted;
 /** The effects of an entry: each record's outcome, and the timer indexes and runs that changed. The lists may contain duplicates. */
 export interface Applied {
   readonly outcomes: Outcome[];
-  readonly slots: number[];
+  readonly timerIndexes: number[];
   readonly runs: Run[];
   /** Indexes of timers that have finished and have no live runs left. */
   readonly retired: number[];

@@ -30,7 +30,7 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
     // `apply` can't evaluate cron expressions, so the scheduler computes the due time. See `hasStaleDueTime`.
     state.changes.touch(timerIndex);
     timers.anchorMs.set(timerIndex, atMs);
-    applied.slots.push(timerIndex);
+    applied.timerIndexes.push(timerIndex);
   }
   state.distrust = undefined;
 }
@@ -93,7 +93,7 @@ function shiftProvisional(state: State, atMs: number, distrust: Distrust, deltaM
     for (const column of [timers.lastScheduledAtMs, timers.lastDueAtMs, timers.busyUntilMs]) {
       column.set(timerIndex, Math.min(latestMs, column.get(timerIndex)));
     }
-    applied.slots.push(timerIndex);
+    applied.timerIndexes.push(timerIndex);
   }
   for (const run of state.runs.values()) {
     if (!distrust.runs.has(run.id)) continue;

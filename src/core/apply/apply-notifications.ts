@@ -464,7 +464,7 @@ export function createJob(
 ): void {
   const created = applyTimer(state, atMs, [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, payload], applied);
   if (created.kind === "refused") return;
-  applied.slots.push(created.timerIndex);
+  applied.timerIndexes.push(created.timerIndex);
   applied.createdJobs = applied.createdJobs ?? [];
   applied.createdJobs.push(created.timerIndex);
 }

@@ -54,7 +54,7 @@ export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
  * normally catches that earlier.
  */
 export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
-  const applied: Applied = { outcomes: [], slots: [], runs: [], retired: [] };
+  const applied: Applied = { outcomes: [], timerIndexes: [], runs: [], retired: [] };
   const atMs = entry[0];
   const beforeMs = state.atMs;
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
@@ -247,9 +247,9 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
 function trackChange(applied: Applied, outcome: Outcome): Outcome {
   if (outcome.kind === "run") {
     applied.runs.push(outcome);
-    applied.slots.push(outcome.timerIndex);
+    applied.timerIndexes.push(outcome.timerIndex);
   } else if (outcome.kind === "timer") {
-    applied.slots.push(outcome.timerIndex);
+    applied.timerIndexes.push(outcome.timerIndex);
   }
   return outcome;
 }
@@ -297,7 +297,7 @@ function scheduleRebootTimers(state: State, atMs: number, applied: Applied): voi
     state.changes.touch(timerIndex);
     // Don't repeat an occurrence if the clock was set back.
     timers.nextAtMs.set(timerIndex, Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
-    applied.slots.push(timerIndex);
+    applied.timerIndexes.push(timerIndex);
   }
 }
 

@@ -117,7 +117,7 @@ export class AlertScheduler {
       else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
       if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();
     }
-    for (const timerIndex of applied.slots) this.#armTimer(timerIndex);
+    for (const timerIndex of applied.timerIndexes) this.#armTimer(timerIndex);
     for (const run of applied.runs) this.#armRun(run);
     for (const { timerId, tenant } of applied.late?.slice(0, maxLoggedTimers) ?? []) {
       this.#deps.logger.warn({ timerId, tenant }, `${timerId}: late; no successful run by the expected time`);

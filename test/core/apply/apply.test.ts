@@ -23,7 +23,7 @@ test("counts entries and records, including rejected ones, and reports which tim
     applied.outcomes.map((outcome) => outcome.kind),
     ["timer", "refused", "run", "noted"],
   );
-  assert.equal(applied.slots, [0, 0]);
+  assert.equal(applied.timerIndexes, [0, 0]);
   assert.is(applied.runs[0]?.id, 3);
   const { state } = lab;
   assert.equal([state.appliedIndex, state.appliedTerm, state.recordCount, state.atMs], [1, 0, 4, 10_000]);
@@ -65,7 +65,7 @@ test("an entry with a corrupt definition changes nothing", () => {
 test("throws on an unknown record kind", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const emptyResult = { outcomes: [], slots: [], runs: [], retired: [], forgotten: [] };
+  const emptyResult = { outcomes: [], timerIndexes: [], runs: [], retired: [], forgotten: [] };
   assert.throws(() => lab.do([99] as unknown as LogRecord), /Unexpected value 99/);
   assert.throws(() => applyRun(lab.state, 5, [99] as unknown as RunRecord, emptyResult), /Unexpected value 99/);
   assert.throws(
@@ -98,7 +98,7 @@ test("RUNTIME_STARTED makes @reboot timers due, unless they're already due", () 
   lab.create("other", cronOf("0 0 1 1 * 2020"), 0);
   lab.create("every", definitionOf(), 11_000);
   const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
-  assert.equal(applied.slots, [lab.timerIndex("a")]);
+  assert.equal(applied.timerIndexes, [lab.timerIndex("a")]);
   assert.is(lab.nextAtMs("a"), 10_000);
   assert.is(lab.nextAtMs("other"), 0);
   lab.atMs = 20_000;
@@ -115,7 +115,7 @@ test("RUNTIME_STARTED ignores cancelled and evicted @reboot timers", () => {
   const timers = ["a", "b", "c"].map((id) => lab.create(id, cronOf("@reboot"), 0));
   for (const timer of timers.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, timer]);
   const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
-  assert.equal(applied.slots, [lab.timerIndex("c")]);
+  assert.equal(applied.timerIndexes, [lab.timerIndex("c")]);
   assert.is(lab.nextAtMs("b"), 0);
 });
 
