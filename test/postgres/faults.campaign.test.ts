@@ -61,9 +61,10 @@ test("removes a dead process's temp directory even if its PID has been reused", 
   const stale = node.directory.replace(new RegExp(`-${process.pid}-\\d+-`), `-${process.pid}-1-`);
   mkdirSync(stale);
   const next = await open();
+  // The cleanup happens when a node creates its own directory, on first use.
   equal(
-    [node.directory, stale].map((path) => existsSync(path)),
-    [true, false],
+    [next.directory, node.directory, stale].map((path) => existsSync(path)),
+    [true, true, false],
   );
   for (const storeNode of [next, node]) await storeNode.close();
 });
