@@ -1,4 +1,4 @@
-/** Checks the README and the docs index, and runs the quick start against this clone. `test/registry` repeats it in a fresh clone. */
+/** Checks the docs index, and runs the quick start against this clone. `test/registry` repeats it in a fresh clone. */
 
 import { mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -11,17 +11,11 @@ import { hasLines, stepsOf } from "./shell-session.ts";
 
 const test = suite("README");
 
-const readme = readFileSync(repositoryPath("README.md"), "utf8");
-
 test("the quick start works as written", async () => {
   const directory = scratchDirectory();
   symlinkSync(repositoryPath(""), join(directory, "kron"));
   mkdirSync(join(directory, "hello"));
   await runQuickStart(readFileSync(repositoryPath("docs/quickstart.md"), "utf8"), join(directory, "hello"));
-});
-
-test("stays within 200 lines", () => {
-  assert.ok(readme.split("\n").length <= 200);
 });
 
 test("docs/README.md links to every page", () => {

@@ -214,7 +214,7 @@ const run = (overrides: Partial<RunInfo> & Pick<RunInfo, "runId" | "timerId">): 
 export const tasks: readonly TaskInfo[] = [
   ["encode", ["pid 4720", "pid 4733"], 12, 4, 0, 0, "concurrency"] as const,
   ["remind", ["pid 4720", "pid 4733"], 0, 1, 2, 1, null] as const,
-  ["web-hook", ["pid 4733"], 1_204, 0, 0, 0, "rate 10/1m"] as const,
+  ["webhooks", ["pid 4733"], 1_204, 0, 0, 0, "rate 10/1m"] as const,
 ].map(([task, holders, waitingCount, runningCount, retryingCount, deadCount, delayedBy]) => {
   return { task, holders, waitingCount, runningCount, retryingCount, deadCount, delayedBy };
 });
@@ -222,7 +222,7 @@ export const tasks: readonly TaskInfo[] = [
 /** Runs in flight. */
 export const runs: readonly RunInfo[] = [
   run({ runId: "run_00000a1b2c", timerId: "charge-cards" }),
-  run({ runId: "run_00000a1b3f", timerId: "import-catalogue", target: "module", startedAtMs: nowMs - 754_000 }),
+  run({ runId: "run_00000a1b3f", timerId: "import-inventory", target: "module", startedAtMs: nowMs - 754_000 }),
   run({ runId: "run_00000a1b4k", timerId: "rates-ecb", state: "retrying", attempt: 2, retryAtMs: nowMs + 42_000 }),
   run({ runId: "run_00000a1b50", timerId: "mail-digest", isManual: true, target: "http" }),
   run({ runId: "run_00000a1b51", timerId: "thumbnails", state: "waiting", attempt: 0, startedAtMs: undefined }),
@@ -261,7 +261,7 @@ export const progress: TuiEvent = {
   timerId: undefined,
   items: [
     { ...event("PROGRESS", "charge-cards", "42 %", 1_000, "run_00000a1b2c"), fraction: 0.42 },
-    { ...event("PROGRESS", "import-catalogue", "97 %", 1_000, "run_00000a1b3f"), fraction: 0.97 },
+    { ...event("PROGRESS", "import-inventory", "97%", 1_000, "run_00000a1b3f"), fraction: 0.97 },
   ],
 };
 
@@ -293,7 +293,7 @@ const boom = "Error: 503 from the bank";
 function stackOf(error: string): string[] {
   return [
     error,
-    "    at ask (file:///srv/shop/node_modules/@shop/bank-client/dist/requests/authorised-request.js:118:13)",
+    "    at send (file:///srv/shop/node_modules/@shop/bank-client/dist/requests/authorized-request.js:118:13)",
     "    at async rates (file:///srv/shop/jobs.js:31:18)",
     "code: EBANK",
   ];

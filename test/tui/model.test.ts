@@ -83,8 +83,8 @@ test("the overview lists failed timers, and Enter shows the full error", () => {
   equal(
     render(error)
       .replace(/[\s│]/g, "")
-      .match(/authorised-request\.js:\d+:\d+/)?.[0],
-    "authorised-request.js:118:13",
+      .match(/authorized-request\.js:\d+:\d+/)?.[0],
+    "authorized-request.js:118:13",
   );
   is(after(error, ...keys("escape")).overlay.kind, "none");
   is(after(error, ...keys("enter")).detail?.id, "sync-crm");
@@ -227,7 +227,7 @@ test("cancel applies to the selected run, even after it moves", () => {
   );
   model = after(model, { kind: "runs", query: true, response: { runs: runs.slice(1), isPartial: false } });
   equal(effectsOf(model, "x", "y"), [
-    { kind: "act", action: { kind: "run.cancel", timerId: "import-catalogue", runId: "run_00000a1b3f" } },
+    { kind: "act", action: { kind: "run.cancel", timerId: "import-inventory", runId: "run_00000a1b3f" } },
   ]);
 });
 
