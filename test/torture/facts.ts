@@ -73,7 +73,8 @@ export type Fact =
   | { readonly kind: "survey"; readonly timers: readonly SurveyedTimer[] }
   | {
       readonly kind: "run";
-      readonly event: Pick<RunEvent, "type" | "timerId" | "runId" | "attempt"> & { readonly atMs?: number };
+      readonly event: Pick<RunEvent, "type" | "timerId" | "runId" | "attempt"> &
+        Partial<Pick<RunEvent, "atMs" | "scheduledAtMs">>;
     }
   /** Every finished run that a search found after the survey. */
   | {

@@ -220,6 +220,18 @@ test("detects a first, middle, or last occurrence without an outcome", () => {
   assertFinds(findProblems(setup, [survey(rows, 1_150, { nextMs: undefined })]), /has no next due time/);
 });
 
+test("accounts for a run that was cancelled before it started and is no longer in the history", () => {
+  const occurrence = { timerId: "t", runId: "r3", attempt: 0, atMs: 1_151, scheduledAtMs: 1_150 };
+  const replaced: Fact[] = [
+    { kind: "run", event: { type: "RUN_DUE", ...occurrence } },
+    { kind: "run", event: { type: "RUN_CANCELLED", ...occurrence } },
+  ];
+  const findGaps = (facts: readonly Fact[]) =>
+    findProblems([...setup, ...facts], [survey(rows, 1_200)]).filter((problem) => /1150 has no outcome/.test(problem));
+  assert.equal(findGaps(replaced), []);
+  assert.is(findGaps([asked(2, "trigger"), ...replaced, done(2, "r3")]).length, 1, "a manual run doesn't count");
+});
+
 test("allows jitter to delay the next due time, but not to hide an occurrence", () => {
   const findWithJitter = (nextMs: number) => findProblems(setup, [survey(rows, nextMs, { jitterMs: 10 })]);
   assert.equal([1_150, 1_160].flatMap(findWithJitter), []);

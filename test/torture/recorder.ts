@@ -75,6 +75,7 @@ export class Recorder {
         this.#timer(fact.event.timerId).missed(fact.event);
         break;
       case "run":
+        if (fact.event.type === "RUN_DUE") this.#onRunDue(fact.event);
         if (this.runs.onEvent(fact.event)) this.#timer(fact.event.timerId).finished(fact.event.runId);
         break;
       case "began":
@@ -118,6 +119,14 @@ export class Recorder {
     if (request?.what === "checkpoint") this.checkpoints += 1;
     if (runId !== undefined && !this.runs.has(runId))
       this.problems.push(`${request?.id}/${runId} was triggered but never created`);
+  }
+
+  /** A run that's replaced before it starts never calls its handler, and may leave its timer's short history before the next survey. */
+  #onRunDue({ timerId, runId, atMs, scheduledAtMs }: Extract<Fact, { kind: "run" }>["event"]): void {
+    // The event doesn't say whether the run is manual.
+    const mayBeManual = this.#requests.isPending(timerId, "trigger");
+    if (mayBeManual || atMs === undefined || scheduledAtMs === undefined) return;
+    this.#timer(timerId).recordRun(scheduledAtMs, atMs, runId);
   }
 
   #survey(timers: readonly SurveyedTimer[]): void {

@@ -31,8 +31,8 @@ const kron = new Kron({
   dataDir: processPlan.directory,
   logger: { debug: noop, info: noop, warn: noop, error: noop },
 });
-kron.on("run", ({ type, timerId, runId, attempt, atMs }) =>
-  reportFact({ kind: "run", event: { type, timerId, runId, attempt, atMs } }),
+kron.on("run", ({ type, timerId, runId, attempt, atMs, scheduledAtMs }) =>
+  reportFact({ kind: "run", event: { type, timerId, runId, attempt, atMs, scheduledAtMs } }),
 );
 kron.on("missed", (event) => reportFact({ kind: "missed", event }));
 kron.on("timer", (event) => reportFact({ kind: "timer", event }));
