@@ -73,6 +73,8 @@ export class RemoteEvents {
   /** Subscribes on this connection. */
   connect(client: IpcClient): void {
     this.#client = client;
+    // Without listeners the position stops advancing, and the next listener would get every event since then.
+    if (this.#wantedTypes().length === 0) this.#position = undefined;
     this.#isBehind = this.#position !== undefined;
     this.update();
   }

@@ -89,6 +89,19 @@ test("adding a listener while disconnected doesn't repeat events", async () => {
   equal(emitted, ["a", "b"]);
 });
 
+test("a new listener gets no past events if the last one was removed while disconnected", async () => {
+  const listenedTo = ["timer"];
+  const { emitted, events, connect } = createRig([pausedAt(7, "past")], listenedTo);
+  await connect({ kind: "begin", index: 4 });
+  listenedTo.pop();
+  events.update();
+  events.connect(clientOf({ kind: "begin", index: 12 }, pausedAt(13, "live")));
+  listenedTo.push("timer");
+  events.update();
+  await until(() => emitted.includes("live"), "the live event");
+  equal(emitted, ["live"]);
+});
+
 test("after a reconnect, logs how many entries couldn't be replayed", async () => {
   const remote = createRig(undefined);
   await remote.connect({ kind: "begin", index: 4 });
