@@ -96,6 +96,8 @@ export async function replayEvents<Reading extends DirectoryReadResult>(
 export type LogLocation = { readonly dataDir: string } | { readonly url: string; readonly schema: string };
 
 const childPriority = 10;
+/** Matches a line from `kron events --jsonl`. Code that NODE_OPTIONS preloads may print too. */
+const eventLinePattern = /^\{"version":\d+,(?:"index":\d+,)?"type":"/;
 
 /** Returns a `Replay` that runs `kron events`. It rejects if the command fails, or is missing because Kron was bundled. */
 export function replayInChildProcess(log: LogLocation): Replay {
@@ -113,7 +115,9 @@ export function replayInChildProcess(log: LogLocation): Replay {
     const exited = new Promise<number | null>((resolve) => {
       child.once("error", () => resolve(null)).once("close", resolve);
     });
-    for await (const line of createInterface({ input: child.stdout })) onEvent(parseLine(line));
+    for await (const line of createInterface({ input: child.stdout })) {
+      if (eventLinePattern.test(line)) onEvent(parseLine(line));
+    }
     const exitCode = await exited;
     if (exitCode !== 0) throw new KronError("KRON_STOPPED", `Replaying past events failed with exit code ${exitCode}`);
   };
