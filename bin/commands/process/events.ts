@@ -116,6 +116,7 @@ async function follow(
   const request = { types: filter.types && [...filter.types], timerId: filter.timerId, begin: true };
   let backlog = past;
   let position = endOfEntry(0);
+  let hasBegun = false;
   const onItem = async (item: FeedItem): Promise<void> => {
     if (item.kind === "dropped") {
       printEvent({ type: "DROPPED", event: { atMs: systemClock().nowMs(), count: item.count } });
@@ -123,6 +124,7 @@ async function follow(
     } else if (item.kind === "begin") {
       if (backlog !== undefined) await replay(context, { ...filter, ...backlog, untilIndex: item.index }, printEvent);
       backlog = undefined;
+      hasBegun = true;
       position = endOfEntry(item.index);
     } else {
       printEvent(item);
@@ -149,6 +151,7 @@ async function follow(
     } finally {
       await client.close();
     }
-    backlog ??= { ...fullRange, after: position };
+    // Until a stream has begun, there is no position to catch up from.
+    if (hasBegun) backlog ??= { ...fullRange, after: position };
   }
 }
