@@ -65,7 +65,7 @@ const emptyBody = new Uint8Array(0);
 export class Transport {
   readonly #options: TransportOptions;
   readonly #links = new Map<number, PeerLink>();
-  /** The addresses that peers gave when they connected. */
+  /** The addresses that peers gave when they connected. These let a lagging node respond to a leader that isn't in its membership yet. */
   readonly #reportedAddresses = new Map<number, string>();
   #acceptor: Acceptor | undefined;
 
@@ -129,8 +129,10 @@ export class Transport {
     for (const id of memberIds(members().confState)) if (id !== credentials.id) this.#getOrCreateLink(id);
   }
 
-  /** Closes the links to nodes that have left or changed address. */
+  /** Closes the links to nodes that have left or changed address. A removed node is notified when it dials us, so it needs no link. */
   refresh(): void {
+    const members = this.#options.members();
+    for (const id of this.#reportedAddresses.keys()) if (isRemoved(members, id)) this.#reportedAddresses.delete(id);
     for (const [id, link] of this.#links) {
       if (this.addressOf(id) === link.address) continue;
       link.close();
@@ -174,14 +176,10 @@ export class Transport {
     if (to !== 0 && to !== credentials.id) {
       return new KronError("KRON_UNAUTHORIZED", `This is node ${credentials.id}, not ${to}`);
     }
-    const { nodes, confState, lastId } = members();
-    const member = nodes.get(from);
-    const isRemoved = from <= lastId && !memberIds(confState).includes(from);
-    if (!isRemoved && (member === undefined || member.incarnation === incarnation)) return outdated;
-    return replacedError(
-      from,
-      isRemoved ? "has been removed from the cluster" : "has a different data directory than the one it joined with",
-    );
+    if (isRemoved(members(), from)) return replacedError(from, "has been removed from the cluster");
+    const member = members().nodes.get(from);
+    if (member === undefined || member.incarnation === incarnation) return outdated;
+    return replacedError(from, "has a different data directory than the one it joined with");
   }
 
   #onLink(link: FrameSocket, { purpose, from, address }: NodeHello): void {
@@ -222,6 +220,11 @@ export class Transport {
       sendRejection(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
     }
   }
+}
+
+/** Whether the node has left the cluster. An ID above `lastId` belongs to a node whose addition we haven't applied yet. */
+function isRemoved({ confState, lastId }: Members, id: number): boolean {
+  return id <= lastId && !memberIds(confState).includes(id);
 }
 
 /** Returns a function to call for each incoming frame. It sends the dialing node a receipt at most once per `receiptIntervalMs`. */

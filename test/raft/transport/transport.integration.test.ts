@@ -219,6 +219,38 @@ test("bug 24: rejects and notifies a node whose disk was replaced, whichever sid
   for (const { transport } of [node1, node2]) await transport.close();
 });
 
+test("stops dialing a removed node, which learns of its removal when it next connects", async () => {
+  let members = initialMembers;
+  const node1 = await listen(1, () => members);
+  const node2 = await listen(2, () => before);
+  const before: Members = membersAt([1, node1.transport.address], [2, node2.transport.address]);
+  members = before;
+  await sendUntil(node2, 2, 1, () => node1.received.length > 0, "node 1 hears node 2");
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
+
+  members = membersAt([1, node1.transport.address]);
+  node1.transport.refresh();
+  const afterRemoval = [node1.transport.isUp(2), node1.transport.addressOf(2)];
+  await node2.transport.close();
+  const restarted = await listen(2, () => before);
+  restarted.transport.dialAll();
+  await until(() => restarted.replaced.length > 0, "node 2 learns that it was removed");
+  const afterRejection = node1.transport.addressOf(2);
+  for (const { transport } of [node1, restarted]) await transport.close();
+  equal(afterRemoval, [false, undefined]);
+  equal([restarted.replaced[0]?.code, afterRejection], ["KRON_NODE_REPLACED", undefined]);
+});
+
+test("a lagging node can respond to a leader that isn't in its membership yet", async () => {
+  let members = initialMembers;
+  const [node1, node3] = [await listen(1, () => initialMembers), await listen(3, () => members)];
+  members = { ...membersAt([1, node1.transport.address], [3, node3.transport.address]), lastId: 3 };
+  await sendUntil(node3, 3, 1, () => node1.received.length > 0, "node 1 hears node 3");
+  node1.transport.refresh();
+  await sendUntil(node1, 1, 3, () => node3.received.length > 0, "node 3 hears node 1");
+  for (const { transport } of [node1, node3]) await transport.close();
+});
+
 test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one", async () => {
   const bytes = Buffer.alloc(3_000_000, "kron snapshot ");
   const sha256 = new Uint8Array(createHash("sha256").update(bytes).digest());
