@@ -84,6 +84,7 @@ export class Checkpointer {
   /** The trusted time used by the last prune, and the monotonic time at that moment. */
   #lastPrune: { readonly nowMs: number; readonly monotonicMs: number } | undefined;
   #isReclaimingSpace = false;
+  /** True from skipped journal damage until the older generation has been replaced. */
   #needsNewCopy: boolean;
   #failures = 0;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
@@ -240,9 +241,15 @@ export class Checkpointer {
     } catch (cause) {
       if (isKronError(cause, "KRON_STOPPED")) return;
       const { clock, report } = this.#context;
-      this.#notBeforeMs = clock.monotonicMs() + doubledMs(minRetryDelayMs, this.#failures, maxRetryDelayMs);
+      const delayMs = doubledMs(minRetryDelayMs, this.#failures, maxRetryDelayMs);
+      this.#notBeforeMs = clock.monotonicMs() + delayMs;
       this.#failures += 1;
       if (this.#failures === 1) report({ kind: "checkpoint-failed", cause });
+      if (this.#needsNewCopy && !this.#isClosed) {
+        // There's no usable fallback snapshot, so don't wait for another change. The extra 1 ms allows for a timer that fires early.
+        this.#cancelWake?.();
+        this.#cancelWake = clock.wakeAfter(delayMs + 1, () => this.#onWake(), false);
+      }
     }
   }
 
@@ -282,21 +289,25 @@ export class Checkpointer {
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
     this.#lastBytes = bytes;
-    this.#failures = 0;
-    this.#notBeforeMs = Number.NEGATIVE_INFINITY;
+    if (!this.#needsNewCopy) this.#resetBackoff();
     for (const listener of this.#listeners) listener();
-    const needsNewCopy = this.#needsNewCopy;
-    this.#needsNewCopy = false;
-    const isCopyRequired = isCompacting || needsNewCopy || journal.isCopyDue?.() === true;
+    const isCopyRequired = isCompacting || this.#needsNewCopy || journal.isCopyDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.
     if (!isCopyRequired && journal.sealedBytes < Math.max(triggers.bytes, backend.bytes)) return;
     progress?.begin("copying the snapshot", "bytes");
     await backend.copyTo(this.#context.olderPath(backend.kind));
+    this.#needsNewCopy = false;
+    this.#resetBackoff();
     logger?.debug(
       { snapshotIndex: meta.appliedIndex },
       "Copied the snapshot so that older journal entries can be dropped",
     );
     await journal.dropBefore(meta.appliedIndex + 1, bytes);
+  }
+
+  #resetBackoff(): void {
+    this.#failures = 0;
+    this.#notBeforeMs = Number.NEGATIVE_INFINITY;
   }
 
   /** Reports failures instead of throwing, so they can't prevent journal segments from being dropped. */

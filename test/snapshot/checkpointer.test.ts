@@ -35,6 +35,7 @@ class Fixture extends StateLab {
   constructor(
     triggers: CheckpointTriggers = { records: 10, bytes: 1_000, everyMs: 60_000 },
     history?: CheckpointedHistory,
+    { isJournalDamaged = false } = {},
   ) {
     super();
     this.checkpointer = new Checkpointer(
@@ -45,6 +46,7 @@ class Fixture extends StateLab {
         history,
         clock: this.clock,
         triggers,
+        isJournalDamaged,
         olderPath: (kind) => `${kind}.1`,
         report: (notice) => this.notices.push(notice),
       },
@@ -69,8 +71,10 @@ class Fixture extends StateLab {
 
 class CopyRecordingBackend extends MemorySnapshots {
   readonly copies: string[] = [];
+  failCopy = false;
 
   override async copyTo(path?: string): Promise<void> {
+    if (this.failCopy) throw failure();
     this.copies.push(path ?? "");
   }
 }
@@ -214,6 +218,37 @@ test("copies the snapshot and drops old segments once enough bytes are sealed", 
   fixture.change(10);
   await fixture.idle();
   assert.equal([fixture.store.copies, fixture.dropped], [["file.1"], [21]]);
+});
+
+test("after journal damage, retries a failed copy with backoff until it succeeds, even while idle", async () => {
+  const fixture = new Fixture(undefined, undefined, { isJournalDamaged: true });
+  const advance = async (ms: number): Promise<void> => {
+    await fixture.clock.advance(ms);
+    await fixture.idle();
+  };
+  fixture.store.failCopy = true;
+  fixture.change(1);
+  await fixture.idle();
+  await advance(6_000);
+  fixture.store.failCopy = false;
+  await advance(6_000);
+  assert.equal([fixture.store.copies, fixture.dropped], [[], []], "the second delay is 10 s");
+  await advance(6_000);
+  assert.equal([fixture.store.copies, fixture.dropped, fixture.notices.length], [["file.1"], [2], 1]);
+  fixture.change(10);
+  await fixture.idle();
+  assert.equal([fixture.written, fixture.store.copies], [11, ["file.1"]]);
+});
+
+test("after journal damage, close() retries a failed copy with its final checkpoint", async () => {
+  const fixture = new Fixture(undefined, undefined, { isJournalDamaged: true });
+  fixture.store.failCopy = true;
+  fixture.change(1);
+  await fixture.idle();
+  fixture.store.failCopy = false;
+  fixture.change(1);
+  await fixture.checkpointer.close();
+  assert.equal([fixture.store.copies, fixture.dropped], [["file.1"], [3]]);
 });
 
 test("compact() copies and drops regardless of size", async () => {
