@@ -93,7 +93,9 @@ const timer = object({
   missedCount: integer(),
   skippedCount: integer(),
   retriesIn7Days: integer(),
-  fencingToken: integer("The latest attempt's fencing token. Never decreases"),
+  fencingToken: integer(
+    "The fencing token of the latest attempt leased to a worker or an attached app, or 0 if there hasn't been one. In-process runs don't update it",
+  ),
   delayedBy: optional(
     string(
       "Why a due run hasn't started: no process handles its task, a task limit was reached, or all slots are busy. Omitted from lists",
