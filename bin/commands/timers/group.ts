@@ -159,7 +159,7 @@ function addBulkCommand(timer: KronCommand, action: (typeof selectionActions)[nu
       timerStates,
     )
     .option("--error <text>", "Filter by text in the last error")
-    .option("-n, --limit <count>", "Change at most this many timers, in ID order")
+    .option("-n, --limit <count>", "Change at most this many timers, in the order you list them, or else in ID order")
     .option("--cursor <cursor>", "Continue a previous command that reached its --limit")
     .option("--dry-run", "Show what would change without changing it")
     .optionsGroup("Options:")
