@@ -111,8 +111,8 @@ test("a command waits for a new leader", async () => {
 
 test("doctor reports a node as reachable when the cluster has no leader", async () => {
   await otherFollower.kill();
-  const { runtime } = (await follower.command("doctor")) as { runtime: { liveViewTitle: { reachable: boolean } } };
-  is(runtime.liveViewTitle.reachable, true);
+  const { runtime } = (await follower.command("doctor")) as { runtime: { live: { reachable: boolean } } };
+  is(runtime.live.reachable, true);
 });
 
 test("a node's dashboard reports that there is no leader", async () => {

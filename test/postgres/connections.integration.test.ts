@@ -168,7 +168,7 @@ test("a handler that blocks the event loop for longer than the lease succeeds on
     await leader.start();
     const table = new LogTable(database, schema, 0);
     return {
-      owner: leader,
+      leader,
       table,
       before: await table.head(),
       other: await startApplication(server.url, schema, "3s"),
@@ -180,7 +180,7 @@ test("a handler that blocks the event loop for longer than the lease succeeds on
   await (await blocked.enqueue("report", 0, { id: "report" })).finished();
   const { outcome, attempts } = (await blocked.history("report"))[0] ?? {};
   equal([outcome, attempts], ["SUCCEEDED", 1]);
-  for (const { owner: leader, table, before, other } of started) {
+  for (const { leader, table, before, other } of started) {
     is((await table.head()).epoch, before.epoch, table.schema);
     await killApplication(other);
     await leader.shutdown();

@@ -188,8 +188,8 @@ test("counts each skipped test, and fails on a skip with --no-skips", () => {
 
 /** Arguments that must be rejected before anything runs. */
 const invalidArguments: readonly (readonly [title: string, expectedOutput: RegExp, args: readonly string[]])[] = [
-  ["a non-numeric --jobs", /--jobs must be a whole number/, ["--jobs", "many"]],
-  ["--jobs 0", /--jobs must be a whole number/, ["--jobs", "0"]],
+  ["a non-numeric --jobs", /--jobs must be a positive integer/, ["--jobs", "many"]],
+  ["--jobs 0", /--jobs must be a positive integer/, ["--jobs", "0"]],
   ["an unknown tier", /--tier must be one of/, ["--tier", "fast"]],
   ["an unknown option", /Unknown option '--fast'/, ["--fast"]],
 ];
