@@ -31,6 +31,8 @@ export interface ExportSource {
   /** The journal's ID. */
   readonly uuid: Uint8Array | undefined;
   readonly nowMs: number;
+  /** The number of timer lines that follow. `kron import` rejects the file as incomplete if it finds a different number. */
+  readonly timerCount: number;
   readonly hasHistory: boolean;
 }
 
@@ -42,7 +44,7 @@ export interface TimerLine {
 }
 
 /** Builds the header line. */
-export function headerLine(state: State, { version, uuid, nowMs, hasHistory }: ExportSource): object {
+export function headerLine(state: State, { version, uuid, nowMs, timerCount, hasHistory }: ExportSource): object {
   return {
     kind: "export",
     version,
@@ -51,7 +53,7 @@ export function headerLine(state: State, { version, uuid, nowMs, hasHistory }: E
     asOfEntry: state.appliedIndex,
     asOfMs: state.atMs,
     exportedAtMs: nowMs,
-    timers: state.timers.size,
+    timers: timerCount,
     history: hasHistory,
   };
 }

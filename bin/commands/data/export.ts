@@ -30,8 +30,11 @@ async function printExport(
   let unfinished = 0;
   let redacted = 0;
   try {
-    output.jsonLine(headerLine(state, { version: jsonVersion, uuid: source.reading.uuid, nowMs: nowMs(), hasHistory }));
     const timers = exportableTimers(state).sort((a, b) => (a.id < b.id ? -1 : 1));
+    const { uuid } = source.reading;
+    output.jsonLine(
+      headerLine(state, { version: jsonVersion, uuid, nowMs: nowMs(), timerCount: timers.length, hasHistory }),
+    );
     context.progress.begin("writing timers", "timers", timers.length);
     for (const { timerIndex } of timers) {
       const line = timerLine(state, timerIndex, withSecrets);

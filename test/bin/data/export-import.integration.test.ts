@@ -134,6 +134,27 @@ test("import restores every pending timer and passes doctor", () => {
   assert.is(verdict, "ok");
 });
 
+test("an export taken while a notification is pending can be imported", async () => {
+  const dataDir = fresh();
+  const app = new Kron({ dataDir, logger: false, notify: [{ task: "page", batchWindow: "1h" }] });
+  app.task("page", noop);
+  await app.start();
+  await app.schedule("failing", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
+  await (await app.trigger("failing")).finished();
+  const pending = await app.list({ prefix: "kron:notify:" });
+  await app.shutdown();
+  assert.is(pending.length, 1);
+  const text = exportOf(dataDir);
+  const target = fresh();
+  const { exitCode, stderr } = importText(target, text);
+  assert.is(exitCode, 0, stderr);
+  assert.is(linesOf(text)[0]?.timers, 1);
+  assert.equal(
+    timersOf(exportOf(target)).map(({ id }) => id),
+    ["failing"],
+  );
+});
+
 test("import reads stdin and preserves timer definitions exactly", async () => {
   const dataDir = fresh();
   const source = new Kron({ dataDir: fresh(), logger: quiet });
