@@ -67,8 +67,8 @@ export interface KronOptions {
    */
   readonly concurrency?: number | undefined;
   /**
-   * The maximum number of waiting runs per timer, 0 or more. Beyond that, `trigger` rejects with `KRON_QUEUE_FULL`. Default: as many as fit
-   * in memory, at about 400 bytes plus the payload each.
+   * The maximum number of waiting runs per timer, 1 or more. Once a timer has that many, `trigger` rejects with `KRON_QUEUE_FULL`. Default:
+   * as many as fit in memory, at about 400 bytes plus the payload each.
    */
   readonly maxWaiting?: number | undefined;
   /** How long to wait after startup for a timer's callback to be registered before marking the timer orphaned. Default: 5 seconds. */
@@ -224,7 +224,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     maxWaiting:
       raw.maxWaiting === undefined
         ? Number.POSITIVE_INFINITY
-        : parseInteger(raw.maxWaiting, "maxWaiting", 0, maxWaitingLimit),
+        : parseInteger(raw.maxWaiting, "maxWaiting", 1, maxWaitingLimit),
     orphanAfterMs: parseDuration(options.orphanAfter ?? 5_000, "orphanAfter", { minMs: 0 }),
     keepAlive: parseBoolean(raw.keepAlive ?? true, "keepAlive"),
     notify: { source: "application", rules: raw.notify === undefined ? undefined : parseNotify(raw.notify) },
