@@ -596,6 +596,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Retries a timer's or job's failed run. If the run is waiting for its next attempt, that attempt starts now. If the last run is dead,
    * Kron creates a new run with the same payload. Rejects with `KRON_TIMER_STATE` if there's nothing to retry.
    *
+   * If several of the timer's runs are retrying, this retries only the oldest. Use `changeSelection("retry", { ids: [id] })` for all of them.
+   *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
   async retry(id: string): Promise<RetryResult> {

@@ -338,7 +338,7 @@ export class Client implements Disposable {
     return this.#call("run.cancel", { runId: validateId(runId, "runId") }, { isRepeatable: false });
   }
 
-  /** Retries a timer's failed run: starts its next attempt now, or creates a new run if the last one is dead. */
+  /** Starts the next attempt of the timer's oldest retrying run now, or creates a new run if the last one is dead. */
   async retry(id: string): Promise<RetryResult> {
     return this.#call("timer.retry", { id: validateId(id), requestId: randomId(this.#random) });
   }

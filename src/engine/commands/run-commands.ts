@@ -95,8 +95,8 @@ export class RunCommands {
   }
 
   /**
-   * Starts the next attempt of the timer's retrying run now or, if its last run is dead, creates a new run. Throws `KRON_TIMER_STATE` if
-   * there's nothing to retry. Idempotent for a given `requestId`.
+   * Starts the next attempt of the timer's oldest retrying run now or, if its last run is dead, creates a new run. Throws `KRON_TIMER_STATE`
+   * if there's nothing to retry. Idempotent for a given `requestId`.
    */
   retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
     const { finishedTimers } = this.#engine;
