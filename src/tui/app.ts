@@ -131,11 +131,12 @@ export class Tui {
     else this.#onPaste(input.text);
   }
 
-  /** Only the filter and the palette accept pasted text, and only its first line. In a view, each character would trigger a shortcut. */
+  /** Only text inputs accept pasted text, and only its first line. In a view, each character would trigger a shortcut. */
   #onPaste(text: string): void {
     for (const key of text.replace(/[\r\n].*/s, "")) {
       const { kind } = this.#model.overlay;
-      if (kind === "filter" || kind === "palette") this.dispatch({ kind: "key", key }, inputFrameMs);
+      if (kind === "filter" || kind === "search" || kind === "palette")
+        this.dispatch({ kind: "key", key }, inputFrameMs);
     }
   }
 
