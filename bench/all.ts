@@ -35,12 +35,16 @@ const benches = [
   "options",
 ];
 
+/** These call `gc()` in their own process. The other memory benchmarks pass `--expose-gc` to their child processes. */
+const needsGc = new Set(["cron", "tombstones"]);
+
 const model = cpus()[0]?.model ?? "unknown processor";
 const memoryGb = Math.round(totalmem() / 2 ** 30);
 console.log(`${cpus().length} × ${model}, ${memoryGb} GB, Linux ${release()} ${arch()}, Node ${process.version}`);
 for (const name of benches) {
   console.log(`\n## bench/${name}.ts`);
   const path = fileURLToPath(new URL(`./${name}.js`, import.meta.url));
-  const { status } = spawnSync(process.execPath, [path], { stdio: "inherit" });
+  const args = needsGc.has(name) ? ["--expose-gc", path] : [path];
+  const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
   if (status !== 0) process.exitCode = 1;
 }

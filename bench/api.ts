@@ -1,7 +1,7 @@
 /**
  * Measures durable claims and reports by calling the server API directly, which gives an upper bound for HTTP throughput.
  *
- * Usage: `node dist/bench/api.js [seconds] [rounds]`
+ * Usage: `node --expose-gc dist/bench/api.js [seconds] [rounds]`
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
