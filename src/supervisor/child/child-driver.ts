@@ -278,7 +278,7 @@ export class ChildDriver {
     const suggestion = isBlocked
       ? ". If two copies of the app can't run at the same time, use `kron restart`"
       : reason?.kind === "not-ready"
-        ? ". If it now listens on fewer ports than before, use `kron restart`"
+        ? '. The app must signal readiness with `kron.start()` or `process.send("ready")`. If it cannot, or now listens on fewer ports, use `kron restart`'
         : "";
     const error = new KronError("KRON_APP_FAILED", `The app didn't become ready: ${formatNotReady(report)}`, {
       hint: `See its output in logs/app.log${suggestion}`,

@@ -148,6 +148,7 @@ const reloadingRow: Row = {
     actions: [disarm, { do: "promote" }, report({ what: "reloaded" })],
   }),
   nextExited: (context, { exit }: Exited) => reloadFailed(context, { kind: "exited", exit }, []),
+  // Unlike at startup, outlasting the timeout never counts as ready, because a hung process must not replace a working one.
   readyTimeout: (context) =>
     reloadFailed(context, { kind: "not-ready", timeoutMs: context.policy.readyTimeoutMs }, [discard]),
   stopTimeout: ignore,

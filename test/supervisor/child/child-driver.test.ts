@@ -136,6 +136,27 @@ test("a failed reload() rejects with the reason and keeps the old process", asyn
   assert.is(rig.driver.state, "ready");
 });
 
+test("an app that never signals readiness can be restarted but not reloaded, and the hint offers both remedies", async () => {
+  const rig = new Rig({ waitReady: false });
+  rig.driver.start();
+  await rig.clock.advance(30_000);
+  const old = rig.last;
+  const reloaded = rig.driver.reload().catch((error: unknown) => error);
+  await rig.clock.advance(30_000);
+  const error = await reloaded;
+  assert.is(rig.driver.current, old);
+
+  const restarted = rig.driver.restart();
+  old.exit();
+  await rig.clock.advance(30_000);
+  await restarted;
+  assert.is(rig.driver.current, rig.last);
+
+  const hint = isKronError(error, "KRON_APP_FAILED") ? String(error.hint) : "";
+  assert.match(hint, 'process.send("ready")');
+  assert.match(hint, "kron restart");
+});
+
 test("a reload continues when the old process dies during it", async () => {
   const rig = await ready();
   const [old] = rig.processes as [FakeProcess];
