@@ -175,7 +175,7 @@ test("a handler that blocks the event loop for longer than the lease succeeds on
     };
   });
   const started = await Promise.all(stores);
-  const blocked = started.at(-1)?.owner as Kron;
+  const blocked = started.at(-1)?.leader as Kron;
   blocked.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
   await (await blocked.enqueue("report", 0, { id: "report" })).finished();
   const { outcome, attempts } = (await blocked.history("report"))[0] ?? {};
