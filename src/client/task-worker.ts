@@ -155,6 +155,11 @@ export class TaskWorker {
   readonly #reports: SizedReport[] = [];
   #reportingCount = 0;
   #unacknowledgedCount = 0;
+  /**
+   * The lease that heartbeats must keep alive. It's the requested one unless the latest claim granted less, as happens when the server has
+   * no record of this worker's registration and applies its own default.
+   */
+  #leaseMs: number;
   /** The server renews the lease when a request arrives. We can't know when that was, so we conservatively use its send time. */
   #renewedAtMs = Number.NEGATIVE_INFINITY;
   /** When the next heartbeat is due: Infinity if none is scheduled, or -Infinity while one is in flight. */
@@ -166,6 +171,7 @@ export class TaskWorker {
 
   constructor(deps: TaskWorkerDeps) {
     this.#deps = deps;
+    this.#leaseMs = deps.leaseMs;
   }
 
   /** Registers the worker, retrying until it succeeds or the server rejects it permanently. */
@@ -200,9 +206,10 @@ export class TaskWorker {
 
   /** Starts the runs returned by a poll that was sent at monotonic time `sentAtMs`. */
   startClaims(claims: readonly Claim[], sentAtMs: number): void {
-    const { clock, leaseMs } = this.#deps;
+    const { clock } = this.#deps;
     this.#onResponse();
-    if (clock.monotonicMs() - sentAtMs >= leaseMs) {
+    if (claims[0] !== undefined) this.#setLease(Math.min(this.#deps.leaseMs, claims[0].leaseMs));
+    if (clock.monotonicMs() - sentAtMs >= this.#leaseMs) {
       // The lease expired before we read the response, as happens when this process is suspended. Other workers may have these runs by now,
       // so release them.
       for (const { runId, fencingToken } of claims) this.#report({ runId, fencingToken, outcome: "released" }, 0);
@@ -211,8 +218,7 @@ export class TaskWorker {
     // A claim doesn't renew the leases of earlier runs.
     if (this.#runs.size === 0) this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#startAttempt(claim);
-    this.#heartbeatWithin(Math.max(0, this.#renewedAtMs + this.#heartbeatIntervalMs - clock.monotonicMs()));
-    if (this.#cancelLeaseWatch === undefined) this.#watchLease();
+    this.#keepLeaseAlive();
   }
 
   /** Queues a run's progress for the next heartbeat. */
@@ -378,8 +384,23 @@ export class TaskWorker {
     return [output, Buffer.byteLength(JSON.stringify(output))];
   }
 
+  /** The server keeps one lease duration per worker, so a change also applies to the runs that are already active. */
+  #setLease(leaseMs: number): void {
+    if (leaseMs === this.#leaseMs) return;
+    this.#leaseMs = leaseMs;
+    this.#cancelLeaseWatch?.();
+    this.#cancelLeaseWatch = undefined;
+    this.#keepLeaseAlive();
+  }
+
+  /** Schedules the next heartbeat and the check for an expired lease, if any runs are active. */
+  #keepLeaseAlive(): void {
+    this.#heartbeatWithin(Math.max(0, this.#renewedAtMs + this.#heartbeatIntervalMs - this.#deps.clock.monotonicMs()));
+    if (this.#cancelLeaseWatch === undefined) this.#watchLease();
+  }
+
   get #heartbeatIntervalMs(): number {
-    return Math.min(maxHeartbeatIntervalMs, this.#deps.leaseMs / heartbeatsPerLease);
+    return Math.min(maxHeartbeatIntervalMs, this.#leaseMs / heartbeatsPerLease);
   }
 
   /** Ensures that a heartbeat is sent within `ms`, if any runs are active. */
@@ -434,7 +455,8 @@ export class TaskWorker {
 
   /** Checks the lease when it's due to expire. By then it will have been renewed, unless the server isn't responding. */
   #watchLease(): void {
-    const { clock, leaseMs } = this.#deps;
+    const { clock } = this.#deps;
+    const leaseMs = this.#leaseMs;
     const remainingMs = (): number => this.#renewedAtMs + leaseMs - clock.monotonicMs();
     if (this.#runs.size === 0 || this.#stopped.signal.aborted) return;
     this.#cancelLeaseWatch = clock.wakeAfter(Math.max(0, remainingMs()), () => {

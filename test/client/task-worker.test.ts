@@ -123,6 +123,26 @@ test("heartbeats keep a long run's lease alive", async () => {
   assert.is(server.heartbeats, heartbeats);
 });
 
+test("follows the granted lease if it's shorter than the requested one", async () => {
+  const { clock, server, started, worker } = rig();
+  worker.work();
+  server.offer("mail");
+  await clock.settle();
+  server.offer("mail", 1, { leaseMs: 3_000 });
+  await clock.advance("2500ms");
+  assert.is(server.heartbeats, 2);
+  server.failure = unreachable;
+  await clock.advance("3s");
+  assert.equal(
+    started.map(({ aborted }) => codeOf(aborted)),
+    ["KRON_LEASE_LOST", "KRON_LEASE_LOST"],
+  );
+  server.failure = undefined;
+  for (const { done } of started) done(succeeded);
+  await clock.settle();
+  await worker.stop(0);
+});
+
 test("an idle worker sends no heartbeats, because polling shows it's alive", async () => {
   const { clock, server, worker } = rig();
   worker.work();

@@ -112,7 +112,7 @@ function addServerOptions(command: KronCommand): KronCommand {
       "--cluster-token <token>",
       "The cluster token itself; other users on this machine can see it, so prefer --cluster-token-file",
     )
-    .option("--lease <duration>", "How long a worker keeps its runs without a heartbeat (default: 30s)")
+    .option("--lease <duration>", "Lease for Python workers and others that don't request one (default: 30s)")
     .option("--connections-per-address <count>", "Maximum connections from each remote address (default: 1024)")
     .option("--audit-size <size>", "Delete the oldest audit log files beyond this total size (default: 1GB)")
     .repeatableOption("--allow <kind>", "Target kinds that admins may run on the server itself (repeatable)", [

@@ -212,9 +212,11 @@ export const runRouteSchemas = {
       workerId,
       tasks,
       leaseMs: optional(
-        integer("From 1 second to 1 day. If omitted or 30,000, the server's `--lease` applies (default 30 seconds)"),
+        integer("From 1 second to 1 day. If omitted, the server's `--lease` applies (default 30 seconds)"),
       ),
-      leaseSeconds: optional(nullable(number("Kron for Python compatibility: an alternative to `lease_ms`"))),
+      leaseSeconds: optional(
+        nullable(number("Kron for Python compatibility: an alternative to `lease_ms`, where 30 counts as omitted")),
+      ),
       limits: optional(array(taskLimit, "Per-task limits", 1_000)),
       tags: optional(array(taskTags, "Per-task tags, which apply to each task's timers and jobs", 1_000)),
       process: optional(processName),

@@ -21,7 +21,7 @@ export interface WorkerRegistration {
   readonly tenant: Tenant;
   /** Up to 1,000 task names. Informational only, since each claim specifies its own tasks. */
   readonly tasks: readonly string[];
-  /** The lease duration, from 1 second to 1 day. If it's omitted or exactly 30 seconds, the server's default applies. */
+  /** The lease duration, from 1 second to 1 day. If it's omitted, the server's default applies. */
   readonly leaseMs?: number | undefined;
   readonly limits?: readonly TaskLimit[] | undefined;
   /** Omits tasks that have no tags. */

@@ -394,9 +394,7 @@ class KnownWorkers {
   /** Only writes to the log if something changed, because some clients register before every request. */
   async register({ id, tenant, tasks, leaseMs, limits = [], tags = [], process }: WorkerRegistration): Promise<Worker> {
     const name = scopedId(tenant, id);
-    // Kron for Python workers always request 30 s and never send heartbeats, so the server's lease option has to override that value.
-    const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
-    const lease = isDefault ? this.#leaseMs : parseInteger(leaseMs, "leaseMs", minLeaseMs, maxLeaseMs);
+    const lease = leaseMs === undefined ? this.#leaseMs : parseInteger(leaseMs, "leaseMs", minLeaseMs, maxLeaseMs);
     const taskNames = parseTaskNames(tasks);
     const existing = this.find(id, tenant);
     const fingerprint = JSON.stringify([lease, taskNames, limits, tags, process]);

@@ -34,7 +34,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     "worker.list": ({ tenant }) => api.workers(tenant),
     async "worker.register"({ tenant = null, input }) {
       const { workerId: id, tasks, leaseSeconds, limits = [], tags = [], process } = input;
-      const { leaseMs = typeof leaseSeconds === "number" ? Math.round(leaseSeconds * 1_000) : undefined } = input;
+      const { leaseMs = parseLeaseSeconds(leaseSeconds) } = input;
       const parsedLimits = limits.map(({ task, ...limit }) => parseTaskLimit(task, limit));
       await api.registerWorker({
         id,
@@ -87,4 +87,12 @@ async function release(api: ServerApi, { workerId, tenant }: ClaimRequest, claim
   const released = claims.map(({ runId, fencingToken }) => ({ outcome: "released", runId, fencingToken }) as const);
   // If this fails, the runs become available when their leases expire.
   await api.report(workerId, tenant, released).catch(() => undefined);
+}
+
+/**
+ * Converts `lease_seconds` to milliseconds, or returns undefined if the server's lease applies. Kron for Python workers always request 30
+ * seconds and never send heartbeats, so the server's `--lease` has to override that value.
+ */
+function parseLeaseSeconds(seconds: number | null | undefined): number | undefined {
+  return typeof seconds !== "number" || seconds === 30 ? undefined : Math.round(seconds * 1_000);
 }

@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import type { Claim } from "../../../src/api/contract/work-api.ts";
+import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { parseRunId, type Run } from "../../../src/core/model/run.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
@@ -113,6 +114,15 @@ test("a worker with an expired lease gets no runs from its pending poll", async 
   await rig.clock.advance("40s");
   assert.is((await suspendedPoll).length, 0);
   assert.is((await healthyPoll)[0]?.attempt, 2);
+});
+
+test("the server's default lease only applies to workers that don't request one", async () => {
+  const rig = new EngineRig();
+  const api = new EngineWorkApi(rig.engine, 3_000);
+  await rig.settle(api.registerWorker({ id: "explicit", tenant: null, tasks: ["mail"], leaseMs: 30_000 }));
+  await rig.settle(api.registerWorker({ id: "default", tenant: null, tasks: ["mail"] }));
+  const leases = Object.fromEntries((await api.workers()).map(({ id, leaseMs }) => [id, leaseMs]));
+  assert.equal(leases, { explicit: 30_000, default: 3_000 });
 });
 
 test("re-registering with a shorter lease also applies to a worker's current runs", async () => {

@@ -6,6 +6,7 @@ import { json as readJson } from "node:stream/consumers";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
+import { openTestApi } from "./test-api.ts";
 
 const test = suite("Kron for Python HTTP compatibility");
 let rig: HttpRig;
@@ -94,6 +95,20 @@ test("lists timers as an array sorted by name, with a Content-Length", async () 
   assert.equal(names, ["list-a", "list-b"]);
   // The Python client reads until the connection closes and doesn't support chunked encoding.
   assert.ok(headers["content-length"] !== undefined);
+});
+
+test("the server's lease replaces the Python worker's fixed 30 seconds, but no other requested lease", async () => {
+  const testApi = await openTestApi({ leaseMs: 600_000 });
+  const server = await startRig({ api: testApi.api });
+  const requests = { python: { lease_seconds: 30 }, seconds: { lease_seconds: 45 }, node: { lease_ms: 30_000 } };
+  for (const [id, lease] of Object.entries(requests)) {
+    const body = { worker_id: id, tasks: ["work"], ...lease };
+    await server.send("POST", "/v1/workers/register", { token: "worker", body });
+  }
+  const leases = Object.fromEntries((await testApi.api.workers()).map(({ id, leaseMs }) => [id, leaseMs]));
+  await server.close();
+  await testApi.close();
+  assert.equal(leases, { python: 600_000, seconds: 45_000, node: 30_000 });
 });
 
 test("a worker registers, polls, and reports success", async () => {
