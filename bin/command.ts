@@ -150,7 +150,9 @@ export class KronCommand extends Command {
 
   /** Runs `handler` and sets the process's exit code. Flushes buffered output even if `handler` throws. */
   async #run(handler: (context: CommandContext) => Promise<unknown>): Promise<void> {
-    const options: GlobalOptions = this.optsWithGlobals();
+    // Internal: `replayInChildProcess` passes `--store` this way, to keep the URL out of `ps`.
+    const replayStore = process.env.KRON_REPLAY_STORE;
+    const options: GlobalOptions = { ...(replayStore && { store: replayStore }), ...this.optsWithGlobals() };
     const isPythonCompatible = this.parent?.parent?.args[0] === "job";
     let context: CommandContext = { ...createContext(options, this.path.replace(/^kron /, "")), isPythonCompatible };
     const { output, store } = context;

@@ -129,14 +129,9 @@ function commandOptions(log: LogLocation): {
 } {
   if ("dataDir" in log) return { flags: ["--data-dir", log.dataDir], variables: {} };
   const url = new URL(log.url);
-  const { password } = url;
   url.searchParams.set("schema", log.schema);
-  // Other users on the machine can see a process's arguments.
-  url.password = "";
-  return {
-    flags: ["--store", url.href],
-    variables: password === "" ? {} : { PGPASSWORD: decodeURIComponent(password) },
-  };
+  // Other users on the machine can see a process's arguments, and the URL's parameters can hold secrets too.
+  return { flags: [], variables: { KRON_REPLAY_STORE: url.href } };
 }
 
 /** Finds the `kron` program, in the package or next to the sources. */

@@ -1,7 +1,9 @@
 /** Replaying past events in a child process. */
 
+import type { ChildProcess } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { writeFileSync } from "node:fs";
-import { equal } from "uvu/assert";
+import { equal, is, not } from "uvu/assert";
 import { replayInChildProcess } from "../../../src/runtime/storage/replay-events.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -31,6 +33,20 @@ test("ignores output from code that NODE_OPTIONS preloads", async () => {
     await kron.shutdown();
   }
   equal(received, ["TIMER_CREATED"]);
+});
+
+test("keeps the store's passwords out of the child's arguments", async () => {
+  const children: ChildProcess[] = [];
+  const onChild = (message: unknown): void => void children.push((message as { process: ChildProcess }).process);
+  const url = "postgres://kron:hunter2@127.0.0.1:1/app?password=hunter2&sslpassword=hunter2";
+  const replay = replayInChildProcess({ url, schema: "kron" });
+  subscribe("child_process", onChild);
+  // Only the arguments matter, so abort the replay immediately.
+  const range = { types: ["TIMER_CREATED"], firstIndex: 1, lastIndex: 1 } as const;
+  await replay(range, () => undefined, AbortSignal.abort()).catch(() => undefined);
+  unsubscribe("child_process", onChild);
+  is(children.length, 1);
+  not.match(children[0]?.spawnargs.join(" ") ?? "", "hunter2");
 });
 
 test.run();
