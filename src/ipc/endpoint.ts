@@ -21,8 +21,6 @@ export const portFileName = "kron.port";
 /** The loopback address that servers listen on. */
 export const loopback = "127.0.0.1";
 
-// Linux's limit of 107 bytes, minus the suffix that `temporarySocketPath` adds.
-const maxSocketPathBytes = 103;
 const maxPortFileBytes = 1_024;
 
 /** Where a server listens. */
@@ -33,7 +31,9 @@ export type IpcEndpoint =
 /** Returns the directory's Unix socket path, or undefined on Windows or if the path is too long. */
 export function socketPath(directory: string): string | undefined {
   const path = join(directory, socketFileName);
-  return process.platform === "win32" || Buffer.byteLength(path) > maxSocketPathBytes ? undefined : path;
+  // The limit is lower on macOS and the BSDs. It applies to the temporary name, which is the one we bind to.
+  const maxBytes = process.platform === "linux" ? 107 : 103;
+  return process.platform === "win32" || Buffer.byteLength(temporarySocketPath(path)) > maxBytes ? undefined : path;
 }
 
 /** Returns the temporary path that the socket is created under before being renamed to `path`. */

@@ -9,7 +9,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { FRAME_KIND } from "../journal/format/frame.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
-import { KronError } from "../primitives/errors.ts";
+import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { resolvesWithin } from "../system/waiting.ts";
 import { Connection } from "./connection.ts";
@@ -224,8 +224,9 @@ async function tryListenAt(path: string, server: Server): Promise<boolean> {
     rmSync(created, { force: true });
     return false;
   } catch (error) {
-    const { code = "" } = (error as KronError).cause as NodeJS.ErrnoException;
-    if (["EPERM", "ENOTSUP", "EOPNOTSUPP", "EINVAL"].includes(code)) return false;
+    // Only a failure to listen, which `listening` wraps, means that sockets aren't supported.
+    const code = isKronError(error) ? codeOf(error.cause) : undefined;
+    if (["EPERM", "ENOTSUP", "EOPNOTSUPP", "EINVAL"].includes(String(code))) return false;
     throw error;
   }
 }

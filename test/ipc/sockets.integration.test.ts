@@ -5,7 +5,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import {
+import fs, {
   chmodSync,
   existsSync,
   lstatSync,
@@ -16,12 +16,13 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { equal, is, ok, throws } from "uvu/assert";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { ClientSession } from "../../src/ipc/client-session.ts";
-import { isPrivateDirectory, readToken } from "../../src/ipc/endpoint.ts";
+import { isPrivateDirectory, readToken, socketPath, temporarySocketPath } from "../../src/ipc/endpoint.ts";
 import { FrameReader } from "../../src/ipc/frames.ts";
 import { defaultLimits } from "../../src/ipc/protocol.ts";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
@@ -131,6 +132,38 @@ test("falls back to a loopback port when the path is too long for a Unix socket"
   await rig.stop();
   ok(!existsSync(path));
   rmSync(parent, { recursive: true });
+});
+
+test("the longest socket path leaves room for its temporary name on each platform", () => {
+  const { platform } = process;
+  try {
+    for (const [value, maxBytes] of Object.entries({ linux: 107, darwin: 103 })) {
+      Object.defineProperty(process, "platform", { value });
+      const paths = Array.from({ length: 120 }, (_, length) => socketPath(`/${"d".repeat(length)}`));
+      const longest = paths.filter((path) => path !== undefined).at(-1) ?? "";
+      is(temporarySocketPath(longest).length, maxBytes, value);
+    }
+  } finally {
+    Object.defineProperty(process, "platform", { value: platform });
+  }
+});
+
+test("reports the original error if the socket can't be moved into place", async () => {
+  const directory = createDirectory();
+  const failure = Object.assign(new Error("Operation not permitted"), { code: "EPERM" });
+  const original = fs.renameSync;
+  fs.renameSync = (from, to) => {
+    if (String(to).endsWith("kron.sock")) throw failure;
+    original(from, to);
+  };
+  syncBuiltinESMExports();
+  try {
+    is(await rejection(serve(echo, {}, directory)), failure);
+  } finally {
+    fs.renameSync = original;
+    syncBuiltinESMExports();
+    rmSync(directory, { recursive: true });
+  }
 });
 
 test("rejects a handshake relayed from another port", async () => {
