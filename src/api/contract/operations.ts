@@ -565,7 +565,7 @@ export const operations = {
       ),
       error: optional(string("Match errors that contain this text", { min: 1, max: 1_000 })),
       since: timeParam("An instant, a date, `today`, `yesterday`, or an age such as `24h`"),
-      until: timeParam("The upper bound, in the same format as `since`"),
+      until: timeParam("The inclusive upper bound, in the same format as `since`"),
       late: optional(duration("Match runs that started at least this late: a duration such as `5m`, or milliseconds")),
       timezone: optional(string("The time zone for dates, `today` and `yesterday`. Default UTC", { max: 100 })),
       tenant,

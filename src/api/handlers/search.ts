@@ -112,8 +112,10 @@ function parseFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor
   const { words = "", timezone = "UTC", since, until, late, ...fields } = query;
   const timeContext: TimeContext = { nowMs, zone: systemZones().get(timezone) };
   const parseTime = (time: string | number | undefined, label: string): number | undefined => {
-    if (typeof time === "string") return parseMoment(time, label, timeContext, label === "until");
-    return time === undefined ? undefined : parseInstant(time, label);
+    // `until` is inclusive in a query, but exclusive in a filter.
+    const isAfter = label === "until";
+    if (typeof time === "string") return parseMoment(time, label, timeContext, isAfter);
+    return time === undefined ? undefined : parseInstant(time, label) + (isAfter ? 1 : 0);
   };
   // URL query parameters are always strings.
   const lateMs =

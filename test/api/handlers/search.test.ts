@@ -101,6 +101,18 @@ test("each query field narrows the search", async () => {
   for (const [query, ids] of cases) assert.is(await shop.ids(query), ids, JSON.stringify(query));
 });
 
+test("until is inclusive, whether it's a string or epoch milliseconds", async () => {
+  const shop = new Shop();
+  await shop.job("finished");
+  await shop.job("pending", { after: "1h" });
+  const { items } = await shop.page({});
+  assert.is(items.length, 2);
+  for (const { timerId: id, atMs } of items) {
+    const count = async (until: string | number) => (await shop.page({ id, until })).items.length;
+    assert.equal([await count(new Date(atMs).toISOString()), await count(atMs), await count(atMs - 1)], [1, 1, 0], id);
+  }
+});
+
 test("lists pending and running jobs before finished ones", async () => {
   const shop = new Shop({ concurrency: 2 });
   const tags = ["t"];
