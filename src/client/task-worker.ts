@@ -91,7 +91,7 @@ interface TaskRun {
 /** A report and its approximate size in bytes. */
 type SizedReport = readonly [report: Report, bytes: number];
 
-/** How long the server may hold a poll. Even an empty response tells an idle worker that the server is still up. */
+/** The longest the server may hold a poll. Even an empty response tells an idle worker that the server is still up. */
 const claimWaitMs = 5_000;
 /** A server with no due runs should hold the poll. If it responds immediately instead, wait this long before polling again. */
 const emptyPollDelayMs = 1_000;
@@ -293,8 +293,10 @@ export class TaskWorker {
     this.#pollsInFlight += 1;
     await this.#retry(async () => {
       const sentAtMs = clock.monotonicMs();
-      const count = await this.#claim(max, claimWaitMs, requestId, signal);
-      if (count === 0 && clock.monotonicMs() - sentAtMs < emptyPollDelayMs)
+      // We count a claim's lease from when the poll was sent, so the poll must end in time for the first heartbeat.
+      const waitMs = Math.min(claimWaitMs, Math.ceil(this.#leaseMs / heartbeatsPerLease));
+      const count = await this.#claim(max, waitMs, requestId, signal);
+      if (count === 0 && clock.monotonicMs() - sentAtMs < Math.min(emptyPollDelayMs, waitMs / 2))
         await sleep(clock, emptyPollDelayMs, signal);
     }, this.#stopping);
     this.#requestedRuns -= max;

@@ -4,6 +4,7 @@ import { TaskWorker, type TaskWorkerDeps } from "../../src/client/task-worker.ts
 import type { AttemptResult } from "../../src/ports.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemRandom } from "../../src/system/system.ts";
+import { sleep } from "../../src/system/waiting.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 import { claimOf, ScriptedServer } from "./scripted-server.ts";
@@ -140,6 +141,45 @@ test("follows the granted lease if it's shorter than the requested one", async (
   server.failure = undefined;
   for (const { done } of started) done(succeeded);
   await clock.settle();
+  await worker.stop(0);
+});
+
+test("a run claimed late in a poll has time for its first heartbeat, even with a short lease", async () => {
+  const { clock, server, started, worker } = rig({ leaseMs: 5_000 });
+  const { heartbeat } = server;
+  server.heartbeat = async (...args) => {
+    await sleep(clock, 100, new AbortController().signal);
+    return heartbeat.apply(server, args);
+  };
+  const dueAtMs = clock.monotonicMs() + 4_950;
+  server.claim = async ({ waitMs }, signal) => {
+    const untilDueMs = started.length === 0 ? dueAtMs - clock.monotonicMs() : Number.POSITIVE_INFINITY;
+    await sleep(clock, Math.min(waitMs, untilDueMs), signal);
+    return untilDueMs <= waitMs ? [claimOf("mail", 1, { leaseMs: 5_000 })] : [];
+  };
+  worker.work();
+  await clock.advance("20s");
+  assert.is(started.length, 1);
+  assert.is(codeOf(started[0]?.aborted), undefined);
+  started[0]?.done(succeeded);
+  await worker.stop(1_000);
+});
+
+test("an idle worker with the shortest lease always has a poll open", async () => {
+  const { clock, server, worker } = rig({ leaseMs: 1_000 });
+  let openPolls = 0;
+  server.claim = async ({ waitMs }, signal) => {
+    assert.ok(Number.isInteger(waitMs));
+    openPolls += 1;
+    await sleep(clock, waitMs, signal);
+    openPolls -= 1;
+    return [];
+  };
+  worker.work();
+  for (let step = 0; step < 20; step += 1) {
+    await clock.advance(100);
+    assert.is(openPolls, 1);
+  }
   await worker.stop(0);
 });
 
