@@ -67,9 +67,15 @@ export async function callLeaderAsNonMember(
   if (join.length === 0) throw new KronError("KRON_UNREACHABLE", "There are no known nodes to contact");
   const credentials = createCredentials(settings);
   let isLogged = false;
+  let rejection: unknown;
+  let consecutiveRejections = 0;
   const shouldRetry = (err: unknown, attempts: number): boolean => {
-    if (isKronError(err, "KRON_UNAUTHORIZED") || isKronError(err, "KRON_DATA_VERSION")) return false;
     context.signal?.throwIfAborted();
+    // A proxy in front of a dead node looks just like a rejected handshake, so only give up early once every address has rejected us.
+    const isRejected = isKronError(err, "KRON_UNAUTHORIZED") || isKronError(err, "KRON_DATA_VERSION");
+    if (isRejected) rejection = err;
+    consecutiveRejections = isRejected ? consecutiveRejections + 1 : 0;
+    if (consecutiveRejections >= join.length) return false;
     // Warn once every address has failed, since the operator may know why. A redirect doesn't count as a failure.
     if (!isLogged && attempts >= join.length + (isKronError(err, "KRON_NOT_LEADER") ? 1 : 0)) {
       isLogged = true;
@@ -84,7 +90,7 @@ export async function callLeaderAsNonMember(
     send: (address) => callNode(address, { ...context, credentials }, method, params),
     shouldRetry,
   }).catch((error: unknown) => {
-    throw isKronError(error, "KRON_UNREACHABLE") ? noNodeReachableError(join, error) : error;
+    throw isKronError(error, "KRON_UNREACHABLE") ? (rejection ?? noNodeReachableError(join, error)) : error;
   });
 }
 

@@ -2,7 +2,7 @@
 
 import { rejects } from "node:assert/strict";
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { equal, is } from "uvu/assert";
 import { callLeaderAsNonMember, discoverClusterId } from "../../src/cluster/leader-rpc.ts";
 import type { Clock } from "../../src/ports.ts";
@@ -29,6 +29,23 @@ test("uses the first node that responds", async () => {
   is(await discoverClusterId(settings, context), Buffer.from(node.journal.uuid).toString("hex"));
   is(await discoverClusterId(settingsFor([unreachable]), context), undefined);
   await node.remove();
+});
+
+test("tries the other addresses when a proxy in front of a dead node closes the connection", async () => {
+  const node = await TcpNode.start();
+  const proxy = createTcpServer((socket) => socket.once("data", () => socket.end()));
+  await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
+  const proxyAddress = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  try {
+    const [status] = await callLeaderAsNonMember(settingsFor([proxyAddress, node.log.address]), context, "end", []);
+    equal(status, "done");
+    await rejects(callLeaderAsNonMember(settingsFor([proxyAddress]), context, "end", []), {
+      code: "KRON_UNAUTHORIZED",
+    });
+  } finally {
+    proxy.close();
+    await node.remove();
+  }
 });
 
 test("lists every address in the error when no Kron node responds", async () => {
