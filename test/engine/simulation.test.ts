@@ -7,6 +7,7 @@
 
 import * as assert from "uvu/assert";
 import type { Claim } from "../../src/api/contract/work-api.ts";
+import { awaitsTrustedClock } from "../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { overlapPolicies } from "../../src/core/model/definition.ts";
 import { Kind } from "../../src/core/model/record.ts";
@@ -405,7 +406,8 @@ function checkLiveness(rig: EngineRig): void {
     if (["running", "retrying", "waiting", "cancelled", "completed", "dead", "missed"].includes(view.state)) continue;
     if (schedule.kind === "cron" && schedule.expression === "@reboot") continue;
     assert.ok(view.nextRunAtMs !== undefined, `${id} has a next due time: ${JSON.stringify(view)}`);
-    if (scheduler.hasFreeSlot)
+    // After a step back, the run may end while the clock is still distrusted. Cron timers scheduled since then have to wait.
+    if (scheduler.hasFreeSlot && !awaitsTrustedClock(data, timerIndex))
       assert.ok(view.nextRunAtMs >= rig.clock.nowMs(), `${id} is not overdue: ${JSON.stringify(view)}`);
   }
   if (scheduler.hasFreeSlot) {

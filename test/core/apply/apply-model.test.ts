@@ -59,6 +59,7 @@ class Model {
     const { state } = this;
     const before = { ...logPosition(state), digest: digest(state), latestToken: this.#latestToken };
     const dueTimes = this.#dueTimes();
+    const provisional = new Set(state.distrust?.timers);
     let sequence = state.recordCount;
     const applied = apply(state, state.appliedIndex + 1, 0, entry);
     this.log.push(entry);
@@ -76,7 +77,7 @@ class Model {
     });
     const isRejected = applied.outcomes.every((outcome) => outcome.kind === "refused");
     if (isRejected && applied.outcomes.length > 0) this.#expectUnchanged(before);
-    if (entry.length === 2) this.#expectMonotonicDueTimes(entry[1] as LogRecord, dueTimes);
+    if (entry.length === 2) this.#expectMonotonicDueTimes(entry[1] as LogRecord, dueTimes, provisional);
     assert.equal(
       Array.from(state.runs.values(), ({ id }) => id).sort(byNumber),
       this.#liveRuns(),
@@ -103,7 +104,11 @@ class Model {
     return dueTimes;
   }
 
-  #expectMonotonicDueTimes(record: LogRecord, dueTimes: ReadonlyMap<number, number>): void {
+  #expectMonotonicDueTimes(
+    record: LogRecord,
+    dueTimes: ReadonlyMap<number, number>,
+    provisional: ReadonlySet<number>,
+  ): void {
     // These records may legitimately move a due time backward.
     if (
       record[0] === Kind.TIMER_CREATED ||
@@ -111,8 +116,11 @@ class Model {
       record[0] === Kind.TIMER_CLOCK_CORRECTED
     )
       return;
+    const isClockChange = record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED;
     const { timers } = this.state;
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+      // A provisional due time follows the distrusted clock in either direction.
+      if (isClockChange && provisional.has(timerIndex)) continue;
       const before = dueTimes.get(timers.reference(timerIndex)) ?? 0;
       const after = timers.nextAtMs.get(timerIndex);
       if (before !== 0 && after !== 0) assert.ok(after >= before, "a due time moved backward");
