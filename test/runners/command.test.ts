@@ -150,7 +150,7 @@ test("relative directories and programs resolve against the base directory", asy
 });
 
 test("passes the run's details in environment variables", async () => {
-  const text = "env | grep ^KRON_ | grep -v KRON_SPAWN_MARK | sort";
+  const text = "env | grep ^KRON_ | grep -v -e KRON_SPAWN_MARK -e KRON_BASE_SEED | sort";
   const { end, runId } = await run(shell(text), { attempt: 2, missedCount: 3, isManual: true, timerId: "tägl:ich" });
   assert.equal(String(resultOf(end).stdout).trim().split("\n"), [
     "KRON_ATTEMPT=2",

@@ -46,11 +46,11 @@ const prepare = async (schema: string) => {
 test("doesn't become the leader if it's closed while deferring to the standby", async () => {
   const { node, deps } = await prepare("given");
   const closing = new AbortController();
-  const waitMs = (): number => {
+  const takeHeadStartMs = (): number => {
     setImmediate(() => closing.abort());
     return 3_600_000;
   };
-  Object.assign(node, { offerAsStandby: () => ({ waitMs }) });
+  Object.assign(node, { offerAsStandby: () => ({ takeHeadStartMs }) });
   is(await codeOf(() => StoreRuntime.leadOrJoin(node, deps, closing.signal)), "KRON_STOPPED");
   await node.close();
 });
