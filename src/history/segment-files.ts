@@ -4,7 +4,7 @@
  * A checkpoint syncs the files, and its snapshot records the last row's sequence number. After a crash, later rows may be torn, or may come
  * from entries that the journal lost. We truncate them, and replaying the journal recreates them.
  *
- * The constructor only lists the directory. Files are opened on first use.
+ * The constructor lists the directory and, for the lock holder, deletes leftover temporary files. Segments are opened on first use.
  */
 
 import { defaultRetention, type Retention } from "../core/model/history.ts";

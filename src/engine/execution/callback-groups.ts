@@ -33,7 +33,7 @@ export class CallbackGroups<App> {
   readonly #references = floatColumn();
   #lastNumber = 0;
 
-  /** `onChange` is called when a group is created or removed. */
+  /** `onChange` is called when a group is created or loses its last timer. `drop` doesn't call it. */
   constructor(timers: TimerTable, onChange: () => void) {
     this.#timers = timers;
     this.#onChange = onChange;

@@ -79,7 +79,7 @@ export class RemoteEvents {
     this.update();
   }
 
-  /** Resolves once the subscription is live, or the connection is lost. */
+  /** Resolves once the subscription is live or the connection is lost. Doesn't wait if there's already a position to resume from. */
   whenLive(): Promise<void> {
     if (this.#subscription === undefined || this.#position !== undefined) return Promise.resolve();
     return new Promise((resolve) => this.#liveWaiters.push(resolve));
