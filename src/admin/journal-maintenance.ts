@@ -197,8 +197,8 @@ async function compact(options: CompactOptions, mayRepair = true): Promise<numbe
 }
 
 /**
- * If any of the first `count` history rows are missing, rewrites every row that can be rebuilt from the journal. Resolves to whether it
- * wrote anything. The caller must hold the lock.
+ * If any of the first `count` history rows are missing or damaged, rewrites every row that can be rebuilt from the journal. Resolves to
+ * whether it wrote anything. The caller must hold the lock.
  */
 async function repairHistory(
   { dataDir: directory, onHistoryRestored, progress }: CompactOptions,

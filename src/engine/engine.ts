@@ -459,7 +459,7 @@ export class Engine implements LogWriterListener {
       if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#logLost(record, outcome);
       emitRecord(events, this.data, entry[0], record, outcome);
     }
-    // 3. Evict old timers. This must reach the log before the results of the runs that step 4 starts. See `TimersEvicted`.
+    // 3. Evict old timers. This must reach the log before the results of the runs that step 4 starts.
     this.finishedTimers.applied(applied, this.isInService);
     // 4. Start and stop attempts.
     for (const run of applied.runs) {

@@ -23,7 +23,7 @@ export class HistoryWriter implements CheckpointedHistory {
   readonly #report: ReportSnapshotNotice;
   /** The write in progress, if any. */
   #writing: Promise<void> | undefined;
-  /** False while the archive's drop note is behind `History.note`. */
+  /** False while `History.note`, the record of pruned rows, has changes that aren't in the archive yet. */
   #isNoteSaved = true;
   /** The size of the archive after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
@@ -60,11 +60,11 @@ export class HistoryWriter implements CheckpointedHistory {
     const retained = segments.filter((segment) => !chosen.some(([candidate]) => candidate === segment));
     this.#storedBytes = bytesOf(retained);
     if (chosen.length > 0) {
-      // If a power failure lost these rows' entries, their numbers would be reused for rows that the note claims to have counted.
+      // If a power failure lost these rows' entries, their numbers would be reused for rows that are already recorded as pruned.
       await syncLog();
       await this.#countDropped(segments, chosen);
     }
-    // The note is saved first, so a crash in between leaves no row unaccounted for. A full disk needs the space first, though.
+    // Record the pruning before deleting, so a crash in between leaves no row unaccounted for. On a full disk, we have to delete first.
     await this.#saveNote().catch((error: unknown) => {
       if (codeOf(error) !== "ENOSPC" && codeOf(error) !== "EDQUOT") throw error;
     });
