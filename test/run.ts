@@ -22,8 +22,8 @@ import { freshSeed } from "./support/seeded.ts";
 /** How long a file may go without reporting. A test's own deadline fires first, because `suite.ts` can say more about what hung. */
 const defaultSilenceMs = 60_000;
 const maxOutputTailChars = 64 * 1024;
-/** Six per core, up to 12, because most files spend their time waiting on child processes and real time. */
-const defaultJobs = Math.min(12, 6 * availableParallelism());
+/** Four per core, up to eight, because most files spend their time waiting on child processes and real time. */
+const defaultJobs = Math.min(8, 4 * availableParallelism());
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   process.once(signal, () => {
