@@ -130,7 +130,7 @@ function stopwatch(): (count: number) => Sample {
 
 const [build = ".", name = ""] = process.argv.slice(2);
 const load = loads[name];
-if (load === undefined) throw new Error(`Expected one of the loads ${Object.keys(loads).join(", ")}, got "${name}"`);
+if (load === undefined) throw new Error(`Unknown workload "${name}". Choose from: ${Object.keys(loads).join(", ")}`);
 const [concurrency, prepare] = load;
 const library = (await import(pathToFileURL(resolve(build, "dist/lib/index.js")).href)) as { Kron: typeof Kron };
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
