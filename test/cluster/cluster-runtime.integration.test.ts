@@ -214,6 +214,9 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
     const payload = "x".repeat(200_000);
     await Promise.all([1, 2, 3, 4].map((index) => leader.schedule(`t${round}-${index}`, { every: "1h", payload })));
   }
+  // The leader retains the entries that a recently active node needs, which would let node 3 catch up without a snapshot.
+  const isInactive = (): boolean => leader.journal.membership?.status.progress.get(3)?.recentActive === false;
+  await until(isInactive, "the leader considers node 3 inactive");
   for (const node of [first, second]) {
     const { host } = node;
     await until(() => host.engine.data.timers.size === 14, "the node has all the timers");
@@ -233,7 +236,8 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   const range = { types: ["timer"], firstIndex: firstMissedIndex, lastIndex: appliedIndex };
   const replay = replayInChildProcess({ dataDir: third.directory });
   await replay(range, (event) => void replayed.push(event), new AbortController().signal);
-  ok(replayed.some((event) => event.kind === "dropped" && event.firstIndex === firstMissedIndex));
+  const reportsGap = replayed.some((event) => event.kind === "dropped" && event.firstIndex === firstMissedIndex);
+  ok(reportsGap, `a gap from entry ${firstMissedIndex}, in ${JSON.stringify(replayed)}`);
   const failures = third.failures.length;
   const rows = ["2 unseen", "1 seen"];
   equal([await third.rows(), await second.rows()], [rows, rows]);
