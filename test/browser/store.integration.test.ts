@@ -39,7 +39,8 @@ test.skipRest(skipReason);
 
 test("every screen works for existing and new tenants, and survives a failover", async () => {
   const store = `${stores.url}?schema=shown`;
-  const leader = await startApplication(stores.url, "shown", "1h", ["acme"]);
+  // A timer in the leader could be interrupted or missed when we kill it, which would show up as another issue.
+  const leader = await startApplication(stores.url, "shown", "1h", ["--idle"]);
   const kron = new Kron({ store: { url: stores.url, schema: "shown", lease: "1h" }, logger: quiet });
   const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
   const ui = new KronProcess(["ui", "--store", store, "--allow-changes"]);

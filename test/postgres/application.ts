@@ -1,7 +1,7 @@
 /**
  * An app that shares a store with other processes: `application.js <url> <schema> <lease> [tenant]…`. Prints `ready`, then `run
  * <scheduled>` and `end <scheduled>` as each run of `tick` starts and finishes. With tenants, each has its own `tick`, printed as
- * `<tenant>/<scheduled>`.
+ * `<tenant>/<scheduled>`. With `--idle` instead of tenants, it has no timers.
  */
 
 import { Kron } from "../support/shipped.ts";
@@ -9,7 +9,9 @@ import { Kron } from "../support/shipped.ts";
 const [url = "", schema = "", lease = "", ...tenants] = process.argv.slice(2);
 const print = (text: string): void => void process.stdout.write(`${text}\n`);
 const kron = new Kron({ store: { url, schema, lease } });
-for (const timers of tenants.length === 0 ? [kron] : tenants.map((name) => kron.tenant(name))) {
+const scopes =
+  tenants.length === 0 ? [kron] : tenants.filter((name) => name !== "--idle").map((name) => kron.tenant(name));
+for (const timers of scopes) {
   await timers.schedule("tick", { cron: "* * * * * *", retry: false }, async ({ scheduledAtMs, signal, tenant }) => {
     const occurrence = tenant === null ? scheduledAtMs : `${tenant}/${scheduledAtMs}`;
     print(`run ${occurrence}`);
