@@ -39,7 +39,7 @@ export {
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
 export type { Isolation, OverlapPolicy } from "./core/model/definition.ts";
 export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/model/notification.ts";
-export type { AttemptOutcome, Ending, RunOutcome } from "./core/model/outcome.ts";
+export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
 export type { StandardSchema } from "./core/model/payload.ts";
 export { NonRetriableError, RetryAfterError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";

@@ -15,7 +15,7 @@ import {
   validateRunId,
   withFinished,
 } from "./api/contract/finished.ts";
-import { type InputOf, type TimerChange, timerChanges } from "./api/contract/operations.ts";
+import { type InputOf, type TimerOperationName, timerChanges } from "./api/contract/operations.ts";
 import {
   type HistoryQuery,
   type PauseAllOptions,
@@ -821,7 +821,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /** Changes one timer. Also works before `start()`. */
-  #change(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
+  #change(name: TimerOperationName, id: string, options: object = {}): Promise<ChangeResult> {
     const input = parseTimerChange(name, parseId(id), options);
     return this.#lifecycle.change((runtime) => runtime.execute(name, input), { kind: "one", id: parseId(id) });
   }

@@ -5,12 +5,12 @@
  */
 
 import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
-import type { AttemptOutcome, Ending } from "./core/model/outcome.ts";
+import type { AttemptOutcome, Termination } from "./core/model/outcome.ts";
 import type { Entry, LoggedError } from "./core/model/record.ts";
 import type { TaskLimit } from "./core/policy/task-limit.ts";
 import type { KronError } from "./primitives/errors.ts";
 
-export type { Ending } from "./core/model/outcome.ts";
+export type { Termination } from "./core/model/outcome.ts";
 
 /** Cancels a `Clock` timeout. Does nothing if it has already fired. */
 export type CancelWait = () => void;
@@ -315,20 +315,20 @@ export interface Heartbeat {
   readonly runKey: string;
 }
 
-/** The result of an attempt. `ending` is set if it was forcibly terminated. */
+/** The result of an attempt. `termination` is set if it was forcibly terminated. */
 export type AttemptResult =
   /** `note` explains why a returned value was discarded. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
-  | { readonly kind: "failed"; readonly error: unknown; readonly ending?: Ending }
+  | { readonly kind: "failed"; readonly error: unknown; readonly termination?: Termination }
   /** The attempt's process, thread, or connection went away. There's no telling how much of the work was done. */
-  | { readonly kind: "lost"; readonly error: unknown; readonly ending?: Ending };
+  | { readonly kind: "lost"; readonly error: unknown; readonly termination?: Termination };
 
 /** Controls a running attempt. */
 export interface AttemptHandle {
   /** Signals the attempt to stop, which it may ignore. Called at most once. */
   abort(reason: Error): void;
   /**
-   * Forcibly terminates the attempt once its grace period is over. A result with `ending` follows. Absent if the attempt can't be
+   * Forcibly terminates the attempt once its grace period is over. A result with `termination` follows. Absent if the attempt can't be
    * terminated, as with an in-process handler.
    */
   terminate?(): void;

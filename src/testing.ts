@@ -23,7 +23,7 @@ import type { CancelWait, Clock } from "./ports.ts";
 import { assert } from "./primitives/assert.ts";
 import { KronError } from "./primitives/errors.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
-import { maxWaitMs, nextTurn, systemClock } from "./system/system.ts";
+import { maxWaitMs, systemClock, yieldToEventLoop } from "./system/system.ts";
 
 /**
  * Reports whether the program is idle. Return `true` if it is, `false` to be polled again on the next event loop iteration, or a promise to
@@ -246,7 +246,7 @@ export class VirtualClock implements Clock {
     let busyTurns = 0;
     for (let quiet = 0; quiet < this.#idleTurns; ) {
       const before = this.#changes;
-      if (busyTurns < maxBusyTurns) await nextTurn();
+      if (busyTurns < maxBusyTurns) await yieldToEventLoop();
       else await new Promise<void>((resolve) => void this.#real.wakeAfter(1, resolve));
       const isIdle = await this.#isIdle(startedMs);
       busyTurns = isIdle ? 0 : busyTurns + 1;

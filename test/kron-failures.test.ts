@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
 import type { KronError } from "../src/primitives/errors.ts";
-import { nextTurn } from "../src/system/system.ts";
+import { yieldToEventLoop } from "../src/system/system.ts";
 import { copyDirectory } from "./support/copy-directory.ts";
 import { quiet } from "./support/quiet.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
@@ -197,7 +197,7 @@ test("a throwing logger doesn't prevent committed changes from taking effect", a
   await kron.schedule("good", { every: "1h" }, ({ timerId }) => void ranTimerIds.add(timerId));
   await kron.start();
   await Promise.all([kron.trigger("bad"), kron.trigger("good")]);
-  while ((await kron.runs()).length > 0) await nextTurn();
+  while ((await kron.runs()).length > 0) await yieldToEventLoop();
   assert.equal([...ranTimerIds], ["good"]);
   assert.is((await kron.history("bad"))[0]?.outcome, "DEAD");
   await kron.shutdown();

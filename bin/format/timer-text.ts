@@ -219,9 +219,9 @@ export function entryDetail(entry: HistoryEntry): string {
     parts.push(truncateText(`${outcome}: ${error.name}: ${error.message}`, maxDetailLength));
     if (error.details !== undefined) parts.push(truncateText(formatFields(error.details), maxDetailLength));
   }
-  const ending = entry.ending ?? failure?.ending;
-  if (ending !== undefined) parts.push(ending);
-  if (entry.resultNote !== undefined) parts.push(truncateText(entry.resultNote, maxDetailLength));
+  const termination = entry.termination ?? failure?.termination;
+  if (termination !== undefined) parts.push(termination);
+  if (entry.resultOmittedReason !== undefined) parts.push(truncateText(entry.resultOmittedReason, maxDetailLength));
   if (entry.waitedFor !== undefined) parts.push(formatStartDelay(entry));
   return parts.join(", ");
 }
@@ -260,7 +260,7 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
     ["process:", process && formatProcessName(process)],
     ["worker:", workerId && printable(workerId)],
     ["progress:", formatProgress(details?.progress)],
-    ["result:", entry?.result === undefined ? entry?.resultNote : formatResult(entry.result, maxValueLength)],
+    ["result:", entry?.result === undefined ? entry?.resultOmittedReason : formatResult(entry.result, maxValueLength)],
     ...failures.map(({ attempt, outcome, endedAtMs, process: attemptProcess, error: cause }) => {
       const where = attemptProcess === undefined ? "" : ` in ${formatProcessName(attemptProcess)}`;
       return [`attempt ${attempt}:`, `${outcome} at ${time(endedAtMs)}${where}: ${errorSummary(cause)}`] as const;

@@ -53,7 +53,7 @@ export function createOfflineClient(
     drainMs: () => 0,
     shutdown: () => Promise.reject(notRunning()),
     apps: () => [],
-    taskHolders: () => [],
+    taskProcesses: () => [],
     hosts: () => [],
   });
   const find = (name: string, params: unknown): IpcMethod => {

@@ -30,7 +30,7 @@ export function findRuntime(directory: string, state: State): RuntimePresence {
 /** Determines the `RuntimePresence` from the state and whether the lock or lease is held. */
 export function presenceOf(state: State, isHeld: boolean): RuntimePresence {
   if (state.isRunning) return { state: isHeld ? "running" : "crashed", pid: undefined };
-  return { state: state.boot === "" ? "never" : "stopped", pid: undefined };
+  return { state: state.runtimeId === "" ? "never" : "stopped", pid: undefined };
 }
 
 /** A running scheduler takes a moment to notice that its directory was deleted and recreate it. */

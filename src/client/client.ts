@@ -10,7 +10,7 @@ import {
   toRunResult,
   toTriggeredRun,
 } from "../api/contract/finished.ts";
-import { type InputOf, type TimerChange, takesRequestId, type VerbOf } from "../api/contract/operations.ts";
+import { type InputOf, type TimerOperationName, takesRequestId, type VerbOf } from "../api/contract/operations.ts";
 import type {
   HistoryQuery,
   PauseAllOptions,
@@ -407,9 +407,9 @@ export class Client implements Disposable {
     return this.#calls;
   }
 
-  async #changeTimer(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
+  async #changeTimer(name: TimerOperationName, id: string, options: object = {}): Promise<ChangeResult> {
     // Compile-time check that every single-timer change in the operations table has a method.
-    this satisfies Record<VerbOf<TimerChange>, unknown>;
+    this satisfies Record<VerbOf<TimerOperationName>, unknown>;
     const input = parseTimerChange(name, validateId(id), options);
     const deduplication = takesRequestId(name) ? { requestId: randomId(this.#random) } : {};
     return this.#call(name, { ...input, ...deduplication });

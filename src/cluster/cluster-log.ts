@@ -196,7 +196,7 @@ export class ClusterLog implements Log, ClusterControl {
     const responses = new Map<number, unknown>();
     const queryNode = async ({ id, isUp }: NodeView): Promise<void> => {
       const address = isUp ? this.#addressOf(id) : undefined;
-      if (address !== undefined) responses.set(id, await this.#call(address, "ask", [method, params]));
+      if (address !== undefined) responses.set(id, await this.#call(address, "query", [method, params]));
     };
     // Nodes that fail to respond are omitted.
     await Promise.allSettled(this.view().nodes.map(queryNode));
@@ -227,17 +227,17 @@ export class ClusterLog implements Log, ClusterControl {
   async #handleCall(method: string, params: unknown, signal: AbortSignal): Promise<unknown> {
     if (this.isLeading && method === "view") return ["done", this.view()];
     const [name, args] = Array.isArray(params) ? (params as unknown[]) : [];
-    if (method !== "ask" && !(this.isLeading && method === "request")) {
+    if (method !== "query" && !(this.isLeading && method === "request")) {
       return this.membership.handleRequest(method, params, this.#credentials.cluster);
     }
     const handler = this.#handlers.get(String(name));
     if (handler === undefined) throw new KronError("KRON_NOT_STARTED", "The node is still starting");
-    if (method === "ask") return handler(args, signal);
+    if (method === "query") return handler(args, signal);
     try {
       return ["done", null, await handler(args, signal)];
     } catch (error) {
       // Return the error as a result, because a rejection frame would lose its hint and details.
-      return isKronError(error, "KRON_NOT_LEADER") ? ["elsewhere", null] : ["done", errorBody(toKronError(error))];
+      return isKronError(error, "KRON_NOT_LEADER") ? ["redirect", null] : ["done", errorBody(toKronError(error))];
     }
   }
 

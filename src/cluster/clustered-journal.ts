@@ -94,7 +94,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return encodeMembers(this.membership?.members ?? initialMembers);
   }
 
-  async begin({ engine, boot, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
+  async begin({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { clock, random, directory, disk } = this.#options;
     this.#fail = (error) => engine.logWriter.failed(error);
     this.#offers = new SnapshotOffers({ directory, disk, clock, snapshots, backend: snapshot.backend });
@@ -142,7 +142,7 @@ export class ClusteredJournal implements RuntimeJournal {
     });
     this.#log = log;
     engine.readerFormats.push(() => log.readableFormat());
-    engine.open({ log, boot, notLeaderError: () => log.notLeaderError() });
+    engine.open({ log, runtimeId, notLeaderError: () => log.notLeaderError() });
     log.start();
   }
 

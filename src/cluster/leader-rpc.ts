@@ -17,7 +17,7 @@ export interface LeaderRoute {
   readonly retryDelayMs: number;
   /** Returns the address for an attempt (counting from 0), or undefined if none is known. */
   readonly addressOf: (attempts: number) => string | undefined;
-  /** Resolves to `["done", …]`, or to `["elsewhere", address]` if that node isn't the leader. */
+  /** Resolves to `["done", …]`, or to `["redirect", address]` if that node isn't the leader. */
   readonly send: (address: string) => Promise<unknown>;
   /** Whether to retry after `attempts` attempts, the last of which failed with `error`. */
   readonly shouldRetry: (error: unknown, attempts: number) => boolean;

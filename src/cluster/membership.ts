@@ -131,14 +131,14 @@ export class Membership {
     return Math.min(Number.POSITIVE_INFINITY, ...active.map(({ match }) => match + 1));
   }
 
-  /** Handles an RPC from another node. Resolves to `["done", …]`, or to `["elsewhere", leaderAddress]` if this node isn't the leader. */
+  /** Handles an RPC from another node. Resolves to `["done", …]`, or to `["redirect", leaderAddress]` if this node isn't the leader. */
   async handleRequest(method: string, params: unknown, cluster: string): Promise<unknown> {
     const [firstParam, address, http] = Array.isArray(params) ? (params as unknown[]) : [];
     // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before then.
     const isLeading = method === "snapshot" ? this.status.state === "leader" : this.#node.isLeading;
     if (!isLeading) {
       const leader = this.members.nodes.get(this.#node.leader);
-      return ["elsewhere", leader?.address ?? null];
+      return ["redirect", leader?.address ?? null];
     }
     if (
       method === "join" &&
@@ -149,7 +149,7 @@ export class Membership {
       const { id } = await this.addLearner({ incarnation: firstParam, address, http });
       return ["done", id, cluster];
     }
-    if (method === "end") return ["done", await this.#confirmedLastIndex()];
+    if (method === "lastIndex") return ["done", await this.#confirmedLastIndex()];
     if (method === "snapshot" && Number.isSafeInteger(firstParam))
       return ["done", ...(await this.#offer(firstParam as number))];
     if (method === "transfer")

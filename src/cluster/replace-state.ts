@@ -82,7 +82,7 @@ export async function replaceState(
   let kind = backendKinds.find((candidate) => candidate === readSmallFile(disk, behindPath)?.toString());
   if (kind === undefined) {
     try {
-      const [, leaderLastIndex] = await callLeaderAsNonMember(settings, context, "end", []);
+      const [, leaderLastIndex] = await callLeaderAsNonMember(settings, context, "lastIndex", []);
       if (typeof leaderLastIndex !== "number") throw invalidResponseError();
       kind = (await fetchState(directory, settings, context, identity, leaderLastIndex))?.kind;
       if (kind === undefined) throw invalidResponseError();

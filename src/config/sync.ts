@@ -16,11 +16,11 @@ export interface TimerStore {
   /** Returns the stored timers with these IDs, excluding cancelled ones. */
   recorded(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, StoredTimer>>;
   /** Durably creates, updates, and prunes timers. Returns the IDs of the ones it updated. */
-  apply(changes: readonly TimerChange[]): Promise<ReadonlySet<string>>;
+  apply(changes: readonly SyncChange[]): Promise<ReadonlySet<string>>;
 }
 
 /** One change in a sync plan. */
-export type TimerChange =
+export type SyncChange =
   | { readonly kind: "schedule"; readonly timer: ConfiguredTimer; readonly options: DeclaredTimerOptions }
   | { readonly kind: "cancel"; readonly id: string };
 
@@ -71,9 +71,9 @@ function resolveUnsureStep(step: SyncStep, updated: ReadonlySet<string>): SyncSt
   return { kind: "update", id, declared, adopts, changes };
 }
 
-function changesOf(steps: readonly SyncStep[], timers: readonly ConfiguredTimer[]): TimerChange[] {
+function changesOf(steps: readonly SyncStep[], timers: readonly ConfiguredTimer[]): SyncChange[] {
   const byId = new Map(timers.map((timer) => [timer.id, timer]));
-  return steps.flatMap((step): TimerChange[] => {
+  return steps.flatMap((step): SyncChange[] => {
     if (step.kind === "prune") return [{ kind: "cancel", id: step.id }];
     const isScheduled =
       step.kind === "create" || step.kind === "update" || (step.kind === "unchanged" && step.isUncertain);

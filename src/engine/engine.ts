@@ -85,7 +85,7 @@ export interface EngineOptions
 export interface EngineLog {
   readonly log: Log;
   /** Identifies this runtime in each `RUNTIME_STARTED` record. */
-  readonly boot: string;
+  readonly runtimeId: string;
   /** See `RuntimeStarted`. Default: 0. */
   readonly skipped?: number;
   /** Returns the error to reject changes with while another engine is leader. */
@@ -113,7 +113,7 @@ export class Engine implements LogWriterListener {
   #scheduler: Scheduler;
   #workerRegistry: WorkerRegistry;
   #alerts: AlertScheduler | undefined;
-  #logInfo: Omit<EngineLog, "log"> = { boot: "" };
+  #logInfo: Omit<EngineLog, "log"> = { runtimeId: "" };
   readonly #stopRequests = new StopRequests();
   readonly #stallWarnings: StallWarnings;
   #state: EngineState = "new";
@@ -325,13 +325,16 @@ export class Engine implements LogWriterListener {
   }
 
   #becomeLeader(): void {
-    const { boot, skipped = 0 } = this.#logInfo;
+    const { runtimeId, skipped = 0 } = this.#logInfo;
     this.#scheduler = this.#createScheduler();
     this.#workerRegistry = new WorkerRegistry(this.logWriter, this.clock, this.results, this.signals);
     this.dispatcher.open();
     const { process } = this.#options;
-    if (process !== undefined) this.logWriter.propose([Kind.RUNTIME_STARTED, boot, skipped, process]);
-    else this.logWriter.propose(skipped === 0 ? [Kind.RUNTIME_STARTED, boot] : [Kind.RUNTIME_STARTED, boot, skipped]);
+    if (process !== undefined) this.logWriter.propose([Kind.RUNTIME_STARTED, runtimeId, skipped, process]);
+    else
+      this.logWriter.propose(
+        skipped === 0 ? [Kind.RUNTIME_STARTED, runtimeId] : [Kind.RUNTIME_STARTED, runtimeId, skipped],
+      );
     // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
     const { data } = this;
@@ -451,7 +454,7 @@ export class Engine implements LogWriterListener {
       if (!isFollowing) this.scheduler.onSettled(record, outcome);
       if (outcome === undefined) continue;
       if (record[0] === Kind.WORKER_REGISTERED || record[0] === Kind.WORKER_LOST) this.taskDefaults.onWorkersChanged();
-      if (!isFollowing && outcome.kind === "noted") {
+      if (!isFollowing && outcome.kind === "accepted") {
         this.workerRegistry.applied(record);
         this.scheduler.tasks.limits.applied(record);
       }

@@ -82,7 +82,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
   const { name, tenant } = splitScopedId(data.timers.idOf(run.timerIndex) ?? "");
   const lease = workerRegistry.leases.get(run.id);
   const worker = lease === undefined ? undefined : data.workers.get(run.worker);
-  const notes = output.metadataOf(run);
+  const metadata = output.metadataOf(run);
   const remainingMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
   return {
     runId: formatRunId(run.id),
@@ -102,17 +102,17 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     workerId: worker && splitScopedId(worker.id).name,
     fencingToken: run.token,
     leaseEndsAtMs: worker && clock.nowMs() + Math.round(remainingMs),
-    progress: copyPayload(notes?.progress),
+    progress: copyPayload(metadata?.progress),
     failures: (run.failures ?? []).map(viewFailure),
-    ...viewDiagnostics(run, notes),
+    ...viewDiagnostics(run, metadata),
   };
 }
 
-function viewDiagnostics(run: Run | HistoryRow, notes: RunMetadata | undefined): RunDiagnostics {
+function viewDiagnostics(run: Run | HistoryRow, metadata: RunMetadata | undefined): RunDiagnostics {
   const process = parseProcess(run.process);
-  const lateMs = lateMsOf(run, notes);
+  const lateMs = lateMsOf(run, metadata);
   const waitedFor = waitReasonOf(run.waitedFor);
-  const { startedBy, log } = notes ?? {};
+  const { startedBy, log } = metadata ?? {};
   return {
     ...(process !== undefined && { process }),
     ...(lateMs !== undefined && { lateMs }),
@@ -201,9 +201,9 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     missedCount: row.missedCount,
     failures: (detail?.failures ?? []).map(viewFailure),
     ...(detail?.result !== undefined && { result: fromLoggedPayload(detail.result) }),
-    ...(detail?.resultNote !== undefined && { resultNote: detail.resultNote }),
+    ...(detail?.resultOmittedReason !== undefined && { resultOmittedReason: detail.resultOmittedReason }),
     ...(detail?.reason !== undefined && { reason: detail.reason }),
-    ...(detail?.ending !== undefined && { ending: detail.ending }),
+    ...(detail?.termination !== undefined && { termination: detail.termination }),
     ...(detail?.worker !== undefined && { workerId: splitScopedId(detail.worker).name }),
     ...(detail?.token !== undefined && { fencingToken: detail.token }),
     ...(detail?.progress !== undefined && { progress: copyPayload(detail.progress) }),
@@ -220,7 +220,7 @@ function viewFailure(failure: AttemptRecord): AttemptView {
     endedAtMs: failure.endedAtMs,
     durationMs: failure.tookUs / 1_000,
     error: errorInfo(failure.error),
-    ...(failure.ending !== null && { ending: failure.ending }),
+    ...(failure.termination !== null && { termination: failure.termination }),
     ...(process !== undefined && { process }),
     ...(failure.worker !== null && { workerId: splitScopedId(failure.worker).name }),
     ...(failure.token !== 0 && { fencingToken: failure.token }),

@@ -23,7 +23,7 @@ export class HistoryWriter implements CheckpointedHistory {
   readonly #report: ReportSnapshotNotice;
   /** The write in progress, if any. */
   #writing: Promise<void> | undefined;
-  /** False while `History.note`, the record of pruned rows, has changes that aren't in the archive yet. */
+  /** False while `History.dropNote`, the record of pruned rows, has changes that aren't in the archive yet. */
   #isNoteSaved = true;
   /** The size of the archive after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
@@ -45,7 +45,7 @@ export class HistoryWriter implements CheckpointedHistory {
 
   async flush(count: number): Promise<void> {
     try {
-      while (this.#history.recent.waiting.some(({ header }) => header.firstN <= count)) await this.#writeSome();
+      while (this.#history.recent.waiting.some(({ header }) => header.firstN <= count)) await this.#writeBatch();
       await this.#archive.sync();
     } catch (error) {
       throw writeError("the history", error);
@@ -71,7 +71,7 @@ export class HistoryWriter implements CheckpointedHistory {
     for (const [segment] of chosen) await this.#archive.drop(segment);
     await this.#saveNote();
     const through = (series: Series): number =>
-      history.note.ranges.find((range) => range.series === series && range.firstN === 1)?.lastN ?? 0;
+      history.dropNote.ranges.find((range) => range.series === series && range.firstN === 1)?.lastN ?? 0;
     history.droppedThrough = { jobs: through("jobs"), dead: through("dead") };
     history.prunedAtMs = nowMs;
     return Math.min(...retained.map((segment) => expiryOf(segment, history.retention)));
@@ -87,8 +87,8 @@ export class HistoryWriter implements CheckpointedHistory {
       remaining = remaining.filter((candidate) => candidate !== segment);
       const above =
         remaining.findLast(({ series, lastN }) => series === segment.series && lastN < segment.lastN)?.lastN ?? 0;
-      const rows = await history.countRowsOf(segment, history.note, above);
-      history.note = withDropped(history.note, segment, { reason, rows, above });
+      const rows = await history.countRowsOf(segment, history.dropNote, above);
+      history.dropNote = withDropped(history.dropNote, segment, { reason, rows, above });
       this.#isNoteSaved = false;
       if (segment.series !== "dead" || reason !== "size" || this.#hasReportedDeadRuns) continue;
       this.#hasReportedDeadRuns = true;
@@ -100,7 +100,7 @@ export class HistoryWriter implements CheckpointedHistory {
     const history = this.#history;
     await history.verify();
     if (history.missingRows === 0) return;
-    history.note = { ...history.note, lostRows: history.note.lostRows + history.missingRows };
+    history.dropNote = { ...history.dropNote, lostRows: history.dropNote.lostRows + history.missingRows };
     history.missingRows = 0;
     this.#isNoteSaved = false;
     await this.#saveNote();
@@ -108,7 +108,7 @@ export class HistoryWriter implements CheckpointedHistory {
 
   async #saveNote(): Promise<void> {
     if (this.#isNoteSaved) return;
-    await this.#archive.writeDropped(JSON.stringify(this.#history.note));
+    await this.#archive.writeDropped(JSON.stringify(this.#history.dropNote));
     this.#isNoteSaved = true;
   }
 
@@ -124,10 +124,10 @@ export class HistoryWriter implements CheckpointedHistory {
     const continueWriting = (): void => {
       if (this.#history.recent.waiting.length > 0) this.#wake();
     };
-    this.#writeSome().then(continueWriting, (cause: unknown) => this.#limitMemory(cause));
+    this.#writeBatch().then(continueWriting, (cause: unknown) => this.#limitMemory(cause));
   }
 
-  #writeSome(): Promise<void> {
+  #writeBatch(): Promise<void> {
     this.#writing ??= this.#write().finally(() => {
       this.#writing = undefined;
     });

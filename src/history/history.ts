@@ -71,7 +71,7 @@ export class History implements HistorySource {
   droppedThrough = { jobs: 0, dead: 0 };
   prunedAtMs = 0;
   /** Loaded by `verify`, then kept current by `HistoryWriter`. */
-  note = emptyDropNote;
+  dropNote = emptyDropNote;
   /** Rows that `verify` found neither stored nor accounted for in the note. */
   missingRows = 0;
   readonly #deps: HistoryDeps;
@@ -123,8 +123,8 @@ export class History implements HistorySource {
     }
     this.#oldestMs = segments.reduce((oldestMs, { minMs }) => Math.min(oldestMs, minMs), this.#oldestMs);
     // Read again, in case another process has dropped segments in the meantime.
-    this.note = await readDropNote(archive);
-    this.missingRows = Math.max(0, count - rows - removedRowsOf(this.note));
+    this.dropNote = await readDropNote(archive);
+    this.missingRows = Math.max(0, count - rows - removedRowsOf(this.dropNote));
     if (this.missingRows > 0) this.#deps.report?.({ kind: "history-missing", rows: this.missingRows });
   }
 
@@ -162,7 +162,7 @@ export class History implements HistorySource {
     const isInScope = (series: Series): boolean =>
       hasOutcomes(series, blockFilterOf({ outcomes })) &&
       (isOneShot === undefined || series === "dead" || isOneShot === (series === "jobs"));
-    const times = this.note.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
+    const times = this.dropNote.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
     // Reads hide expired rows before their segment is dropped.
     const expiredMs = this.#deps.clock.nowMs() - ageMs;
     if (Math.min(this.#oldestMs, this.recent.oldestMs) < expiredMs) times.push(expiredMs);

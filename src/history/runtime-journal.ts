@@ -14,7 +14,7 @@ import type { Archive } from "./archive.ts";
 export interface JournalStartContext {
   readonly engine: Engine;
   /** Identifies this runtime. */
-  readonly boot: string;
+  readonly runtimeId: string;
   /** Makes the engine the leader. Call it once all entries have been applied. */
   readonly lead: () => void;
   readonly snapshot: OpenedSnapshot;

@@ -171,7 +171,7 @@ export class PostgresJournal implements RuntimeJournal {
     return this.writtenBytes - this.#bytesAtSnapshot;
   }
 
-  isCopyDue(): boolean {
+  needsNewCopy(): boolean {
     const excessBytes = this.#excessBytes;
     if (excessBytes < 0) return false;
     if (excessBytes >= overdueBytes && !this.#hasRequestedStandby) {
@@ -199,7 +199,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.#cancelQuietCheck = this.#opened.options.clock.wakeAfter(quietPeriodMs, check, false);
   }
 
-  async begin({ engine, boot, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
+  async begin({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { table, options, leaderTerm } = this.#opened;
     this.#backend = snapshot.backend;
     this.#recheckSnapshot = () => snapshots.onApplied();
@@ -215,7 +215,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.#log = log;
     const skipped = numbersToSkip(leaderTerm, engine.data.recordCount);
     snapshots.recordSkipped(skipped);
-    engine.open({ log, boot, skipped, notLeaderError });
+    engine.open({ log, runtimeId, skipped, notLeaderError });
     if (this.lease.lost === undefined) lead();
   }
 
@@ -264,7 +264,7 @@ export class PostgresJournal implements RuntimeJournal {
     await requestStandby(table, this.lease.epoch, false);
     this.#hasRequestedStandby = false;
     // The next snapshot may already be due, and there may be no further entry to trigger the check.
-    this.isCopyDue();
+    this.needsNewCopy();
   }
 
   async drain(): Promise<void> {

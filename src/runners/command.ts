@@ -312,10 +312,10 @@ function toAttemptResult(target: CommandTarget, exit: CommandExit): AttemptResul
   if (exitCode === 0) return { kind: "succeeded", result: { exitCode, ...tail("stdout", stdout) } };
   const details = { exitCode, signal, ...tail("stderr", stderr) };
   const error = exitError(target, exit, details);
-  if (exit.wasKilled) return { kind: "failed", error, ending: "process-killed" };
+  if (exit.wasKilled) return { kind: "failed", error, termination: "process-killed" };
   return exit.abortReason === undefined
     ? { kind: "failed", error }
-    : { kind: "failed", error, ending: "process-terminated" };
+    : { kind: "failed", error, termination: "process-terminated" };
 }
 
 /** The error for a command that failed to start. `isDirectoryAccessible` is whether its working directory is accessible. */
@@ -392,7 +392,7 @@ function redactOutput(output: string, values: readonly string[]): string {
 
 function tail(name: "stdout" | "stderr", buffer: TailBuffer): Readonly<Record<string, unknown>> {
   const { droppedBytes } = buffer;
-  return { [name]: buffer.text(), ...(droppedBytes > 0 && { [`${name}CutBytes`]: droppedBytes }) };
+  return { [name]: buffer.text(), ...(droppedBytes > 0 && { [`${name}TruncatedBytes`]: droppedBytes }) };
 }
 
 /** Retains the last `maxBytes` bytes written to it. */

@@ -210,7 +210,7 @@ function truncatedBody({ body, isTruncated }: HttpResponse, maxBytes: number): R
   // Invalid UTF-8 becomes U+FFFD, which takes three bytes.
   const text = body.toString("utf8", 0, end).slice(0, maxBytes);
   const fits = Buffer.byteLength(text) <= maxBytes ? text : text.slice(0, Math.floor(maxBytes / 3));
-  return { body: fits, ...((isTruncated || fits.length < body.toString("utf8").length) && { isBodyCut: true }) };
+  return { body: fits, ...((isTruncated || fits.length < body.toString("utf8").length) && { isBodyTruncated: true }) };
 }
 
 /** A request that's ready to send. */

@@ -5,7 +5,7 @@
 
 import type { Clock, Logger } from "../ports.ts";
 import { listeningServers, openRequests } from "../system/net/http-activity.ts";
-import { nextTurn, systemClock } from "../system/system.ts";
+import { systemClock, yieldToEventLoop } from "../system/system.ts";
 import { resolvesWithin, sleep, withRealTime } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
@@ -66,12 +66,12 @@ export class InFlightCalls {
 
   /** Resolves once no calls are in flight and the last response hasn't triggered another. Call at most once. */
   async whenIdle(): Promise<void> {
-    await nextTurn();
+    await yieldToEventLoop();
     while (this.#count > 0) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;
       });
-      await nextTurn();
+      await yieldToEventLoop();
     }
   }
 }

@@ -115,7 +115,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     appliedTerm: state.appliedTerm,
     recordCount: state.recordCount,
     atMs: state.atMs,
-    boot: state.boot,
+    runtimeId: state.runtimeId,
     process: state.process,
     isRunning: state.isRunning,
     lastDefinitionNumber: definitions.lastNumber,

@@ -35,7 +35,7 @@ export interface CheckpointedJournal {
    * Whether a checkpoint and a new snapshot copy are due regardless of the triggers. PostgreSQL uses this to limit how many entries startup
    * has to replay.
    */
-  isCopyDue?(): boolean;
+  needsNewCopy?(): boolean;
 }
 
 /** Dependencies of `Checkpointer`. */
@@ -126,9 +126,10 @@ export class Checkpointer {
   /** Starts or schedules a checkpoint if one is needed. Cheap enough to call after every batch of entries. */
   onApplied(): void {
     const { state, journal, clock, triggers } = this.#context;
-    const isCopyDue = journal.isCopyDue?.() === true;
-    if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !isCopyDue)) return;
-    if (isCopyDue || this.#isDue()) {
+    const needsNewCopy = journal.needsNewCopy?.() === true;
+    if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !needsNewCopy))
+      return;
+    if (needsNewCopy || this.#isDue()) {
       if (clock.monotonicMs() >= this.#notBeforeMs) void this.#checkpointInBackground(false);
     } else {
       this.#cancelWake ??= clock.wakeAfter(Math.min(triggers.everyMs, maxWaitMs), () => this.#onWake(), false);
@@ -291,7 +292,7 @@ export class Checkpointer {
     this.#lastBytes = bytes;
     if (!this.#needsNewCopy) this.#resetBackoff();
     for (const listener of this.#listeners) listener();
-    const isCopyRequired = isCompacting || this.#needsNewCopy || journal.isCopyDue?.() === true;
+    const isCopyRequired = isCompacting || this.#needsNewCopy || journal.needsNewCopy?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.
     if (!isCopyRequired && journal.sealedBytes < Math.max(triggers.bytes, backend.bytes)) return;
     progress?.begin("copying the snapshot", "bytes");

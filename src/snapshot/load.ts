@@ -24,12 +24,12 @@ export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
  * After a failure, the state is unusable.
  */
 export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): void {
-  const retired: [timerIndex: number, retiredBy: number][] = [];
+  const evictable: [timerIndex: number, evictableSince: number][] = [];
   const largePayloadIndexes: number[] = [];
   const runs: Run[] = [];
   const pages = new PageDecoder(state, {
     largePayload: (timerIndex) => largePayloadIndexes.push(timerIndex),
-    retired: (timerIndex, retiredBy) => retired.push([timerIndex, retiredBy]),
+    evictable: (timerIndex, evictableSince) => evictable.push([timerIndex, evictableSince]),
     run: (run) => runs.push(run),
   });
   let page = 0;
@@ -47,7 +47,8 @@ export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state
   if (!state.timers.linkRestored()) throw incompleteSnapshotError("a unique ID for every timer");
   if (state.definitions.size !== meta.definitionCount) throw incompleteSnapshotError("a definition");
   for (const timerIndex of largePayloadIndexes) loadPayload(backend, state, timerIndex);
-  for (const [timerIndex, retiredBy] of retired.sort(([, a], [, b]) => a - b)) state.retired.add(timerIndex, retiredBy);
+  for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
+    state.evictable.add(timerIndex, evictableSince);
   restoreWork(state, meta, backend.get(workKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   restoreDefinitionRefCounts(state);
@@ -93,7 +94,7 @@ function applyMeta(state: State, meta: SnapshotMeta): void {
   state.recordCount = meta.recordCount;
   state.historyCount = meta.historyCount;
   state.atMs = meta.atMs;
-  state.boot = meta.boot;
+  state.runtimeId = meta.runtimeId;
   state.process = meta.process;
   state.isRunning = meta.isRunning;
   state.format = meta.format;

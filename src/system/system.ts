@@ -76,7 +76,7 @@ export function parseHttpDate(text: string): number {
 }
 
 /** Yields to the event loop. Resolves after pending microtasks and the callbacks of completed I/O have run. */
-export function nextTurn(): Promise<void> {
+export function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });

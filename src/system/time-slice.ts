@@ -1,7 +1,7 @@
 /** Splits long-running work into slices and yields to the event loop between them, so that timers still fire on time. */
 
 import type { Clock } from "../ports.ts";
-import { nextTurn } from "./system.ts";
+import { yieldToEventLoop } from "./system.ts";
 
 const sliceMs = 2;
 /** A slice also ends after this many bytes, because a virtual clock doesn't advance on its own. */
@@ -31,7 +31,7 @@ export class TimeSlice {
 
   /** Yields to the event loop, then starts a new slice. */
   async next(): Promise<void> {
-    await nextTurn();
+    await yieldToEventLoop();
     this.#endMs = this.#clock.monotonicMs() + sliceMs;
     this.#bytes = 0;
   }

@@ -167,11 +167,11 @@ export class BlessedScreen implements Screen {
     if (cells.some(([, char]) => char.length !== 1)) for (const cell of shown) cell[1] = "\0";
   }
 
-  #toCells({ spans, look }: Row): Cell[] {
+  #toCells({ spans, style }: Row): Cell[] {
     const depth = this.#background === undefined ? "none" : this.#depth;
     const cells: Cell[] = [];
     for (const [text, tone] of spans) {
-      const color = this.#styles.attributeFor(cellCode(tone, depth, this.#background ?? "unknown", look));
+      const color = this.#styles.attributeFor(cellCode(tone, depth, this.#background ?? "unknown", style));
       for (const char of this.#isUnicode ? text : toAscii(text)) {
         const width = displayWidth(char);
         const before = cells.at(-1);

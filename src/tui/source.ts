@@ -1,6 +1,6 @@
 /** The interface through which the terminal UI reads data and runs actions. Types only. */
 
-import type { InputOf, TimerChange } from "../api/contract/operations.ts";
+import type { InputOf, TimerOperationName } from "../api/contract/operations.ts";
 import type { RuntimeStats, TaskView } from "../api/contract/results.ts";
 import type { Peak, TimerTable } from "../api/dashboard/responses.ts";
 import type { RunOutcome } from "../core/model/outcome.ts";
@@ -21,7 +21,7 @@ export interface Confirmation {
 }
 
 /** The actions that apply to a single timer. */
-export type TimerAction = TimerChange | "timer.trigger" | "timer.retry";
+export type TimerAction = TimerOperationName | "timer.trigger" | "timer.retry";
 
 /** A filter for the event stream. */
 export interface EventsQuery {
@@ -187,7 +187,7 @@ export interface OutputTail {
 
 /** A task and the processes that have registered it, each shown as `pid 4711` or a worker's name. */
 export interface TaskInfo extends Omit<TaskView, "pids" | "workers"> {
-  readonly holders: readonly string[];
+  readonly handledBy: readonly string[];
 }
 
 /** An unfinished run. */

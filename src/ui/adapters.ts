@@ -5,7 +5,7 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { optionError } from "../core/options/option-parser.ts";
 import { messageOf } from "../primitives/errors.ts";
 import { checkIntegers } from "../primitives/exact-json.ts";
-import { nextTurn } from "../system/system.ts";
+import { yieldToEventLoop } from "../system/system.ts";
 import type { DashboardRequest, DashboardResponse } from "./handler.ts";
 
 /** The part of `Handler` that the adapters use. */
@@ -51,7 +51,7 @@ export async function handleNodeRequest<Native>(
     if (typeof body === "string" || body instanceof Uint8Array) return void response.end(body);
     // A pipelined response never emits `close` if its connection drops, so its stream would stay open forever. Over TLS, Node notices only
     // later in this turn that the previous response is complete.
-    if (response.socket === null) await nextTurn();
+    if (response.socket === null) await yieldToEventLoop();
     if (response.socket === null) return void response.end();
     const { socket } = request;
     const { server } = socket as { readonly server?: Server };

@@ -21,7 +21,7 @@ export interface ClaimInput {
 }
 
 /** Recorded claims are always `ok`. A report is rejected if it arrives too late. */
-export type ClaimOutput = "ok" | "refused";
+export type ClaimOutput = "ok" | "rejected";
 export type ClaimCall = Call<ClaimInput, ClaimOutput>;
 
 /**
@@ -29,7 +29,7 @@ export type ClaimCall = Call<ClaimInput, ClaimOutput>;
  * a report must have the current one. Any request may be rejected, because a lease can expire at any time.
  */
 export function stepRun(state: string, { input: { kind, token }, output }: ClaimCall): string | undefined {
-  if (output === "refused") return state;
+  if (output === "rejected") return state;
   if (state === "ended") return undefined;
   if (kind === "claim") return token > Number(state) ? String(token) : undefined;
   return token === Number(state) ? "ended" : undefined;
@@ -96,7 +96,7 @@ export class ClaimLoad {
     const report = { outcome: "succeeded", runId, fencingToken } as const;
     const [result] = (await tryRequest(() => transport.report(id, [report], randomUUID()))) ?? [];
     if (result === undefined) call.lose(input);
-    else call.end(input, result.ok ? "ok" : "refused");
+    else call.end(input, result.ok ? "ok" : "rejected");
   }
 }
 

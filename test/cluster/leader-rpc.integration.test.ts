@@ -25,7 +25,7 @@ test("uses the first node that responds", async () => {
   const node = await TcpNode.start();
   const unreachable = `127.0.0.1:${await freePort()}`;
   const settings = settingsFor([unreachable, node.log.address]);
-  equal((await callLeaderAsNonMember(settings, context, "end", []))[0], "done");
+  equal((await callLeaderAsNonMember(settings, context, "lastIndex", []))[0], "done");
   is(await discoverClusterId(settings, context), Buffer.from(node.journal.uuid).toString("hex"));
   is(await discoverClusterId(settingsFor([unreachable]), context), undefined);
   await node.remove();
@@ -37,9 +37,14 @@ test("tries the other addresses when a proxy in front of a dead node closes the 
   await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
   const proxyAddress = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
   try {
-    const [status] = await callLeaderAsNonMember(settingsFor([proxyAddress, node.log.address]), context, "end", []);
+    const [status] = await callLeaderAsNonMember(
+      settingsFor([proxyAddress, node.log.address]),
+      context,
+      "lastIndex",
+      [],
+    );
     equal(status, "done");
-    await rejects(callLeaderAsNonMember(settingsFor([proxyAddress]), context, "end", []), {
+    await rejects(callLeaderAsNonMember(settingsFor([proxyAddress]), context, "lastIndex", []), {
       code: "KRON_UNAUTHORIZED",
     });
   } finally {

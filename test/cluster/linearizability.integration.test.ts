@@ -66,7 +66,7 @@ test("a run has one holder at a time and finishes once", () => {
     beganAt: number,
     kind: ClaimInput["kind"],
     token: number,
-    output?: "ok" | "refused",
+    output?: "ok" | "rejected",
   ): ClaimCall => {
     const endedAt = output === undefined ? never : beganAt + 1;
     return { by: "", input: { kind, runId: "r", token }, output, beganAt, endedAt };

@@ -101,7 +101,7 @@ export class RegisterLoad {
       const call = recorder.begin(name);
       const response = await send(input.kind === "GET" ? reads : writes, request);
       if (response === "unknown") call.lose(input);
-      else if (response !== "refused") call.end(input, response);
+      else if (response !== "rejected") call.end(input, response);
       await waitMs(pauseMs);
     }
     connections.close();
@@ -136,14 +136,14 @@ function fields({ payload, timeout }: { readonly payload: number; readonly timeo
   return { payload, timeout };
 }
 
-async function send(link: HttpLink, request: ApiRequest): Promise<RegisterOutput | "unknown" | "refused"> {
+async function send(link: HttpLink, request: ApiRequest): Promise<RegisterOutput | "unknown" | "rejected"> {
   try {
     return outputOf(request.method, await link.request(request));
   } catch (error) {
     if (isKronError(error, "KRON_TIMER_NOT_FOUND") || isKronError(error, "KRON_TIMER_STATE")) return "was not there";
     if (!isKronError(error)) throw error;
-    if (definiteErrors.includes(error.code)) return "refused";
-    if (indefiniteErrors.includes(error.code)) return request.method === "GET" ? "refused" : "unknown";
+    if (definiteErrors.includes(error.code)) return "rejected";
+    if (indefiniteErrors.includes(error.code)) return request.method === "GET" ? "rejected" : "unknown";
     throw error;
   }
 }

@@ -51,7 +51,7 @@ async function send(rig: EngineRig, event: EngineEvent): Promise<void> {
   const notLeaderError = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
   // A real runtime unregisters its handlers before retiring its engine.
   if (event === "retire") rig.callbacks.leave(0);
-  if (event === "open") rig.engine.open({ log: rig.log, boot: "boot", notLeaderError });
+  if (event === "open") rig.engine.open({ log: rig.log, runtimeId: "boot", notLeaderError });
   // A new engine isn't listening for log failures yet, so it gets the event directly.
   else if (event === "fail" && rig.engine.state !== "new")
     rig.engine.logWriter.failed(new KronError("KRON_STORE_FAILED", "The log has failed"));

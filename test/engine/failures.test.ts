@@ -77,7 +77,7 @@ test("disk full at startup: timers run once the start record can be written", as
   assert.equal(rig.historySummary("boot"), []);
   rig.log.isFull = false;
   await rig.clock.advance("5s");
-  assert.is(rig.engine.data.boot, "boot-2");
+  assert.is(rig.engine.data.runtimeId, "boot-2");
   assert.equal(
     rig.history("boot").map(({ outcome }) => outcome),
     ["SUCCEEDED"],

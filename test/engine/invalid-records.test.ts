@@ -30,7 +30,7 @@ test("an invalid record is rejected, and the rest of its entry is written", asyn
     const calls = [pause("a"), record, pause("b")].map((item) =>
       logWriter.submit(item).then(({ kind }) => kind, codeOf),
     );
-    assert.equal(await rig.settle(Promise.all(calls)), ["noted", "KRON_PAYLOAD_INVALID", "noted"]);
+    assert.equal(await rig.settle(Promise.all(calls)), ["accepted", "KRON_PAYLOAD_INVALID", "accepted"]);
     assert.is(rig.warnings.length, 1);
   }
 });

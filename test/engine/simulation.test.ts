@@ -16,8 +16,8 @@ import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { RunCommands } from "../../src/engine/commands/run-commands.ts";
 import type { AttemptResult } from "../../src/ports.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
-import { checkAccount } from "../support/account-check.ts";
 import { EngineRig } from "../support/engine-rig.ts";
+import { verifyAgainstReference } from "../support/reference-verifier.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { SimulatedWorkers, type WorkersHost } from "../support/simulated-workers.ts";
 import { suite } from "../support/suite.ts";
@@ -301,8 +301,8 @@ class Simulation implements WorkersHost {
       attempt.onTerminate = () => {
         this.check(attempt.aborts.length === 1, "an attempt is aborted exactly once before it's terminated");
         this.check(attempt.terminations === 1, "an attempt is terminated once");
-        const ending = random.pick(["thread-terminated", "process-killed"] as const);
-        if (random.chance(0.9)) finishAfter(random.pick([0, 10, 4_000, 7_000]), { kind: "lost", error, ending });
+        const termination = random.pick(["thread-terminated", "process-killed"] as const);
+        if (random.chance(0.9)) finishAfter(random.pick([0, 10, 4_000, 7_000]), { kind: "lost", error, termination });
       };
     };
   }
@@ -357,7 +357,7 @@ test(`random histories account for every occurrence (${rounds} rounds from seed 
     try {
       await simulation.run(60);
       assert.equal(simulation.violations, [], simulation.violations.join("; "));
-      const tally = checkAccount(rig.store.entries());
+      const tally = verifyAgainstReference(rig.store.entries());
       for (const name of Object.keys(totals) as (keyof typeof totals)[]) totals[name] += tally[name];
       for (const token of simulation.tokens)
         assert.ok(tally.tokens.has(token), "every executed attempt has a start record");
@@ -379,9 +379,9 @@ test(`random histories account for every occurrence (${rounds} rounds from seed 
 function countTerminations(rig: EngineRig, terminations: Record<string, number>): void {
   for (const [, ...records] of rig.store.entries()) {
     for (const record of records) {
-      const ending =
+      const termination =
         record[0] === Kind.RUN_CANCELLED ? record[4] : record[0] === Kind.RUN_TIMED_OUT ? record[7] : undefined;
-      if (typeof ending === "string") terminations[ending] = (terminations[ending] ?? 0) + 1;
+      if (typeof termination === "string") terminations[termination] = (terminations[termination] ?? 0) + 1;
     }
   }
 }

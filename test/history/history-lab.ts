@@ -73,7 +73,7 @@ export class HistoryLab {
 
   #apply(record: LogRecord): unknown {
     const [outcome] = apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, record]).outcomes;
-    if (outcome?.kind === "refused") throw new Error(outcome.reason);
+    if (outcome?.kind === "rejected") throw new Error(outcome.reason);
     return outcome;
   }
 }

@@ -45,11 +45,11 @@ test("abort() sends SIGTERM, and the attempt fails with the abort reason", async
   const { handle, end, waitForLine } = startShell("echo up; exec sleep 300");
   await waitForLine("up");
   handle.abort(timedOut);
-  const { code, message, details, ending } = failureOf(await end);
+  const { code, message, details, termination } = failureOf(await end);
   assert.is(code, "KRON_RUN_TIMEOUT");
   assert.is(message, "Took too long");
   assert.equal(details, { exitCode: null, signal: "SIGTERM", stderr: "" });
-  assert.is(ending, "process-terminated");
+  assert.is(termination, "process-terminated");
 });
 
 test("a command can clean up after SIGTERM, and then succeed or fail", async () => {
@@ -60,9 +60,9 @@ test("a command can clean up after SIGTERM, and then succeed or fail", async () 
   const failing = startShell("trap 'exit 5' TERM; echo up; while :; do sleep 0.02; done");
   await failing.waitForLine("up");
   failing.handle.abort(timedOut);
-  const { details, ending } = failureOf(await failing.end);
+  const { details, termination } = failureOf(await failing.end);
   assert.is(details.exitCode, 5);
-  assert.is(ending, "process-terminated");
+  assert.is(termination, "process-terminated");
 });
 
 test("terminate() kills a command that ignores SIGTERM", async () => {
@@ -70,10 +70,10 @@ test("terminate() kills a command that ignores SIGTERM", async () => {
   await waitForLine("up");
   handle.abort(timedOut);
   handle.terminate?.();
-  const { code, details, ending } = failureOf(await end);
+  const { code, details, termination } = failureOf(await end);
   assert.is(code, "KRON_RUN_TIMEOUT");
   assert.is(details.signal, "SIGKILL");
-  assert.is(ending, "process-killed");
+  assert.is(termination, "process-killed");
 });
 
 test("abort() also terminates grandchildren in the process group", async () => {
@@ -82,7 +82,7 @@ test("abort() also terminates grandchildren in the process group", async () => {
   const grandchild = number("grandchild");
   assert.ok(isAlive(grandchild));
   handle.abort(timedOut);
-  assert.is(failureOf(await end).ending, "process-terminated");
+  assert.is(failureOf(await end).termination, "process-terminated");
   await until(() => !isAlive(grandchild), "the grandchild is gone");
 });
 
@@ -128,10 +128,10 @@ test("truncates 1 GiB of output with a marker, without buffering it in memory", 
     peak = Math.max(peak, process.memoryUsage.rss());
   }, 5);
   const { end, runId } = startShell("head -c 1073741824 /dev/zero; echo the end");
-  const { stdout, stdoutCutBytes } = resultOf(await end);
+  const { stdout, stdoutTruncatedBytes } = resultOf(await end);
   clearInterval(meter);
   assert.match(String(stdout), /the end\n$/);
-  assert.is(stdoutCutBytes, 2 ** 30 + 8 - 4_096);
+  assert.is(stdoutTruncatedBytes, 2 ** 30 + 8 - 4_096);
   // Up to 100 MB of 64 KiB chunks may be awaiting garbage collection, however much output there is.
   assert.ok(peak - before < 2 ** 28, `grew by ${peak - before} bytes`);
   const log = readFileSync(join(rig.directory, `logs/runs/t/${runId}.log`), "latin1");
@@ -152,7 +152,7 @@ test("close() kills running commands and waits for them to exit", async () => {
     (run) => start(otherRunner, { ...spec, target: spec.target, runId: `run_c${run}` }).end,
   );
   await otherRunner.close();
-  for (const end of results) assert.is(failureOf(await end).ending, "process-killed");
+  for (const end of results) assert.is(failureOf(await end).termination, "process-killed");
   otherReaper.close();
 });
 

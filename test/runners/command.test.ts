@@ -40,13 +40,13 @@ test("exit code 0 succeeds, with the tail of stdout as the result", async () => 
 
 test("a nonzero exit code fails, with the code, the last error line and the tail of stderr", async () => {
   const { end, printed } = await run(shell("echo to-stdout; echo first >&2; echo 'disk is full' >&2; exit 3"));
-  const { code, message, details, ending } = failureOf(end);
+  const { code, message, details, termination } = failureOf(end);
   assert.is(code, "KRON_COMMAND_FAILED");
   assert.match(message, /failed with exit code 3: "disk is full"/);
   for (const command of [["/bin/sh", "-c", "exit 4"], "exit 4"])
     assert.match(failureOf((await run({ command, shell: command === "exit 4" })).end).message, /^Command "sh" failed/);
   assert.equal(details, { exitCode: 3, signal: null, stderr: "first\ndisk is full\n" });
-  assert.is(ending, undefined);
+  assert.is(termination, undefined);
   assert.match(printed() ?? "", /to-stdout/);
   assert.match(printed() ?? "", /first\ndisk is full/);
 });
@@ -91,10 +91,10 @@ test("an external signal fails the attempt and is reported", async () => {
   const killed = failureOf((await run(shell("kill -KILL $$"))).end);
   assert.equal(killed.details, { exitCode: null, signal: "SIGKILL", stderr: "" });
   assert.match(killed.hint, /out of memory/);
-  assert.is(killed.ending, undefined);
+  assert.is(killed.termination, undefined);
   const terminated = failureOf((await run(shell("kill -TERM $$"))).end);
   assert.is(terminated.details.signal, "SIGTERM");
-  assert.is(terminated.ending, undefined);
+  assert.is(terminated.termination, undefined);
 });
 
 test("a missing program is named in the failure", async () => {
@@ -232,9 +232,9 @@ test("binary output reaches the log byte for byte, and the result as text", asyn
 
 test("long output is truncated to its tail, with a count of the dropped bytes", async () => {
   const { end } = await run(script('process.stdout.write("ä".repeat(4000) + "!")'));
-  const { stdout, stdoutCutBytes } = resultOf(end);
+  const { stdout, stdoutTruncatedBytes } = resultOf(end);
   assert.is(stdout, `${"ä".repeat(2047)}!`);
-  assert.is(stdoutCutBytes, 8_001 - 4_096);
+  assert.is(stdoutTruncatedBytes, 8_001 - 4_096);
 });
 
 test("failure details fit in the journal whatever the output", async () => {
@@ -243,7 +243,7 @@ test("failure details fit in the journal whatever the output", async () => {
     const { details } = failureOf((await run(script(text))).end);
     assert.is(details.exitCode, 2);
     assert.ok(String(details.stderr).length >= 512);
-    assert.is(details.stderrCutBytes, 9_000 - 1_536);
+    assert.is(details.stderrTruncatedBytes, 9_000 - 1_536);
     assert.ok(checkPayload(details, "details", maxDetailsBytes) > 0);
   }
 });

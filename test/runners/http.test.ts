@@ -121,7 +121,7 @@ test("an unexpected status fails with the start of the body, and omits the query
   assert.is(message, `GET ${server.url}/broken returned status 503 (expected 200-299)`);
   assert.is(details.status, 503);
   assert.is(details.body, "x".repeat(1_536));
-  assert.is(details.isBodyCut, true);
+  assert.is(details.isBodyTruncated, true);
   assert.is(details.retryAfter, "30");
   assert.ok(checkPayload(details, "details", maxDetailsBytes) > 0);
 });
@@ -187,7 +187,7 @@ test("truncates a large body to fit the history, at a character boundary", async
           .end(Buffer.from(text, encoding));
       });
       const result = resultOf(await send("/large"));
-      assert.is(result.isBodyCut, true);
+      assert.is(result.isBodyTruncated, true);
       assert.ok(String(result.body).length > 4_000);
       assert.ok(checkPayload(result, "result", 16 * 1024) > 0);
     }
@@ -210,7 +210,7 @@ test("stops reading an endless body and closes the connection", async () => {
     });
   });
   const result = resultOf(await send("/endless"));
-  assert.is(result.isBodyCut, true);
+  assert.is(result.isBodyTruncated, true);
   await closed;
 });
 

@@ -191,5 +191,5 @@ export function startAttempt(runner: TargetRunner, spec: AttemptSpec): StartedAt
 export function formatResult(end: AttemptResult): string {
   if (end.kind === "succeeded") return `succeeded ${JSON.stringify(end.result ?? null)} ${end.note ?? ""}`.trimEnd();
   const [name, message, , code] = toLoggedError(end.error);
-  return `${end.kind} ${end.ending ?? ""}${end.ending === undefined ? "" : " "}${code ?? name}: ${message}`;
+  return `${end.kind} ${end.termination ?? ""}${end.termination === undefined ? "" : " "}${code ?? name}: ${message}`;
 }

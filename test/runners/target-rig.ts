@@ -112,7 +112,7 @@ export function failureOf(end: AttemptResult): {
   readonly message: string;
   readonly hint: string;
   readonly details: Readonly<Record<string, unknown>>;
-  readonly ending: string | undefined;
+  readonly termination: string | undefined;
 } {
   if (end.kind === "succeeded") throw new Error(`Expected a failure, got ${JSON.stringify(end.result)}`);
   const {
@@ -125,7 +125,7 @@ export function failureOf(end: AttemptResult): {
     hint?: string;
     details?: Record<string, unknown>;
   };
-  return { code, message, hint, details, ending: end.ending };
+  return { code, message, hint, details, termination: end.termination };
 }
 
 /** Returns the result value. Throws if the attempt didn't succeed. */

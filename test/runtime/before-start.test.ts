@@ -5,7 +5,7 @@ import type { Registration } from "../../src/engine/commands/registration.ts";
 import { maxQueuedRequests } from "../../src/ipc/protocol.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { BeforeStart } from "../../src/runtime/before-start.ts";
-import { nextTurn } from "../../src/system/system.ts";
+import { yieldToEventLoop } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
@@ -71,7 +71,7 @@ test("retrying a change also repeats later changes to the same timer, even if th
   const beforeStart = new BeforeStart(rejectUnexpectedCall);
   for (const [index, id] of ["t", "other", "t"].entries()) beforeStart.schedule(registrationOf(id, index), noop);
   assert.is(await codeOf(() => beforeStart.applyTo(runtime)), "KRON_OUTCOME_UNKNOWN");
-  await nextTurn();
+  await yieldToEventLoop();
   await beforeStart.applyTo(runtime);
   assert.equal(sent, [0, 1, 2, 0, 2]);
 });
@@ -186,7 +186,7 @@ test("closes the in-memory state only after the reads in progress have finished"
   const query = beforeStart.query(async () => {
     schedule();
     // Yield, which gives `applyTo` a chance to close the state too early.
-    await nextTurn();
+    await yieldToEventLoop();
     steps.push("answered");
   });
   await scheduled;

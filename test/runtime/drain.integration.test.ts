@@ -10,7 +10,7 @@ import { equal, is } from "uvu/assert";
 import { Client, type Kron } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
-import { nextTurn } from "../../src/system/system.ts";
+import { yieldToEventLoop } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
@@ -216,7 +216,7 @@ test("finished() rejects for a job that can't start during the drain, so it does
   const [kron, server] = [createKron(), await listen()];
   kron.task("pdf", noop);
   await kron.start();
-  const proceed = await startHeldJob(kron, nextTurn);
+  const proceed = await startHeldJob(kron, yieldToEventLoop);
   const response = await openRequest(server);
   const closed = kron.shutdown({ drain: "24d" });
   const job = await kron.enqueue("pdf");
@@ -239,7 +239,7 @@ test("shutdown() waits for an HTTPS request whose server is already closed", asy
   const [, response] = await once(server, "request");
   server.close();
   const closed = kron.shutdown({ drain: "24d" });
-  await nextTurn();
+  await yieldToEventLoop();
   is((await kron.enqueue("mail")).action, "created");
   response.end();
   await closed;

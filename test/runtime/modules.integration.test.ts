@@ -70,7 +70,7 @@ test("a timeout terminates the thread of an infinite loop, and the history recor
   write("pid.mjs", "export default () => process.pid;");
   await withKron({ baseDir }, async (kron) => {
     const entry = await outcomeOf(kron, "loop", { module: "endless.mjs", timeout: 3_000, grace: 50 });
-    assert.equal([entry.failures[0]?.outcome, entry.failures[0]?.ending], ["TIMED_OUT", "thread-terminated"]);
+    assert.equal([entry.failures[0]?.outcome, entry.failures[0]?.termination], ["TIMED_OUT", "thread-terminated"]);
     assert.is((await outcomeOf(kron, "after", { module: "pid.mjs" })).result, process.pid);
   });
 });
@@ -142,7 +142,7 @@ test("a result that can't be stored is replaced by a note", async () => {
   await withKron({ baseDir }, async (kron) => {
     const entry = await outcomeOf(kron, "t", { module: "function.mjs" });
     assert.is(entry.outcome, "SUCCEEDED");
-    assert.match(entry.resultNote ?? "", "Expected result to be plain data, got a function");
+    assert.match(entry.resultOmittedReason ?? "", "Expected result to be plain data, got a function");
   });
 });
 

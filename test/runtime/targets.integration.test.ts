@@ -66,7 +66,7 @@ test("a timeout terminates a command, and kills one that ignores the signal", as
   await withKron({}, async (kron) => {
     const terminated = await outcomeOf(kron, "polite", { command: ["sleep", "300"], timeout: 300 });
     assert.equal(
-      [terminated.failures[0]?.outcome, terminated.failures[0]?.ending],
+      [terminated.failures[0]?.outcome, terminated.failures[0]?.termination],
       ["TIMED_OUT", "process-terminated"],
     );
     assert.is(terminated.failures[0]?.error.details?.signal, "SIGTERM");
@@ -77,7 +77,7 @@ test("a timeout terminates a command, and kills one that ignores the signal", as
       grace: 100,
     };
     const killed = await outcomeOf(kron, "rude", ignoresSigterm);
-    assert.equal([killed.failures[0]?.outcome, killed.failures[0]?.ending], ["TIMED_OUT", "process-killed"]);
+    assert.equal([killed.failures[0]?.outcome, killed.failures[0]?.termination], ["TIMED_OUT", "process-killed"]);
     assert.is(killed.failures[0]?.error.code, "KRON_RUN_TIMEOUT");
   });
 });
@@ -143,7 +143,7 @@ test("a timeout aborts an HTTP request", async () => {
   await withKron({}, async (kron) => {
     const entry = await outcomeOf(kron, "t", { http: `${server.url}/silent`, timeout: 200 });
     assert.is(entry.failures[0]?.outcome, "TIMED_OUT");
-    assert.is(entry.failures[0]?.ending, undefined);
+    assert.is(entry.failures[0]?.termination, undefined);
   });
 });
 

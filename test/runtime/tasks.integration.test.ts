@@ -243,7 +243,7 @@ test("drops undefined properties, and finished() explains a result that couldn't
   assert.equal(await echoed.finished(), { outcome: "SUCCEEDED", result: { to: "ada" }, error: undefined });
   const row = await (await kron.enqueue("row")).finished();
   assert.is(row.result, undefined);
-  assert.is(row.resultNote, "Expected result.createdAt to be plain data, got a Date");
+  assert.is(row.resultOmittedReason, "Expected result.createdAt to be plain data, got a Date");
   await kron.shutdown();
 });
 

@@ -46,7 +46,7 @@ export function put(store: SnapshotBackend, pairs: Readonly<Record<string, strin
 }
 
 /** Waits for the next event loop iteration. */
-export function nextTurn(): Promise<void> {
+export function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
@@ -182,7 +182,7 @@ function addWrites(add: AddTest): void {
     await put(store, { a: "1" });
     const failing = store.write(async (batch) => {
       batch.put(bytesOf("a"), bytesOf("2"));
-      await nextTurn();
+      await yieldToEventLoop();
       batch.put(bytesOf("b"), bytesOf("2"));
       throw new Error("mine");
     });
@@ -202,7 +202,7 @@ function addLongWrites(add: AddTest): void {
     await store.write(async (batch) => {
       for (let step = 0; step < 100; step += 1) {
         batch.put(bytesOf(`k${step}`), bytesOf("x".repeat(1000)));
-        await nextTurn();
+        await yieldToEventLoop();
         deepEqual(pairsOf(store), [["a", "1"]]);
       }
     });
@@ -243,7 +243,7 @@ function addLongWrites(add: AddTest): void {
     const writing = store.write(async (batch) => {
       batch.put(bytesOf("a"), bytesOf("2"));
       closing = store.close();
-      await nextTurn();
+      await yieldToEventLoop();
       throws(() => batch.put(bytesOf("b"), bytesOf("2")), hasCode("KRON_STOPPED"));
       throws(() => batch.remove(bytesOf("a")), hasCode("KRON_STOPPED"));
     });
@@ -315,7 +315,7 @@ function addLargeContents(add: AddTest): void {
     await store.write(async (batch) => {
       for (let number = 0; number < 50_000; number += 1) {
         batch.put(keyOf((number * 7919) % 50_000), bytesOf(`${number}`.repeat(10)));
-        if (number % 5_000 === 0) await nextTurn();
+        if (number % 5_000 === 0) await yieldToEventLoop();
       }
     });
     await store.write(async (batch) => {

@@ -22,7 +22,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("checkpoint");
 
 const uuid = new Uint8Array(16).fill(7);
-const limits = { maxRetired: 3 };
+const limits = { maxEvictable: 3 };
 
 /** A clock that advances by a full time slice on every read, so a checkpoint yields at every opportunity. */
 function fastClock(nowMs = 1_000) {
@@ -134,13 +134,13 @@ test("a finished timer stays consistent in the snapshot when it's triggered mid-
   for (let n = 0; n < 200; n++) fixture.apply([1, [Kind.TIMER_CREATED, `t${n}`, once, 0, 1_000, null]]);
   const timer = fixture.state.timers.reference(199);
   fixture.apply([2, [Kind.RUN_DUE, timer, 1_000, 0, 0, 1], [Kind.RUN_SUCCEEDED, 201, 201, 5, 0, null, null]]);
-  assert.ok(fixture.state.retired.has(199));
+  assert.ok(fixture.state.evictable.has(199));
   let isTriggered = false;
   await fixture.checkpoint(() => {
     if (!isTriggered) fixture.apply([3, [Kind.RUN_TRIGGERED, timer, 1, null]]);
     isTriggered = true;
   });
-  assert.not.ok(fixture.state.retired.has(199));
+  assert.not.ok(fixture.state.evictable.has(199));
   assert.equal(checkState(fixture.load()), []);
 });
 

@@ -28,7 +28,7 @@ function nested(depth: number): unknown {
 
 /** Builds a state with running and retrying runs, small and large payloads, and finished and evicted timers. */
 function createBusyLab(): StateLab {
-  const lab = new StateLab({ maxRetired: 1 });
+  const lab = new StateLab({ maxEvictable: 1 });
   lab.create("plain", definitionOf(), 11_000);
   lab.create("many", definitionOf({ overlap: "allow", concurrency: 5 }), 11_000, { small: [1, 2, 3] });
   lab.create("large", definitionOf({ history: { count: 5 } }), 11_000, "x".repeat(5_000));
@@ -61,7 +61,7 @@ async function storeOf(state: State): Promise<MemorySnapshots> {
 }
 
 function load(store: MemorySnapshots): State {
-  const state = new State({ maxRetired: 1 });
+  const state = new State({ maxEvictable: 1 });
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
   loadSnapshot(store, meta, state);
@@ -73,7 +73,7 @@ test("round-trips a state with every kind of data, including the next free timer
   const store = await storeOf(lab.state);
   const loaded = load(store);
   assert.is(digest(loaded), digest(lab.state));
-  assert.equal([...loaded.runs.values()].at(-2)?.failures?.[0]?.ending, "process-killed");
+  assert.equal([...loaded.runs.values()].at(-2)?.failures?.[0]?.termination, "process-killed");
   assert.is([...loaded.runs.values()].at(-1)?.interruptions, 1);
   assert.is(loaded.changes.pageCount, 0);
   assert.equal(
@@ -114,7 +114,7 @@ test("restores the clock history, including timers that ran early", async () => 
   const loaded = load(store);
   assert.is(digest(loaded), digest(lab.state));
   assert.equal(loaded.clockHistory.spans, lab.state.clockHistory.spans);
-  assert.equal(loaded.distrust, lab.state.distrust);
+  assert.equal(loaded.untrustedClock, lab.state.untrustedClock);
   assert.equal(loaded.timers.aheadOf(0), { fromMs: 5_000_000, toMs: 5_000_000 });
 });
 
@@ -174,7 +174,7 @@ test("distinguishes an unsupported format from corrupt metadata", async () => {
   assertRejected(Uint8Array.of(0x91, 0x01), "KRON_DATA_VERSION");
   assertRejected(Uint8Array.of(0x90), "KRON_SNAPSHOT_CORRUPT");
   assertRejected(encodeMeta({ ...meta, appliedIndex: -1 }), "KRON_SNAPSHOT_CORRUPT");
-  assertRejected(encodeMeta({ ...meta, boot: 5 as never }), "KRON_SNAPSHOT_CORRUPT");
+  assertRejected(encodeMeta({ ...meta, runtimeId: 5 as never }), "KRON_SNAPSHOT_CORRUPT");
   assertRejected(encodeMeta({ ...meta, isRunning: 1 as never }), "KRON_SNAPSHOT_CORRUPT");
   assertRejected(encodeMeta({ ...meta, uuid: new Uint8Array(3) }), "KRON_SNAPSHOT_CORRUPT");
 });

@@ -114,7 +114,7 @@ export class Machine implements LogSink {
     let snapshot: OpenedSnapshot | undefined;
     try {
       snapshot = await openSnapshot(
-        { directory, disk, clock, preference, limits: { maxRetired: 3 }, report },
+        { directory, disk, clock, preference, limits: { maxEvictable: 3 }, report },
         locked.info,
       );
       const { state, base } = snapshot;
@@ -181,7 +181,7 @@ export class Machine implements LogSink {
 
 /** Applies `entries` to an empty state. */
 export function stateOf(entries: Iterable<Entry>): State {
-  const state = new State({ maxRetired: 3 });
+  const state = new State({ maxEvictable: 3 });
   for (const entry of entries) apply(state, state.appliedIndex + 1, 0, entry);
   return state;
 }

@@ -205,7 +205,7 @@ export class EngineRig {
     log.start(engine.logWriter);
     this.#boots += 1;
     if (this.#options.isNew !== true)
-      engine.open({ log, boot: successor?.id ?? `boot-${this.#boots}`, notLeaderError: notLeader });
+      engine.open({ log, runtimeId: successor?.id ?? `boot-${this.#boots}`, notLeaderError: notLeader });
     if (this.#options.isFollower !== true) engine.step("lead");
     Object.assign(this, {
       engine,

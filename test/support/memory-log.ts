@@ -7,7 +7,7 @@ import type { Entry } from "../../src/core/model/record.ts";
 import { packCopy, unpackEntry } from "../../src/journal/format/codec.ts";
 import type { Log, LogSink } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
-import { nextTurn } from "../../src/system/system.ts";
+import { yieldToEventLoop } from "../../src/system/system.ts";
 
 /** The committed entries, which survive a crash. Shared by all logs in a test. */
 export class MemoryStore {
@@ -123,14 +123,14 @@ export class MemoryLog implements Log {
     this.isHeld = false;
     while (!this.#isDead && this.#pending.length > 0) {
       this.commit();
-      await nextTurn();
+      await yieldToEventLoop();
     }
   }
 
   #commitNextTurn(): void {
     if (this.#isCommitScheduled) return;
     this.#isCommitScheduled = true;
-    void nextTurn().then(() => {
+    void yieldToEventLoop().then(() => {
       this.#isCommitScheduled = false;
       if (!this.isHeld) this.commit();
     });

@@ -2,7 +2,7 @@
 
 import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
-import type { Ending } from "../../src/core/model/outcome.ts";
+import type { Termination } from "../../src/core/model/outcome.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { recordFields } from "../../src/core/model/record-shape.ts";
 import { defaultRetry } from "../../src/core/model/retry.ts";
@@ -226,10 +226,10 @@ export class RandomRecords {
       case Kind.RUN_SUCCEEDED:
         return [kind, id, token, 5, finishMs, this.#payload(draw), draw.of([null, "note"]) ?? null];
       case Kind.RUN_CANCELLED:
-        return [kind, id, "requested", finishMs, ...ending(draw)];
+        return [kind, id, "requested", finishMs, ...termination(draw)];
       default:
         if (draw.below(3) === 0) return [kind, id, token, 5, retryMs, finishMs, boom, null, 1];
-        return [kind, id, token, 5, retryMs, finishMs, boom, ...ending(draw)];
+        return [kind, id, token, 5, retryMs, finishMs, boom, ...termination(draw)];
     }
   }
 
@@ -284,7 +284,7 @@ export class RandomRecords {
           return draw.of(times);
         case "timer":
           return draw.of([-1, ...counts]);
-        case "keepable":
+        case "time-or-unchanged":
           return draw.of([-1, ...times]);
         case "delta":
           return draw.of([Number.MIN_SAFE_INTEGER, 0, 5]);
@@ -309,9 +309,9 @@ export class RandomRecords {
         case "maybe-error":
         case "error":
           return draw.of([boom, boomWith({ exitCode: 1 })]);
-        case "ending":
-        case "maybe-ending":
-          return draw.of(["given-up", "process-killed"]);
+        case "termination":
+        case "maybe-termination":
+          return draw.of(["abandoned", "process-killed"]);
         case "definition":
           return draw.below(4) === 0 ? draw.of(counts) : this.#definition(draw);
         default:
@@ -323,9 +323,9 @@ export class RandomRecords {
   }
 }
 
-/** Returns the optional `ending` field, which is usually omitted. */
-function ending(draw: Draw): [] | [Ending] {
-  return draw.below(4) === 0 ? [draw.below(2) === 0 ? "given-up" : "thread-terminated"] : [];
+/** Returns the optional `termination` field, which is usually omitted. */
+function termination(draw: Draw): [] | [Termination] {
+  return draw.below(4) === 0 ? [draw.below(2) === 0 ? "abandoned" : "thread-terminated"] : [];
 }
 
 /** Hostile times can be the maximum instant, so clamp any time derived from them. */

@@ -111,7 +111,7 @@ export class ServiceRig {
       drainMs: () => 0,
       shutdown: () => Promise.resolve(),
       apps: () => [],
-      taskHolders: () => [{ pid: 5, tasks: rig.runner.tasks }],
+      taskProcesses: () => [{ pid: 5, tasks: rig.runner.tasks }],
       hosts: () => [],
     };
     this.methods = createServiceMethods(this.runtime);

@@ -51,10 +51,10 @@ export function onceOf(overrides: Partial<TimerDefinition> = {}): TimerDefinitio
   return definitionOf({ schedule: { kind: "at" }, ...overrides });
 }
 
-/** Returns a record that evicts the oldest finished timers beyond `maxRetired`, or nothing if there are none. */
-export function evictionRecords({ retired, limits, timers }: State): LogRecord[] {
-  if (retired.size <= limits.maxRetired) return [];
-  const oldest = [...retired.keys()].slice(0, retired.size - limits.maxRetired);
+/** Returns a record that evicts the oldest finished timers beyond `maxEvictable`, or nothing if there are none. */
+export function evictionRecords({ evictable, limits, timers }: State): LogRecord[] {
+  if (evictable.size <= limits.maxEvictable) return [];
+  const oldest = [...evictable.keys()].slice(0, evictable.size - limits.maxEvictable);
   return [[Kind.TIMERS_EVICTED, oldest.map((timerIndex) => timers.reference(timerIndex))]];
 }
 
@@ -69,7 +69,7 @@ export class StateLab {
     RecentBlocks.of(this.state);
   }
 
-  /** Applies an entry and checks the invariants. Like an engine, it follows up by evicting the oldest timers beyond `maxRetired`. */
+  /** Applies an entry and checks the invariants. Like an engine, it follows up by evicting the oldest timers beyond `maxEvictable`. */
   entry(...records: LogRecord[]): Applied {
     const applied = apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, ...records]);
     for (const record of evictionRecords(this.state))
@@ -93,7 +93,7 @@ export class StateLab {
   /** Applies a record that must be rejected with `code`, and returns the reason. */
   rejected(record: LogRecord, code: KronErrorCode): string {
     const outcome = this.do(record);
-    if (outcome.kind !== "refused") throw new Error(`Expected a rejection, got ${JSON.stringify(outcome)}`);
+    if (outcome.kind !== "rejected") throw new Error(`Expected a rejection, got ${JSON.stringify(outcome)}`);
     assert.is(outcome.code, code);
     return outcome.reason;
   }

@@ -10,7 +10,7 @@ import { systemZones } from "../../src/system/zone-source.ts";
 
 const recurrences = new Recurrences(systemZones());
 
-/** The verifier's totals, under the same names that `checkAccount` uses. */
+/** The verifier's totals, under the same names that `verifyAgainstReference` uses. */
 export type VerifiedCounts = Readonly<
   Record<"succeeded" | "dead" | "cancelled" | "lost" | "released" | "missed" | "skipped", number>
 >;

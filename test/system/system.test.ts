@@ -1,7 +1,7 @@
 import { Worker } from "node:worker_threads";
 import * as assert from "uvu/assert";
 import { AssertionError } from "../../src/primitives/assert.ts";
-import { maxWaitMs, nextTurn, systemClock, systemRandom } from "../../src/system/system.ts";
+import { maxWaitMs, systemClock, systemRandom, yieldToEventLoop } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("system clock and randomness");
@@ -104,9 +104,9 @@ test("bytes() returns fresh random bytes in their own buffer", () => {
   assert.is(random.bytes(0).length, 0);
 });
 
-test("nextTurn() resolves after pending microtasks", async () => {
+test("yieldToEventLoop() resolves after pending microtasks", async () => {
   const order: string[] = [];
-  const turn = nextTurn().then(() => order.push("turn"));
+  const turn = yieldToEventLoop().then(() => order.push("turn"));
   let chain = Promise.resolve();
   for (let n = 0; n < 100; n++) chain = chain.then(() => undefined);
   await Promise.all([turn, chain.then(() => order.push("promises"))]);

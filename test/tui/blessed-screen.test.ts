@@ -129,7 +129,7 @@ test("maps tones to colors at each color depth", async () => {
     terminal.screen.leave();
   }
   // The selection is visible even without color.
-  ok((await fake.shown({ ...line, look: "selected" })).includes("\u001b[7mbaddimxy\u001b[m"));
+  ok((await fake.shown({ ...line, style: "selected" })).includes("\u001b[7mbaddimxy\u001b[m"));
 });
 
 test("stale rows from before a resize don't truncate later lines", async () => {

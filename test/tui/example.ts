@@ -215,8 +215,8 @@ export const tasks: readonly TaskInfo[] = [
   ["encode", ["pid 4720", "pid 4733"], 12, 4, 0, 0, "concurrency"] as const,
   ["remind", ["pid 4720", "pid 4733"], 0, 1, 2, 1, null] as const,
   ["webhooks", ["pid 4733"], 1_204, 0, 0, 0, "rate 10/1m"] as const,
-].map(([task, holders, waitingCount, runningCount, retryingCount, deadCount, delayedBy]) => {
-  return { task, holders, waitingCount, runningCount, retryingCount, deadCount, delayedBy };
+].map(([task, handledBy, waitingCount, runningCount, retryingCount, deadCount, delayedBy]) => {
+  return { task, handledBy, waitingCount, runningCount, retryingCount, deadCount, delayedBy };
 });
 
 /** Runs in flight. */

@@ -49,12 +49,12 @@ export function screenshotPath(path: string): string {
   return repositoryPath(path);
 }
 
-function drawRow({ spans, look }: Row, at: number, columns: number): string[] {
+function drawRow({ spans, style }: Row, at: number, columns: number): string[] {
   const y = margin + at * cellHeight;
   const drawn: string[] = [];
-  if (look !== undefined) {
+  if (style !== undefined) {
     drawn.push(
-      `<rect x="${margin}" y="${y}" width="${round(columns * cellWidth)}" height="${cellHeight}" fill="${colorOf("plain", look)}"/>`,
+      `<rect x="${margin}" y="${y}" width="${round(columns * cellWidth)}" height="${cellHeight}" fill="${colorOf("plain", style)}"/>`,
     );
   }
   let column = 0;
@@ -92,8 +92,8 @@ function drawBlocks(text: string, column: number, y: number, tone: Tone): string
 }
 
 /** Returns a tone's color on a dark background, or a row's highlight color if `look` is given. */
-function colorOf(tone: Tone, look?: RowStyle): string {
-  const [index = tone === "strong" ? 231 : 253] = /(?<=;5;)\d+/.exec(cellCode(tone, "256", "dark", look)) ?? [];
+function colorOf(tone: Tone, style?: RowStyle): string {
+  const [index = tone === "strong" ? 231 : 253] = /(?<=;5;)\d+/.exec(cellCode(tone, "256", "dark", style)) ?? [];
   return `#${xtermColor(Number(index)).toString(16).padStart(6, "0")}`;
 }
 

@@ -6,7 +6,7 @@
 import { findLockHolder } from "../../../src/admin/presence.ts";
 import type { ProcessView, RuntimeStatus } from "../../../src/api/contract/results.ts";
 import { parseDrain } from "../../../src/core/options/option-parser.ts";
-import { distrustHint, formatDistrustWarning } from "../../../src/core/state/clock-history.ts";
+import { formatUntrustedClockWarning, untrustedClockHint } from "../../../src/core/state/clock-history.ts";
 import { formatPause } from "../../../src/core/state/pauses.ts";
 import { formatDuration } from "../../../src/core/time/duration.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
@@ -34,7 +34,9 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
       const untilMs = status.clockDistrustedUntilMs;
       const lines: readonly LabeledValue[] = [
         ["state", status.isWritable ? state : `${state}, but the disk is full, so changes are rejected`],
-        ...(untilMs === null ? [] : [["clock", `${formatDistrustWarning(untilMs)}. ${distrustHint}`] as const]),
+        ...(untilMs === null
+          ? []
+          : [["clock", `${formatUntrustedClockWarning(untilMs)}. ${untrustedClockHint}`] as const]),
         ...status.pauses.map((pause) => ["paused", printable(formatPause(pause, time))] as const),
         ["process", `${pid}, ${mode}, Kron ${printable(version)}`],
         context.store === undefined

@@ -116,8 +116,8 @@ class RuntimeService {
   async run(): Promise<ExitCodeValue> {
     const { clock, logger, notifier } = this.#deps;
     logEvents(this.#kron, logger);
-    this.#kron.on("run", ({ type, ending }) => {
-      const isInterrupted = type === "RUN_LOST" || (ending !== undefined && type !== "RUN_TIMED_OUT");
+    this.#kron.on("run", ({ type, termination }) => {
+      const isInterrupted = type === "RUN_LOST" || (termination !== undefined && type !== "RUN_TIMED_OUT");
       if (this.#isStopping && isInterrupted) this.#interruptedCount += 1;
     });
     this.#kron.on("error", (error) => this.#requestStop({ kind: "failed", error }));

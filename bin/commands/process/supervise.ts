@@ -27,7 +27,7 @@ import { enableNonBlockingOutput, listenToCommandSignals } from "../../format/te
 /** How long to wait for killed processes to exit. */
 const forceTimeoutMs = 10_000;
 
-const exitCodes = { clean: ExitCode.OK, failed: ExitCode.FAILURE, "cut-short": ExitCode.INCOMPLETE } as const;
+const exitCodes = { clean: ExitCode.OK, failed: ExitCode.FAILURE, interrupted: ExitCode.INCOMPLETE } as const;
 
 /** Supervises `script` until the supervisor is stopped or the app exits without being restarted. */
 export async function supervise(

@@ -211,7 +211,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
       const tasks = views.map(({ pids, workers, ...task }) => ({
         ...task,
         task: printable(task.task),
-        holders: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
+        handledBy: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
       }));
       return { tasks, scanMs: clock.monotonicMs() - startMs };
     },
@@ -366,17 +366,19 @@ function toHistoryInfo(entry: HistoryEntry): HistoryInfo {
       attempt: failure.attempt,
       outcome: failure.outcome,
       tookMs: failure.durationMs,
-      error: errorSummary(failure.error, maxNoteLength) + (failure.ending === undefined ? "" : ` (${failure.ending})`),
+      error:
+        errorSummary(failure.error, maxNoteLength) +
+        (failure.termination === undefined ? "" : ` (${failure.termination})`),
     })),
   };
 }
 
-function historyNote({ outcome, reason, failures, result, resultNote }: HistoryEntry): string {
+function historyNote({ outcome, reason, failures, result, resultOmittedReason }: HistoryEntry): string {
   if (reason !== undefined) return formatReason(reason);
   const last = failures.at(-1);
   if (outcome === "DEAD" && last !== undefined) return errorSummary(last.error, maxNoteLength);
   if (result !== undefined) return formatResult(result, maxNoteLength);
-  return resultNote === undefined ? "" : printable(resultNote);
+  return resultOmittedReason === undefined ? "" : printable(resultOmittedReason);
 }
 
 function toEventInfo(item: EventOrGap): EventInfo {

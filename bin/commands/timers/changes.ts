@@ -7,7 +7,7 @@ import {
   operations,
   optionsOf,
   type RuntimeClient,
-  type TimerChange,
+  type TimerOperationName,
 } from "../../../src/api/contract/operations.ts";
 import { toLoggedPayload } from "../../../src/core/model/payload.ts";
 import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
@@ -30,7 +30,7 @@ import { reportDelay } from "./task-list.ts";
 /** Applies a change from the operations table and prints whether it had any effect. Works whether or not a runtime is running. */
 export async function timerChange(
   context: CommandContext,
-  name: TimerChange,
+  name: TimerOperationName,
   id: string,
   options: object,
 ): Promise<void> {
@@ -43,7 +43,7 @@ export async function timerChange(
   const request = {
     ...Object.fromEntries(fields.filter(([, value]) => value !== undefined)),
     id,
-  } as InputOf<TimerChange>;
+  } as InputOf<TimerOperationName>;
   const { runtime, result } = await withConnection(context, "write", async (connection) => ({
     result: await connection.client.call(name, request),
     runtime: describeSource(connection),

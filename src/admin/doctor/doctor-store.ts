@@ -66,7 +66,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   }
   reportHistory(history, report);
   // A PostgreSQL store uses the database's clock, not this machine's.
-  reportState(verifier, state.distrust?.untilMs, report);
+  reportState(verifier, state.untrustedClock?.untilMs, report);
   const pending = findPending(state, nowMs, recurrenceOf, maxPendingListed);
   const notApplicable = { snapshotMatches: undefined, files: [], disk: undefined };
   return {

@@ -12,7 +12,7 @@ import { type Finding, maxFindings } from "../../core/checks/verify-timers.ts";
 import { unlimitedRetention } from "../../core/model/history.ts";
 import { rejectNewerVersion } from "../../core/model/record-shape.ts";
 import { findPending, type Pending } from "../../core/plan/pending.ts";
-import { distrustedUntilMs, distrustHint, formatDistrustWarning } from "../../core/state/clock-history.ts";
+import { distrustedUntilMs, formatUntrustedClockWarning, untrustedClockHint } from "../../core/state/clock-history.ts";
 import { digest } from "../../core/state/digest.ts";
 import { State } from "../../core/state/state.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
@@ -152,7 +152,8 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
 /** Reports the replay's findings, timers that can't run on this machine, and a clock that's untrusted until `untilMs`. */
 export function reportState({ state, findings }: LogVerifier, untilMs: number | undefined, report: Report): void {
   checkCommands(state, report);
-  if (untilMs !== undefined) report.note("clock-behind", `${formatDistrustWarning(untilMs)}. ${distrustHint}`);
+  if (untilMs !== undefined)
+    report.note("clock-behind", `${formatUntrustedClockWarning(untilMs)}. ${untrustedClockHint}`);
   report.addFindings("problems", findings.problems, findings.problemCount);
   report.addFindings("notes", findings.notes, findings.noteCount);
 }

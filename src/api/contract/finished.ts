@@ -13,7 +13,7 @@ export interface RunResult<Result = unknown> {
   /** The handler's return value, up to 16 KiB. */
   readonly result: Result | undefined;
   /** Explains why `result` is missing, if it couldn't be stored. */
-  readonly resultNote?: string;
+  readonly resultOmittedReason?: string;
   /** The error of the last failed attempt, if the run is dead. */
   readonly error: ErrorInfo | undefined;
 }
@@ -63,9 +63,14 @@ export function parseFinishedOptions(options: unknown): FinishedOptions {
 type WaitForResult = (id: string, options: FinishedOptions) => Promise<RunResult>;
 
 /** Converts a history entry to a `RunResult`. */
-export function toRunResult({ outcome, result, resultNote, failures }: Omit<HistoryEntry, "timerId">): RunResult {
+export function toRunResult({
+  outcome,
+  result,
+  resultOmittedReason,
+  failures,
+}: Omit<HistoryEntry, "timerId">): RunResult {
   const error = outcome === "DEAD" ? failures.at(-1)?.error : undefined;
-  return { outcome, result, ...(resultNote !== undefined && { resultNote }), error };
+  return { outcome, result, ...(resultOmittedReason !== undefined && { resultOmittedReason }), error };
 }
 
 /** Adds `finished()` to each result of `enqueue`. */

@@ -845,7 +845,7 @@ export type MethodName<Kind extends Operation["kind"] = Operation["kind"]> = {
 export type InputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["input"]>;
 
 /** The names of the single-timer changes that the CLI and terminal UI expose automatically. See `Operation.messages`. */
-export type TimerChange = {
+export type TimerOperationName = {
   [Name in OperationName]: (typeof operations)[Name] extends { readonly messages: unknown } ? Name : never;
 }[OperationName];
 
@@ -908,12 +908,12 @@ export function takesRequestId(name: MethodName): boolean {
 }
 
 /**
- * Describes each `TimerChange` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, `does` is the lowercased summary, and
+ * Describes each `TimerOperationName` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, `does` is the lowercased summary, and
  * `options` lists the flags with their descriptions. `needsMore` is true if the command requires more than a timer ID, in which case
  * `example` has sample arguments.
  */
 export const timerChanges = (Object.keys(operations) as OperationName[])
-  .filter((name): name is TimerChange => "messages" in operations[name])
+  .filter((name): name is TimerOperationName => "messages" in operations[name])
   .map((name) => {
     const { summary, input } = operations[name];
     const { example }: Operation = operations[name];
@@ -922,12 +922,12 @@ export const timerChanges = (Object.keys(operations) as OperationName[])
       return [type === "boolean" ? flag : `${flag} <${property}>`, lowerFirst(String(description))] as const;
     });
     const needsMore = input.json.required.length > 1;
-    const verb = name.slice("timer.".length) as VerbOf<TimerChange>;
+    const verb = name.slice("timer.".length) as VerbOf<TimerOperationName>;
     return { name, verb, summary, does: lowerFirst(summary), options, needsMore, example: example?.split(" ") ?? [] };
   });
 
 /** Returns the input properties that users pass as options, with their schemas. */
-export function optionsOf(name: TimerChange): (readonly [property: string, schema: JsonSchema])[] {
+export function optionsOf(name: TimerOperationName): (readonly [property: string, schema: JsonSchema])[] {
   return Object.entries(operations[name].input.json.properties).filter(
     ([property]) => property !== "id" && property !== "requestId",
   );

@@ -19,7 +19,7 @@ import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
 import type { RunView, TimerState } from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
-import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";
+import { type InputOf, type MethodName, operations, optionsOf, type TimerOperationName } from "./operations.ts";
 
 const maxStringLength = 1_000;
 
@@ -40,7 +40,7 @@ export function parseInput<Name extends MethodName>(name: Name, params: unknown)
 }
 
 /** Builds the input for a single-timer change from `Kron` or `Client` method arguments. Throws `KRON_OPTION_INVALID`. */
-export function parseTimerChange(name: TimerChange, id: string, options: object): InputOf<TimerChange> {
+export function parseTimerChange(name: TimerOperationName, id: string, options: object): InputOf<TimerOperationName> {
   const propertyNames = optionsOf(name).map(([property]) => property);
   validateOptions(options, `the ${name.slice("timer.".length)}() options`, "", new Set(propertyNames));
   return parseInput(name, { ...options, id });

@@ -6,7 +6,7 @@
 
 import type { HistoryGaps } from "../../core/model/history.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import type { Ending } from "../../core/model/outcome.ts";
+import type { Termination } from "../../core/model/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { ErrorInfo, ProcessName, TimerState } from "../../core/views/views.ts";
@@ -280,7 +280,7 @@ export interface ApiEvent {
   readonly reason?: string;
   /** For `ALL_PAUSED`: when the pause expires. */
   readonly untilMs?: number;
-  readonly ending?: Ending;
+  readonly termination?: Termination;
   /** For `RUN_MISSED` and `RUN_SKIPPED_OVERLAP`: the number of occurrences, which range from `firstAtMs` to `lastAtMs`. */
   readonly count?: number;
   readonly firstAtMs?: number;

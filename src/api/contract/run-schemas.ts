@@ -272,7 +272,10 @@ export const runRouteSchemas = {
     body: object({ workerId, requestId, runs: array(report, "", 1_000) }),
     response: object({
       runs: array(
-        object({ ok: boolean(), reason: optional(oneOf(["not-active", "not-owner", "stale-token", "other-tenant"])) }),
+        object({
+          ok: boolean(),
+          reason: optional(oneOf(["not-active", "not-lease-holder", "stale-token", "other-tenant"])),
+        }),
       ),
     }),
   },

@@ -55,7 +55,7 @@ export const event = object({
   retryAtMs: optional(instant()),
   firstAtMs: optional(instant()),
   lastAtMs: optional(instant()),
-  ending: optional(string()),
+  termination: optional(string()),
   workerId: optional(string()),
   fencingToken: optional(integer()),
 });

@@ -14,7 +14,7 @@ import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "./response
 
 /** What dashboard queries read: a live runtime, or offline data, which has no processes. */
 export type DashboardContext = QueryContext &
-  Partial<Pick<ServedRuntime, "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskHolders" | "cluster">>;
+  Partial<Pick<ServedRuntime, "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskProcesses" | "cluster">>;
 
 const maxListed = 200;
 /** Shorter downtime counts as an ordinary restart. */
@@ -44,7 +44,7 @@ export function processesOf(context: DashboardContext, tenant: Tenant): ProcessR
   return all.sort((a, b) => Number(b.state === "unresponsive") - Number(a.state === "unresponsive"));
 }
 
-function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }: DashboardContext): ProcessRow[] {
+function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskProcesses }: DashboardContext): ProcessRow[] {
   const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
     name: formatProcessName(view.process) ?? fallbackName(kind, view),
@@ -59,7 +59,7 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
   const self = {
     pid: process.pid,
     process: processName(),
-    tasks: taskHolders?.()[0]?.tasks ?? [],
+    tasks: taskProcesses?.()[0]?.tasks ?? [],
     state: state === "running" ? "ready" : state,
     running: engine.localRunCount,
     startedAtMs: startedAtMs ?? null,

@@ -32,7 +32,7 @@ import { isKronError, KronError } from "../../primitives/errors.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import type { InputOf, MethodName, OutputOf, ResponseOf, TimerChange } from "../contract/operations.ts";
+import type { InputOf, MethodName, OutputOf, ResponseOf, TimerOperationName } from "../contract/operations.ts";
 import { isList, type ListName } from "../contract/operations.ts";
 import type { TestNotification } from "../contract/results.ts";
 import type { DashboardQueryName } from "../dashboard/queries.ts";
@@ -95,7 +95,7 @@ export const handlers = {
   "tenant.list": dashboardQuery("tenant.list"),
   pulse: dashboardQuery("pulse"),
   "runtime.metrics": async (context, input) => (await loadMetricsModule()).collectMetrics(context, input),
-} satisfies Handlers & Record<TimerChange, unknown>;
+} satisfies Handlers & Record<TimerOperationName, unknown>;
 
 /** The name of an operation in this table, or of a list in `reads.ts`. */
 export type HandlerName = keyof typeof handlers | ListName;

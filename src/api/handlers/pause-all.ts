@@ -70,7 +70,7 @@ export async function resumeAll({ engine }: QueryContext, input: InputOf<"all.re
   const effect = await computeEffect(engine, engine.clock.nowMs(), isResumed);
   if (changed && input.dryRun !== true) {
     engine.requireOpen();
-    changed = (await engine.logWriter.submit([Kind.ALL_RESUMED, tenant ?? "", 0])).kind !== "refused";
+    changed = (await engine.logWriter.submit([Kind.ALL_RESUMED, tenant ?? "", 0])).kind !== "rejected";
   }
   const pause = tenant === null ? undefined : otherPause(tenant);
   return { changed, ...(pause !== undefined && { pause }), ...effect };

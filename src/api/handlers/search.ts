@@ -316,7 +316,7 @@ class UnfinishedCollector {
       atMs < until &&
       (matcher.run === undefined || run?.id === matcher.run) &&
       (filter.task === undefined || task === filter.task) &&
-      (lateMs === undefined || ((run && lateMsOf(run, run.notes)) ?? this.#nowMs - atMs) >= lateMs) &&
+      (lateMs === undefined || ((run && lateMsOf(run, run.metadata)) ?? this.#nowMs - atMs) >= lateMs) &&
       (matcher.tenant === undefined || data.timers.tenantOf(timerIndex) === matcher.tenant);
     if (!isMatch) return undefined;
     const tags = data.tagsOf(timerIndex);

@@ -260,7 +260,7 @@ async function changePlan({ engine, commands, runs }: Planner, id: string, input
 
 function toResponseItem({ action }: Input, { timerId }: ResponseItem, outcome: Outcome | undefined): ResponseItem {
   if (outcome === undefined) return { timerId, changed: false, reason: noOpReasons[action] };
-  if (outcome.kind === "refused") return { timerId, changed: false, reason: outcome.reason, code: outcome.code };
+  if (outcome.kind === "rejected") return { timerId, changed: false, reason: outcome.reason, code: outcome.code };
   return outcome.kind === "run"
     ? { timerId, changed: true, runId: formatRunId(outcome.id) }
     : { timerId, changed: true };

@@ -14,7 +14,7 @@ import type { Checkpointer } from "../../snapshot/checkpointer.ts";
 import { packageVersion } from "../../system/version.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
 import type { DirectorySizes, ProcessView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
-import type { AppService, AppServiceOptions, TaskHolder } from "../workers/app-service.ts";
+import type { AppService, AppServiceOptions, TaskProcess } from "../workers/app-service.ts";
 
 /** A runtime's lifecycle state, as in `kron.state`. */
 export type RuntimePhase = RuntimeView["state"];
@@ -51,7 +51,7 @@ export interface ServedRuntime {
   /** The attached apps, as plain data. */
   apps(): readonly ProcessView[];
   /** The tasks defined by this process and by each attached app. */
-  taskHolders(): readonly TaskHolder[];
+  taskProcesses(): readonly TaskProcess[];
   /** The module host processes, as plain data. */
   hosts(): readonly ProcessView[];
   /** Returns the cluster, if this runtime is a cluster node. */
@@ -94,7 +94,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     hosts: runtime.hosts(),
     pauses: engine.data.pauses.all,
     cluster: runtime.cluster?.()?.view() ?? null,
-    clockDistrustedUntilMs: engine.data.distrust?.untilMs ?? null,
+    clockDistrustedUntilMs: engine.data.untrustedClock?.untilMs ?? null,
     lastIndex: engine.data.appliedIndex,
     lastAtMs: engine.data.atMs,
   };

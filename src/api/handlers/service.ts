@@ -184,7 +184,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     views.set(task, view);
     return view;
   };
-  for (const { pid, tasks } of runtime.taskHolders()) for (const task of tasks) viewOf(task).pids.push(pid);
+  for (const { pid, tasks } of runtime.taskProcesses()) for (const task of tasks) viewOf(task).pids.push(pid);
   for (const { id, isLost, tasks } of workers.values()) {
     if (!isLost) for (const task of tasks) viewOf(task).workers.push(splitScopedId(id).name);
   }

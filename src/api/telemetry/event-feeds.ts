@@ -294,5 +294,5 @@ function viewEvent(id: string, event: LoggedEvent): ApiEvent {
 
 const copiedProperties = [
   ...(["runId", "attempt", "scheduledAtMs", "missedCount", "durationMs", "result", "error", "retryAtMs"] as const),
-  ...(["reason", "ending", "fencingToken", "count", "firstAtMs", "lastAtMs"] as const),
+  ...(["reason", "termination", "fencingToken", "count", "firstAtMs", "lastAtMs"] as const),
 ];

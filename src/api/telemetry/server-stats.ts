@@ -191,7 +191,7 @@ export class Stats {
     const { state, scheduler, data } = this.#runtime.engine;
     // This process's next engine shares the event hub but has a different state, so stop listening.
     if (state === "stopped" || state === "failed") this.#stop();
-    if (outcome.kind === "refused" || state === "stopped" || state === "failed") return;
+    if (outcome.kind === "rejected" || state === "stopped" || state === "failed") return;
     this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
     // The record that creates a run can also start a worker's first attempt.
     const isDue = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;

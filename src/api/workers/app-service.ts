@@ -78,7 +78,7 @@ export interface AppView {
 }
 
 /** A process and the tasks that it can currently execute. */
-export interface TaskHolder {
+export interface TaskProcess {
   /** Null if unknown. */
   readonly pid: number | null;
   readonly tasks: readonly string[];
@@ -150,7 +150,7 @@ export class AppService {
   }
 
   /** Lists the apps that are accepting runs, with their tasks. */
-  taskHolders(): TaskHolder[] {
+  taskProcesses(): TaskProcess[] {
     return [...this.#connections.values()]
       .filter(({ app }) => app.state === "ready")
       .map(({ peer, app }) => ({ pid: peer.pid ?? null, tasks: [...app.tasks.keys()] }));

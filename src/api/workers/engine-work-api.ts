@@ -222,7 +222,7 @@ class ReportRecorder {
         const outcomes = await this.#propose(chunk, id);
         outcomes.forEach((outcome, position) => {
           const { at } = chunk[position] as PendingResult;
-          const isDone = outcome.kind !== "refused" || coversReport(outcome.originalRuns, reports[at] as Report);
+          const isDone = outcome.kind !== "rejected" || coversReport(outcome.originalRuns, reports[at] as Report);
           // Another report for this attempt got there first, or its lease expired.
           if (!isDone) results[at] = { ok: false, reason: "not-active" };
         });
@@ -412,7 +412,7 @@ class KnownWorkers {
       isBare ? record : tags.length === 0 ? described : [...described, tags],
       64 + 3 * fingerprint.length,
     );
-    if (outcome.kind === "refused")
+    if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot register worker "${id}": ${outcome.reason}`);
     const worker = this.find(id, tenant);
     if (worker === undefined) throw new KronError("KRON_CONFLICT", `Worker "${id}" was marked lost while registering`);

@@ -221,7 +221,7 @@ export class Pollers {
 
 interface ClaimBatchResult {
   readonly runs: readonly Run[];
-  readonly rejection: Extract<Outcome, { kind: "refused" }> | undefined;
+  readonly rejection: Extract<Outcome, { kind: "rejected" }> | undefined;
   readonly error: KronError | undefined;
 }
 
@@ -240,7 +240,7 @@ class ClaimBatch {
 
   readonly settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
     if (outcome?.kind === "run") this.#runs.push(outcome);
-    else if (outcome?.kind === "refused") this.#rejection = outcome;
+    else if (outcome?.kind === "rejected") this.#rejection = outcome;
     else this.#error = error;
     this.#settled += 1;
     if (this.#settled < this.count) return;
@@ -267,7 +267,7 @@ function createClaim(state: State, run: Run): Claim {
     maxAttempts: lastAttemptOf(run, retry),
     fencingToken: run.token,
     idempotencyKey: idempotencyKeyOf({ timerId: id, runId, isManual, scheduledAtMs }),
-    traceparent: run.notes?.traceparent,
+    traceparent: run.metadata?.traceparent,
     isManual,
     scheduledAtMs,
     dueAtMs: run.dueAtMs,

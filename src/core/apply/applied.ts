@@ -4,7 +4,7 @@ import type { Run } from "../model/run.ts";
 
 /** The outcome of a rejected record. The state is unchanged. */
 export interface Rejection {
-  readonly kind: "refused";
+  readonly kind: "rejected";
   readonly code: KronErrorCode;
   readonly reason: string;
   /** For a duplicate request, the runs that the original affected. See `AppliedRequest`. */
@@ -12,18 +12,18 @@ export interface Rejection {
 }
 
 /** The outcome of a record that changed a timer. */
-export interface TimerChange {
+export interface TimerOutcome {
   readonly kind: "timer";
   readonly timerIndex: number;
 }
 
 /** The outcome of an accepted record that doesn't involve a timer. */
 export interface Accepted {
-  readonly kind: "noted";
+  readonly kind: "accepted";
 }
 
 /** The outcome of applying one record. Run records return the updated run. */
-export type Outcome = Run | TimerChange | Rejection | Accepted;
+export type Outcome = Run | TimerOutcome | Rejection | Accepted;
 
 /** The effects of an entry: each record's outcome, and the timer indexes and runs that changed. The lists may contain duplicates. */
 export interface Applied {
@@ -31,7 +31,7 @@ export interface Applied {
   readonly timerIndexes: number[];
   readonly runs: Run[];
   /** Indexes of timers that have finished and have no live runs left. */
-  readonly retired: number[];
+  readonly evictable: number[];
   /** Indexes of jobs that `apply` created without a record. See `apply-alerts.ts`. */
   createdJobs?: number[];
   /** Timers that have become late. */
@@ -40,5 +40,5 @@ export interface Applied {
 
 /** Creates the outcome for a rejected record. */
 export function rejected(code: KronErrorCode, reason: string): Rejection {
-  return { kind: "refused", code, reason };
+  return { kind: "rejected", code, reason };
 }

@@ -61,7 +61,7 @@ export function hasAlerts({ alerts, definitions }: State): boolean {
 
 /** Updates the alert state after a record is applied, and reports any problem it reveals. */
 export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: Outcome): void {
-  if (record[0] === Kind.ALL_RESUMED && outcome.kind === "noted") expectAllFrom(context, record);
+  if (record[0] === Kind.ALL_RESUMED && outcome.kind === "accepted") expectAllFrom(context, record);
   if (outcome.kind !== "run" && outcome.kind !== "timer") return;
   const { timerIndex } = outcome;
   // Notifications never trigger further notifications.

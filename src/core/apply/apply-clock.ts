@@ -7,7 +7,7 @@
  */
 
 import { type ClockDistrusted, type ClockTrusted, Kind, type LogRecord, nextAtMsOf } from "../model/record.ts";
-import { clockToleranceMs, type Distrust } from "../state/clock-history.ts";
+import { clockToleranceMs, type UntrustedClock } from "../state/clock-history.ts";
 import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
 import { maxInstantMs } from "../time/instant.ts";
@@ -16,29 +16,31 @@ import type { Applied, Outcome } from "./applied.ts";
 /** Applies either record. Both are idempotent, because `shiftMs` is a running total. */
 export function applyClock(state: State, atMs: number, record: ClockDistrusted | ClockTrusted, applied: Applied): void {
   const [, shiftMs] = record;
-  const { distrust, timers } = state;
-  if (distrust !== undefined && shiftMs !== distrust.shiftMs) {
-    shiftProvisional(state, atMs, distrust, shiftMs - distrust.shiftMs, applied);
+  const { untrustedClock, timers } = state;
+  if (untrustedClock !== undefined && shiftMs !== untrustedClock.shiftMs) {
+    shiftProvisional(state, atMs, untrustedClock, shiftMs - untrustedClock.shiftMs, applied);
   }
   if (record[0] === Kind.CLOCK_DISTRUSTED) {
     const { 2: untilMs } = record;
-    state.distrust = { timers: new Set(), runs: new Set(), ...distrust, untilMs, shiftMs };
+    state.untrustedClock = { timers: new Set(), runs: new Set(), ...untrustedClock, untilMs, shiftMs };
     return;
   }
-  for (const timerIndex of distrust?.timers ?? []) {
+  for (const timerIndex of untrustedClock?.timers ?? []) {
     if (!awaitsTrustedClock(state, timerIndex)) continue;
     // `apply` can't evaluate cron expressions, so the scheduler computes the due time. See `hasStaleDueTime`.
     state.changes.touch(timerIndex);
     timers.anchorMs.set(timerIndex, atMs);
     applied.timerIndexes.push(timerIndex);
   }
-  state.distrust = undefined;
+  state.untrustedClock = undefined;
 }
 
 /** Whether this is a cron timer that was scheduled by the distrusted clock. It can't run until we know the time of day. */
 export function awaitsTrustedClock(state: State, timerIndex: number): boolean {
   return (
-    state.distrust?.timers.has(timerIndex) === true && state.timers.has(timerIndex) && isCronSchedule(state, timerIndex)
+    state.untrustedClock?.timers.has(timerIndex) === true &&
+    state.timers.has(timerIndex) &&
+    isCronSchedule(state, timerIndex)
   );
 }
 
@@ -56,14 +58,14 @@ function isCronSchedule(state: State, timerIndex: number): boolean {
 /** Call after each record while the clock is distrusted. */
 export function trackProvisional(
   state: State,
-  distrust: Distrust,
+  untrustedClock: UntrustedClock,
   atMs: number,
   record: LogRecord,
   outcome: Outcome,
 ): void {
   if (outcome.kind === "run") {
-    if (outcome.state === "retrying") distrust.runs.add(outcome.id);
-    else distrust.runs.delete(outcome.id);
+    if (outcome.state === "retrying") untrustedClock.runs.add(outcome.id);
+    else untrustedClock.runs.delete(outcome.id);
   }
   const isScheduled =
     record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
@@ -72,14 +74,20 @@ export function trackProvisional(
   const { anchorMs, lastScheduledAtMs } = state.timers;
   // An imported timer brings its own anchor, and a recurring timer continues after its last occurrence, so neither depends on this clock.
   const lastMs = state.definitionOf(timerIndex).schedule.kind === "after" ? 0 : lastScheduledAtMs.get(timerIndex);
-  if (Math.max(anchorMs.get(timerIndex), lastMs) <= atMs + clockToleranceMs) distrust.timers.add(timerIndex);
-  else distrust.timers.delete(timerIndex);
+  if (Math.max(anchorMs.get(timerIndex), lastMs) <= atMs + clockToleranceMs) untrustedClock.timers.add(timerIndex);
+  else untrustedClock.timers.delete(timerIndex);
 }
 
-function shiftProvisional(state: State, atMs: number, distrust: Distrust, deltaMs: number, applied: Applied): void {
+function shiftProvisional(
+  state: State,
+  atMs: number,
+  untrustedClock: UntrustedClock,
+  deltaMs: number,
+  applied: Applied,
+): void {
   const { timers } = state;
   const shifted = (ms: number): number => Math.min(maxInstantMs, Math.max(1, ms + deltaMs));
-  for (const timerIndex of distrust.timers) {
+  for (const timerIndex of untrustedClock.timers) {
     const kind = timers.has(timerIndex) ? state.definitionOf(timerIndex).schedule.kind : undefined;
     const hasDueTime = timers.nextAtMs.get(timerIndex) !== 0;
     if (kind !== "every" && !(kind === "after" && hasDueTime)) continue;
@@ -96,7 +104,7 @@ function shiftProvisional(state: State, atMs: number, distrust: Distrust, deltaM
     applied.timerIndexes.push(timerIndex);
   }
   for (const run of state.runs.values()) {
-    if (!distrust.runs.has(run.id)) continue;
+    if (!untrustedClock.runs.has(run.id)) continue;
     state.changes.touch(run.timerIndex, run);
     run.retryAtMs = shifted(run.retryAtMs);
     applied.runs.push(run);

@@ -463,7 +463,7 @@ export function createJob(
   payload: object,
 ): void {
   const created = applyTimer(state, atMs, [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, payload], applied);
-  if (created.kind === "refused") return;
+  if (created.kind === "rejected") return;
   applied.timerIndexes.push(created.timerIndex);
   applied.createdJobs = applied.createdJobs ?? [];
   applied.createdJobs.push(created.timerIndex);

@@ -23,7 +23,7 @@ import { lastAttemptOf, maxStoredFailures, type Run, retainedFirstFailures } fro
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { type Applied, type Rejection, rejected } from "./applied.ts";
-import { addHistory, ensureNextDueTime, resolveTimer, retireIfDone } from "./apply-timer.ts";
+import { addHistory, ensureNextDueTime, markEvictableIfDone, resolveTimer } from "./apply-timer.ts";
 
 /** The records that `applyRun` handles. */
 export type RunRecord = RunDue | RunTriggered | RunStarted | RunSucceeded | RunFailed | RunCancelled;
@@ -99,8 +99,8 @@ function createTriggeredRun(state: State, atMs: number, record: RunTriggered): R
     worker,
     payload,
   });
-  if (startedBy !== "") run.notes = { startedBy };
-  if (traceparent !== undefined) run.notes = { ...run.notes, traceparent };
+  if (startedBy !== "") run.metadata = { startedBy };
+  if (traceparent !== undefined) run.metadata = { ...run.metadata, traceparent };
   return run;
 }
 
@@ -175,12 +175,12 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
     failures: null,
     process: "",
     waitedFor: 0,
-    notes: undefined,
+    metadata: undefined,
   };
   state.runs.add(run);
   if (timers.traceparents.size > 0 && !newRun.isManual) takeTraceparent(state, run);
   // Only a manual trigger can run a finished timer.
-  if (newRun.isManual) state.retired.delete(timerIndex);
+  if (newRun.isManual) state.evictable.delete(timerIndex);
   timers.liveRuns.add(timerIndex, 1);
   if (startsNow) addRunning(state, timerIndex, 1);
   else timers.waitingRuns.add(timerIndex, 1);
@@ -191,7 +191,7 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
 
 function takeTraceparent({ timers }: State, run: Run): void {
   const traceparent = timers.traceparents.get(run.timerIndex);
-  if (traceparent !== undefined) run.notes = { traceparent };
+  if (traceparent !== undefined) run.metadata = { traceparent };
   timers.setTraceparent(run.timerIndex, undefined);
 }
 
@@ -239,7 +239,7 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
 function recordStart(state: State, run: Run): void {
   run.process = run.worker === 0 ? state.process : (state.workers.get(run.worker)?.process ?? "");
   const jitterMs = run.attempt === 1 && !run.isManual ? jitterOf(state, run.timerIndex, run.scheduledAtMs) : 0;
-  if (jitterMs > 0) run.notes = { ...run.notes, lateMs: run.startedAtMs - run.scheduledAtMs - jitterMs };
+  if (jitterMs > 0) run.metadata = { ...run.metadata, lateMs: run.startedAtMs - run.scheduledAtMs - jitterMs };
 }
 
 /** Leases the run's current attempt to a worker. */
@@ -263,21 +263,21 @@ export function endAttempt(state: State, run: Run): void {
 }
 
 function succeed(state: State, atMs: number, record: RunSucceeded, applied: Applied): Run | Rejection {
-  const { 1: id, 2: token, 3: tookUs, 4: nextAtMs, 5: result, 6: resultNote } = record;
+  const { 1: id, 2: token, 3: tookUs, 4: nextAtMs, 5: result, 6: resultOmittedReason } = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   state.changes.touch(run.timerIndex, run);
   state.timers.succeededCount.add(run.timerIndex, 1);
-  const isPlain = run.failures === null && result === null && resultNote === null;
-  const detail = isPlain ? undefined : successDetail(run, result, resultNote);
+  const isPlain = run.failures === null && result === null && resultOmittedReason === null;
+  const detail = isPlain ? undefined : successDetail(run, result, resultOmittedReason);
   return finish(state, atMs, run, { outcome: "SUCCEEDED", tookUs, nextAtMs, detail }, applied);
 }
 
-function successDetail(run: Run, result: unknown, resultNote: string | null): HistoryDetail {
+function successDetail(run: Run, result: unknown, resultOmittedReason: string | null): HistoryDetail {
   return {
     ...(run.failures !== null && { failures: run.failures }),
     ...(result !== null && { result }),
-    ...(resultNote !== null && { resultNote }),
+    ...(resultOmittedReason !== null && { resultOmittedReason }),
   };
 }
 
@@ -289,7 +289,7 @@ const failureOutcomes: Readonly<Record<RunFailed[0], AttemptOutcome>> = {
 };
 
 function fail(state: State, atMs: number, record: RunFailed, applied: Applied): Run | Rejection {
-  const [kind, id, token, tookUs, retryAtMs, nextAtMs, error, ending = null, interrupted = 0] = record;
+  const [kind, id, token, tookUs, retryAtMs, nextAtMs, error, termination = null, interrupted = 0] = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   const { timers } = state;
@@ -305,7 +305,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     tookUs,
     error,
     worker,
-    ending,
+    termination,
     token: attemptToken,
     ...(run.process !== "" && { process: run.process }),
   });
@@ -323,21 +323,21 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   timers.recordRetry(run.timerIndex, atMs);
   timers.lastTookUs.set(run.timerIndex, tookUs);
   // Save the first attempt's start delay, because the next attempt overwrites `startedAtMs`.
-  run.notes = { lateMs: run.startedAtMs - run.scheduledAtMs, ...run.notes };
+  run.metadata = { lateMs: run.startedAtMs - run.scheduledAtMs, ...run.metadata };
   run.state = "retrying";
   run.retryAtMs = retryAtMs;
   return run;
 }
 
 function cancel(state: State, atMs: number, record: RunCancelled, applied: Applied): Run | Rejection {
-  const [, id, reason, nextAtMs, ending] = record;
+  const [, id, reason, nextAtMs, termination] = record;
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
   state.changes.touch(run.timerIndex, run);
   const detail: HistoryDetail = {
     reason,
     ...(run.failures !== null && { failures: run.failures }),
-    ...(ending !== undefined && { ending }),
+    ...(termination !== undefined && { termination }),
   };
   return finish(state, atMs, run, { outcome: "CANCELLED", tookUs: 0, nextAtMs, detail }, applied);
 }
@@ -353,7 +353,7 @@ interface RunResult {
 function finish(state: State, atMs: number, run: Run, result: RunResult, applied: Applied): Run {
   const { timers } = state;
   const { outcome, tookUs } = result;
-  const detail = run.notes === undefined ? result.detail : { ...result.detail, ...run.notes };
+  const detail = run.metadata === undefined ? result.detail : { ...result.detail, ...run.metadata };
   const { timerIndex } = run;
   const worker = state.workers.displayIdOf(run.worker);
   if (run.state === "running") endAttempt(state, run);
@@ -384,7 +384,7 @@ function finish(state: State, atMs: number, run: Run, result: RunResult, applied
   };
   addHistory(state, timerIndex, row, run.payload);
   advanceTimer(state, atMs, run, result);
-  retireIfDone(state, timerIndex, applied);
+  markEvictableIfDone(state, timerIndex, applied);
   return run;
 }
 

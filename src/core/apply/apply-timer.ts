@@ -25,7 +25,7 @@ import { isPrivilegeChange } from "../policy/privileges.ts";
 import type { State } from "../state/state.ts";
 import type { NamedTombstone, Tombstone } from "../state/tombstones.ts";
 import { maxDurationMs } from "../time/duration.ts";
-import { type Applied, type Rejection, rejected, type TimerChange } from "./applied.ts";
+import { type Applied, type Rejection, rejected, type TimerOutcome } from "./applied.ts";
 import { hasStaleDueTime } from "./apply-clock.ts";
 
 /** Spans of already-run occurrences are merged if they start less than this far apart. */
@@ -35,7 +35,12 @@ const aheadMergeMs = 3_600_000;
 export type TimerRecord = RecordsOf<"TIMER_"> | RunMissed | RunSkippedOverlap;
 
 /** Applies one timer record. A rejected record leaves the state unchanged. */
-export function applyTimer(state: State, atMs: number, record: TimerRecord, applied: Applied): TimerChange | Rejection {
+export function applyTimer(
+  state: State,
+  atMs: number,
+  record: TimerRecord,
+  applied: Applied,
+): TimerOutcome | Rejection {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record);
   if (record[0] === Kind.TIMER_RESTORED) return restore(state, record, applied);
   const timerIndex = resolveTimer(state, timerOf(record), applied);
@@ -69,13 +74,13 @@ export function resolveTimer(state: State, timer: number, { outcomes }: Applied)
 
 /** Returns the first rejection that applying these records in order would produce. Their IDs must be distinct. Changes nothing. */
 export function checkCreations(state: State, records: readonly TimerCreated[]): Rejection | undefined {
-  let { room } = state.timers;
+  let { remainingCapacity } = state.timers;
   for (const record of records) {
     const [, id] = record;
     const existing = state.timers.indexOf(id);
-    const checked = checkCreation(state, record, existing, room);
+    const checked = checkCreation(state, record, existing, remainingCapacity);
     if ("kind" in checked) return checked;
-    if (existing === undefined) room -= 1;
+    if (existing === undefined) remainingCapacity -= 1;
   }
   return undefined;
 }
@@ -85,23 +90,24 @@ function checkCreation(
   { timers, definitions }: State,
   { 1: id, 2: definitionField, 4: nextAtMs }: TimerCreated,
   existing: number | undefined,
-  room: number,
+  remainingCapacity: number,
 ): TimerDefinition | Rejection {
   if (!isStorableId(id)) return rejected("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
   if (existing !== undefined && timers.status.get(existing) !== Status.CANCELLED) {
     return rejected("KRON_CONFLICT", "a timer with this ID already exists");
   }
-  if (existing === undefined && room === 0) return rejected("KRON_TIMERS_FULL", "the timer limit has been reached");
+  if (existing === undefined && remainingCapacity === 0)
+    return rejected("KRON_TIMERS_FULL", "the timer limit has been reached");
   const definition = definitions.read(definitionField);
   if (definition === undefined) return noDefinition();
   return nextAtMs === 0 && isOneShot(definition) ? noDueTime() : definition;
 }
 
-function create(state: State, atMs: number, record: TimerCreated): TimerChange | Rejection {
+function create(state: State, atMs: number, record: TimerCreated): TimerOutcome | Rejection {
   const { 1: id, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: traceparent } = record;
   const { timers } = state;
   const existing = timers.indexOf(id);
-  const definition = checkCreation(state, record, existing, timers.room);
+  const definition = checkCreation(state, record, existing, timers.remainingCapacity);
   if ("kind" in definition) return definition;
   if (existing !== undefined && wouldCarryPayload(state, existing, definition, record)) return payloadInUse();
   state.changes.touch(existing ?? timers.nextIndex);
@@ -110,7 +116,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   define(state, timerIndex, definition, payload);
   if (existing !== undefined || tags.length > 0) timers.setTags(timerIndex, tags);
   if (existing !== undefined || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
-  state.retired.delete(timerIndex);
+  state.evictable.delete(timerIndex);
   timers.status.set(timerIndex, Status.ACTIVE);
   timers.createdAtMs.set(timerIndex, atMs);
   timers.anchorMs.set(timerIndex, anchorMs);
@@ -135,7 +141,7 @@ function update(
   timerIndex: number,
   record: TimerUpdated,
   applied: Applied,
-): TimerChange | Rejection {
+): TimerOutcome | Rejection {
   const [, , definitionField, anchorMs, nextAtMs, payload, isNewWork = 0, tags, traceparent] = record;
   const { timers, definitions } = state;
   if (timers.status.get(timerIndex) === Status.CANCELLED) return rejected("KRON_TIMER_STATE", "the timer is cancelled");
@@ -159,7 +165,7 @@ function update(
     return { kind: "timer", timerIndex };
   }
   timers.nextAtMs.set(timerIndex, nextAtMs);
-  state.retired.delete(timerIndex);
+  state.evictable.delete(timerIndex);
   if (timers.status.get(timerIndex) !== Status.PAUSED) timers.status.set(timerIndex, Status.ACTIVE);
   ensureNextDueTime(state, timerIndex, atMs);
   return { kind: "timer", timerIndex };
@@ -196,7 +202,7 @@ function complete(state: State, timerIndex: number, applied: Applied): void {
   const { timers } = state;
   timers.nextAtMs.set(timerIndex, 0);
   if (!isFinishedStatus(timers.status.get(timerIndex))) timers.status.set(timerIndex, Status.COMPLETED);
-  retireIfDone(state, timerIndex, applied);
+  markEvictableIfDone(state, timerIndex, applied);
 }
 
 /** The due time can only be kept if the schedule is unchanged. A recurring timer's new one must be later than its past occurrences. */
@@ -239,7 +245,7 @@ function noDueTime(): Rejection {
   return rejected("KRON_OPTION_INVALID", "the schedule needs a due time after 1970-01-01T00:00Z");
 }
 
-function changeStatus(state: State, timerIndex: number, from: number, to: number): TimerChange | Rejection {
+function changeStatus(state: State, timerIndex: number, from: number, to: number): TimerOutcome | Rejection {
   const status = state.timers.status.get(timerIndex);
   if (isFinishedStatus(status)) return rejected("KRON_TIMER_STATE", "the timer has finished");
   if (status !== from)
@@ -248,7 +254,7 @@ function changeStatus(state: State, timerIndex: number, from: number, to: number
   return { kind: "timer", timerIndex };
 }
 
-function cancel(state: State, atMs: number, timerIndex: number, applied: Applied): TimerChange | Rejection {
+function cancel(state: State, atMs: number, timerIndex: number, applied: Applied): TimerOutcome | Rejection {
   const { timers } = state;
   if (timers.status.get(timerIndex) === Status.CANCELLED) {
     return rejected("KRON_TIMER_STATE", "the timer is already cancelled");
@@ -256,12 +262,12 @@ function cancel(state: State, atMs: number, timerIndex: number, applied: Applied
   if (isDue(state, atMs, timerIndex)) return occurrenceStillDue();
   timers.status.set(timerIndex, Status.CANCELLED);
   timers.nextAtMs.set(timerIndex, 0);
-  retireIfDone(state, timerIndex, applied);
+  markEvictableIfDone(state, timerIndex, applied);
   return { kind: "timer", timerIndex };
 }
 
 /** Moves a timer back after the clock was ahead, while keeping track of the occurrences that have already run. */
-function rewind(state: State, atMs: number, timerIndex: number, record: TimerClockCorrected): TimerChange | Rejection {
+function rewind(state: State, atMs: number, timerIndex: number, record: TimerClockCorrected): TimerOutcome | Rejection {
   const [, , anchorMs, nextAtMs, aheadFromMs] = record;
   const { timers } = state;
   const recordedMs = timers.nextAtMs.get(timerIndex);
@@ -309,7 +315,7 @@ function skipOccurrences(
   timerIndex: number,
   record: RunMissed | RunSkippedOverlap,
   applied: Applied,
-): TimerChange | Rejection {
+): TimerOutcome | Rejection {
   const [kind, , firstAtMs, lastAtMs, count, nextAtMs, reason] = record;
   const { timers } = state;
   if (firstAtMs !== timers.nextAtMs.get(timerIndex) || firstAtMs === 0) {
@@ -347,7 +353,7 @@ function skipOccurrences(
   });
   if (isOneTime) timers.status.set(timerIndex, Status.MISSED);
   else ensureNextDueTime(state, timerIndex, atMs);
-  retireIfDone(state, timerIndex, applied);
+  markEvictableIfDone(state, timerIndex, applied);
   return { kind: "timer", timerIndex };
 }
 
@@ -371,24 +377,24 @@ export function ensureNextDueTime(state: State, timerIndex: number, atMs: number
 }
 
 /**
- * Call when a timer or one of its runs finishes. A finished timer with no live runs is retired. The most recently retired timers stay in
+ * Call when a timer or one of its runs finishes. A finished timer with no live runs is evictable. The most recently finished timers stay in
  * the state, and the rest are evicted.
  */
-export function retireIfDone(state: State, timerIndex: number, applied: Applied): void {
-  const { timers, retired } = state;
+export function markEvictableIfDone(state: State, timerIndex: number, applied: Applied): void {
+  const { timers, evictable } = state;
   if (!isFinishedStatus(timers.status.get(timerIndex)) || timers.liveRuns.get(timerIndex) > 0) return;
-  retired.add(timerIndex, state.recordCount);
-  applied.retired.push(timerIndex);
+  evictable.add(timerIndex, state.recordCount);
+  applied.evictable.push(timerIndex);
 }
 
-/** Evicts the given timers, skipping any that are no longer retired. */
-export function evictRetired(state: State, references: readonly number[]): void {
-  const { timers, retired, changes } = state;
+/** Evicts the given timers, skipping any that are no longer evictable. */
+export function evictTimers(state: State, references: readonly number[]): void {
+  const { timers, evictable, changes } = state;
   const timerIndexes: number[] = [];
   const tombstones: NamedTombstone[] = [];
   for (const reference of references) {
     const timerIndex = timers.resolve(reference);
-    if (timerIndex === undefined || !retired.has(timerIndex)) continue;
+    if (timerIndex === undefined || !evictable.has(timerIndex)) continue;
     const definition = state.definitionOf(timerIndex);
     // Only a one-time timer with a history row gets a tombstone. For the rest, remove any tombstone left by an earlier timer with this ID.
     if (isOneShot(definition) && timers.lastRow.get(timerIndex) !== 0)
@@ -396,13 +402,13 @@ export function evictRetired(state: State, references: readonly number[]): void 
     else state.tombstones.delete(timers.ids.read(timerIndex));
     changes.touch(timerIndex);
     if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
-    retired.delete(timerIndex);
+    evictable.delete(timerIndex);
     state.definitions.dropUser(timers.definition.get(timerIndex));
     timerIndexes.push(timerIndex);
   }
   timers.remove(timerIndexes);
-  // The boot ID makes a good hash seed: it's random, and clients never see it.
-  state.tombstones.add(tombstones, state.boot);
+  // The runtime ID makes a good hash seed: it's random, and clients never see it.
+  state.tombstones.add(tombstones, state.runtimeId);
 }
 
 function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDefinition): NamedTombstone {
@@ -416,7 +422,7 @@ function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDef
   };
 }
 
-function restore(state: State, record: TimerRestored, applied: Applied): TimerChange | Rejection {
+function restore(state: State, record: TimerRestored, applied: Applied): TimerOutcome | Rejection {
   const [, id, definitionField, lastRow] = record;
   const tombstone = state.tombstones.get(id);
   if (tombstone?.lastRow !== lastRow || state.timers.indexOf(id) !== undefined) {
@@ -428,7 +434,7 @@ function restore(state: State, record: TimerRestored, applied: Applied): TimerCh
     return rejected("KRON_TIMER_STATE", "it isn't a one-time timer");
   state.tombstones.delete(id);
   const timerIndex = restoreTimer(state, record, tombstone);
-  retireIfDone(state, timerIndex, applied);
+  markEvictableIfDone(state, timerIndex, applied);
   return { kind: "timer", timerIndex };
 }
 
@@ -472,7 +478,7 @@ export function addHistory(state: State, timerIndex: number, row: HistoryRow, ow
   state.historyCount += 1;
   timers.lastRow.set(timerIndex, state.historyCount);
   // Retention counts from `finishedAtMs`. A row dated 1970 would expire as soon as the clock is corrected.
-  const earliestMs = state.distrust?.untilMs ?? 0;
+  const earliestMs = state.untrustedClock?.untilMs ?? 0;
   state.historySink?.add(
     timerIndex,
     row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row,

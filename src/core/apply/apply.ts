@@ -40,9 +40,9 @@ import { type Accepted, type Applied, type Outcome, type Rejection, rejected } f
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, trackProvisional } from "./apply-clock.ts";
 import { applyRun, endAttempt, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
-import { applyTimer, checkCreations, evictRetired } from "./apply-timer.ts";
+import { applyTimer, checkCreations, evictTimers } from "./apply-timer.ts";
 
-const accepted: Accepted = { kind: "noted" };
+const accepted: Accepted = { kind: "accepted" };
 
 /** Called after each record is applied, before the next one. */
 export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
@@ -54,7 +54,7 @@ export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
  * normally catches that earlier.
  */
 export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
-  const applied: Applied = { outcomes: [], timerIndexes: [], runs: [], retired: [] };
+  const applied: Applied = { outcomes: [], timerIndexes: [], runs: [], evictable: [] };
   const atMs = entry[0];
   const beforeMs = state.atMs;
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
@@ -69,9 +69,9 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     const record = entry[i] as LogRecord;
     state.recordCount += 1;
     if (record[0] === Kind.RUNTIME_STARTED) {
-      const { 1: boot, 3: process = "" } = record;
+      const { 1: runtimeId, 3: process = "" } = record;
       state.clockHistory.recordStep(beforeMs, atMs);
-      state.restarts.recordRuntime(boot, process, atMs, beforeMs, state.isRunning);
+      state.restarts.recordRuntime(runtimeId, process, atMs, beforeMs, state.isRunning);
     }
     const outcome = applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
@@ -147,7 +147,7 @@ function validateRecord(state: State, record: LogRecord): void {
 
 function applyRecord(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
   const outcome = changeState(state, atMs, record, applied);
-  if (state.distrust !== undefined) trackProvisional(state, state.distrust, atMs, record, outcome);
+  if (state.untrustedClock !== undefined) trackProvisional(state, state.untrustedClock, atMs, record, outcome);
   if (hasAlerts(state)) updateAlerts({ state, atMs, applied }, record, outcome);
   return outcome;
 }
@@ -188,7 +188,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return trackChange(applied, applyTimer(state, atMs, record, applied));
     case Kind.TIMERS_EVICTED: {
       const [, timers] = record;
-      evictRetired(state, timers);
+      evictTimers(state, timers);
       return accepted;
     }
     case Kind.IDS_DROPPED: {
@@ -197,9 +197,9 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return accepted;
     }
     case Kind.RUNTIME_STARTED: {
-      const [, boot, skipped = 0, process = ""] = record;
+      const [, runtimeId, skipped = 0, process = ""] = record;
       transferPreviousLeaderAttempts(state, atMs);
-      state.boot = boot;
+      state.runtimeId = runtimeId;
       state.process = process;
       state.recordCount += Math.min(skipped, Math.max(0, maxSkippedRecordNumber - state.recordCount));
       state.isRunning = true;
@@ -271,14 +271,14 @@ function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Accepted
 /** Whether a run keeps executing in the previous leader's process after a new runtime starts. See `RuntimeStarted`. */
 export function outlivesRuntime(state: State, run: Run): boolean {
   const isRunningOnLeader = run.state === "running" && run.worker === 0;
-  return isRunningOnLeader && state.isRunning && isAppId(state.boot);
+  return isRunningOnLeader && state.isRunning && isAppId(state.runtimeId);
 }
 
 function transferPreviousLeaderAttempts(state: State, atMs: number): void {
   const runs = [...state.runs.values()].filter((run) => outlivesRuntime(state, run));
   if (runs.length === 0) return;
-  register(state, atMs, [Kind.WORKER_REGISTERED, state.boot, [], appLeaseMs, [], state.process]);
-  const worker = state.workers.withId(state.boot);
+  register(state, atMs, [Kind.WORKER_REGISTERED, state.runtimeId, [], appLeaseMs, [], state.process]);
+  const worker = state.workers.withId(state.runtimeId);
   if (worker === undefined) return;
   for (const run of runs) {
     state.changes.touch(run.timerIndex, run);
@@ -347,7 +347,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Accepte
 
 /** Starts an attempt for a worker, or for the runtime itself (worker 0). This record's number becomes the fencing token. */
 function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection {
-  const [, id, attempt, number, countsMs = 0, waitedFor] = record;
+  const [, id, attempt, number, rateWindowMs = 0, waitedFor] = record;
   const worker = state.workers.get(number);
   if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
   // ID 0 means the run created by the previous record. A run's ID is the number of the record that created it.
@@ -355,8 +355,8 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection 
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
   const { target } = state.definitionOf(run.timerIndex);
   const outcome = startAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
-  if (countsMs > 0 && outcome === run && target.kind === "task") {
-    state.taskStarts.add(rateLimitKey(target.task, worker), atMs, countsMs);
+  if (rateWindowMs > 0 && outcome === run && target.kind === "task") {
+    state.taskStarts.add(rateLimitKey(target.task, worker), atMs, rateWindowMs);
   }
   return outcome;
 }
@@ -387,9 +387,9 @@ function addLines(state: State, record: RunLogged): Accepted | Rejection {
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
   state.changes.touch(run.timerIndex, run);
-  run.notes = {
-    ...run.notes,
-    ...(lines.length > 0 && { log: appendLog(run.notes?.log, { lines, droppedCount }) }),
+  run.metadata = {
+    ...run.metadata,
+    ...(lines.length > 0 && { log: appendLog(run.metadata?.log, { lines, droppedCount }) }),
     ...(progress !== null && { progress }),
   };
   return accepted;

@@ -19,7 +19,7 @@ export function checkState(state: State): string[] {
     if (state.timers.idOf(timerIndex) === undefined) checkUnusedIndex(state, timerIndex, problems);
     else checkTimer(state, timerIndex, countsByTimer.get(timerIndex), problems);
   }
-  checkRetired(state, problems);
+  checkEvictable(state, problems);
   return problems;
 }
 
@@ -94,9 +94,9 @@ function checkStatus(state: State, timerIndex: number, name: string, problems: s
     problems.push(`${name} has the unknown status ${status}`);
   if (isFinishedStatus(status) && timers.nextAtMs.get(timerIndex) !== 0)
     problems.push(`${name} is finished but has a due time`);
-  const isRetired = isFinishedStatus(status) && timers.liveRuns.get(timerIndex) === 0;
-  if (isRetired !== state.retired.has(timerIndex)) {
-    problems.push(isRetired ? `${name} is finished but not retired` : `${name} is retired but not finished`);
+  const isEvictable = isFinishedStatus(status) && timers.liveRuns.get(timerIndex) === 0;
+  if (isEvictable !== state.evictable.has(timerIndex)) {
+    problems.push(isEvictable ? `${name} is finished but not evictable` : `${name} is evictable but not finished`);
   }
 }
 
@@ -120,10 +120,10 @@ function checkSchedule(state: State, timerIndex: number, name: string, problems:
   if (!isUnusedDueTime) problems.push(`${name} is due at ${nextAtMs}, which is not after ${lastMs}`);
 }
 
-function checkRetired(state: State, problems: string[]): void {
-  const { retired, timers } = state;
-  for (const timerIndex of retired.keys())
-    if (timers.idOf(timerIndex) === undefined) problems.push(`unused timer index ${timerIndex} is marked retired`);
+function checkEvictable(state: State, problems: string[]): void {
+  const { evictable, timers } = state;
+  for (const timerIndex of evictable.keys())
+    if (timers.idOf(timerIndex) === undefined) problems.push(`unused timer index ${timerIndex} is marked evictable`);
 }
 
 function isCount(value: number): boolean {

@@ -6,7 +6,7 @@
  */
 
 import { isKronError } from "../../primitives/errors.ts";
-import type { Rejection, TimerChange } from "../apply/applied.ts";
+import type { Rejection, TimerOutcome } from "../apply/applied.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { Status } from "../model/outcome.ts";
 import { countOf, Kind, type LogRecord, type RecordOf, type RecordsOf } from "../model/record.ts";
@@ -52,7 +52,7 @@ export class TimerVerifier {
   }
 
   /** Checks an applied record and its outcome. */
-  onRecord(index: number, atMs: number, record: LogRecord, outcome: Exclude<TimerChange | Run, Rejection>): void {
+  onRecord(index: number, atMs: number, record: LogRecord, outcome: Exclude<TimerOutcome | Run, Rejection>): void {
     const { timerIndex } = outcome;
     this.#count(record);
     switch (record[0]) {

@@ -40,7 +40,7 @@ export class LogVerifier {
     // If the start of the log is missing, verify from the first available entry.
     if (this.state.appliedIndex === 0) this.state.appliedIndex = index - 1;
     let wasRunning = this.state.isRunning;
-    const provisional = this.state.distrust?.timers ?? [];
+    const provisional = this.state.untrustedClock?.timers ?? [];
     const { createdJobs = [] } = apply(this.state, index, term, entry, (record, outcome) => {
       if (record[0] === Kind.RUNTIME_STARTED && wasRunning) this.crashCount += 1;
       wasRunning = this.state.isRunning;
@@ -64,7 +64,7 @@ export class LogVerifier {
     this.records.set(name, (this.records.get(name) ?? 0) + 1);
     if (record[0] === Kind.RUNTIME_STARTED) this.startCount += 1;
     switch (outcome.kind) {
-      case "refused":
+      case "rejected":
         this.rejected.set(name, (this.rejected.get(name) ?? 0) + 1);
         break;
       case "run":

@@ -5,7 +5,7 @@
 
 import type { TimerDefinition } from "./definition.ts";
 import type { Tenant } from "./ids.ts";
-import type { Ending, RunOutcome } from "./outcome.ts";
+import type { RunOutcome, Termination } from "./outcome.ts";
 import type { AttemptRecord } from "./run.ts";
 import type { RunMetadata } from "./run-details.ts";
 
@@ -14,11 +14,11 @@ export interface HistoryDetail extends RunMetadata {
   readonly failures?: readonly AttemptRecord[];
   readonly result?: unknown;
   /** Why the handler's result wasn't stored. */
-  readonly resultNote?: string;
+  readonly resultOmittedReason?: string;
   /** Why occurrences were missed or the run was cancelled. */
   readonly reason?: string;
   /** How a cancelled run's last attempt was forcibly stopped. */
-  readonly ending?: Ending;
+  readonly termination?: Termination;
   /** The tenant-scoped ID of the worker that ran the last attempt, and that attempt's fencing token. */
   readonly worker?: string;
   readonly token?: number;

@@ -5,21 +5,21 @@ export type RunOutcome = "SUCCEEDED" | "DEAD" | "CANCELLED" | "MISSED" | "SKIPPE
 export type AttemptOutcome = "SUCCEEDED" | "FAILED" | "TIMED_OUT" | "LOST" | "CANCELLED";
 
 /**
- * How an attempt was stopped after it ignored the abort signal. `given-up` means that it couldn't be stopped, as with most callbacks, and
+ * How an attempt was stopped after it ignored the abort signal. `abandoned` means that it couldn't be stopped, as with most callbacks, and
  * was abandoned.
  */
-export type Ending = "thread-terminated" | "process-terminated" | "process-killed" | "given-up";
+export type Termination = "thread-terminated" | "process-terminated" | "process-killed" | "abandoned";
 
-const endings: ReadonlySet<unknown> = new Set<Ending>([
+const terminations: ReadonlySet<unknown> = new Set<Termination>([
   "thread-terminated",
   "process-terminated",
   "process-killed",
-  "given-up",
+  "abandoned",
 ]);
 
-/** Whether a value read from the log is an `Ending`. */
-export function isEnding(value: unknown): value is Ending {
-  return endings.has(value);
+/** Whether a value read from the log is an `Termination`. */
+export function isTermination(value: unknown): value is Termination {
+  return terminations.has(value);
 }
 
 const attemptOutcomes: readonly AttemptOutcome[] = ["SUCCEEDED", "FAILED", "TIMED_OUT", "LOST", "CANCELLED"];

@@ -11,7 +11,7 @@ import { maxInstantMs } from "../time/instant.ts";
 import { decodeDefinition } from "./definition-codec.ts";
 import { maxFormat, newerVersionError, requireFormat } from "./format.ts";
 import { isLoggedDetails } from "./logged-error.ts";
-import { isEnding } from "./outcome.ts";
+import { isTermination } from "./outcome.ts";
 import {
   type Entry,
   Kind,
@@ -43,7 +43,7 @@ const fieldTypes = {
   count: rule("a non-negative integer", isNonNegativeInteger),
   counts: rule("an array of non-negative integers", listOf(isNonNegativeInteger)),
   time: rule("a timestamp from 1970 to 9999", isTime),
-  keepable: rule("a timestamp from 1970 to 9999, or -1", (value) => value === -1 || isTime(value)),
+  "time-or-unchanged": rule("a timestamp from 1970 to 9999, or -1", (value) => value === -1 || isTime(value)),
   timer: rule("an integer of at least -1", (value) => value === previousTimer || isNonNegativeInteger(value)),
   delta: rule("an integer", Number.isSafeInteger),
   format: rule("a positive integer", isFormat),
@@ -59,8 +59,11 @@ const fieldTypes = {
   error: rule("[name, message, stack, code] with optional details", isLoggedError),
   "maybe-error": rule("an error or null", (value) => value === null || isLoggedError(value)),
   note: rule("a string or null", isStringOrNull),
-  ending: rule("a forced termination method", isKnownEnding),
-  "maybe-ending": rule("a forced termination method or null", (value) => value === null || isKnownEnding(value)),
+  termination: rule("a forced termination method", isKnownTermination),
+  "maybe-termination": rule(
+    "a forced termination method or null",
+    (value) => value === null || isKnownTermination(value),
+  ),
   lines: rule("log lines, each [atMs, attempt, level, message] with optional fields", listOf(isStoredLine)),
   limits: rule("task limits, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
   tags: rule("task tags, each [task, tag, …]", listOf(listOf(isWellFormedString))),
@@ -85,12 +88,12 @@ const failure = [
   "retryAtMs: time",
   "nextAtMs: time",
   "error: error",
-  "ending?: maybe-ending",
+  "termination?: maybe-termination",
   "interrupted?: flag",
 ] as const;
 
 const format1Shapes = parseShapes({
-  RUNTIME_STARTED: ["boot: text", "skipped?: count", "process?: text"],
+  RUNTIME_STARTED: ["runtimeId: text", "skipped?: count", "process?: text"],
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
   FORMAT_RAISED: ["format: format"],
@@ -111,9 +114,9 @@ const format1Shapes = parseShapes({
     "timer: count",
     "definition: definition",
     "anchorMs: time",
-    "nextAtMs: keepable",
+    "nextAtMs: time-or-unchanged",
     "payload: value",
-    "another?: flag",
+    "reusesId?: flag",
     "tags?: texts",
     "traceparent?: text",
   ],
@@ -150,15 +153,22 @@ const format1Shapes = parseShapes({
     "waitedFor?: count",
   ],
   RUN_TRIGGERED: ["timer: count", "start: flag", "payload: value", "worker?: count", "by?: text", "traceparent?: text"],
-  RUN_STARTED: ["run: count", "attempt: count", "ahead?: flag", "waitedFor?: count"],
-  RUN_SUCCEEDED: ["run: count", "token: count", "tookUs: count", "nextAtMs: time", "result: value", "resultNote: note"],
+  RUN_STARTED: ["run: count", "attempt: count", "prefetched?: flag", "waitedFor?: count"],
+  RUN_SUCCEEDED: [
+    "run: count",
+    "token: count",
+    "tookUs: count",
+    "nextAtMs: time",
+    "result: value",
+    "resultOmittedReason: note",
+  ],
   RUN_FAILED: failure,
   RUN_TIMED_OUT: failure,
   RUN_LOST: failure,
-  RUN_CANCELLED: ["run: count", "reason: text", "nextAtMs: time", "ending?: ending"],
+  RUN_CANCELLED: ["run: count", "reason: text", "nextAtMs: time", "termination?: termination"],
   RUN_MISSED: ["timer: timer", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time", "reason: text"],
   RUN_SKIPPED_OVERLAP: ["timer: count", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time"],
-  RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "countsMs?: count", "waitedFor?: count"],
+  RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "rateWindowMs?: count", "waitedFor?: count"],
   RUN_RELEASED: ["run: count", "token: count"],
   RUN_LEASE_EXPIRED: failure,
   RUN_RETRY_ADVANCED: ["run: count", "retryAtMs?: time"],
@@ -291,8 +301,8 @@ function isLoggedError(value: unknown): boolean {
 }
 
 /** An unknown string must come from a newer version, so it throws rather than being reported as corruption. */
-function isKnownEnding(value: unknown): boolean {
-  if (typeof value !== "string" || isEnding(value)) return typeof value === "string";
+function isKnownTermination(value: unknown): boolean {
+  if (typeof value !== "string" || isTermination(value)) return typeof value === "string";
   throw newerVersionError(`an attempt that ended as ${describe(value)}`);
 }
 

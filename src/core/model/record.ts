@@ -12,7 +12,7 @@
  */
 
 import type { TaskLimit } from "../policy/task-limit.ts";
-import type { Ending } from "./outcome.ts";
+import type { Termination } from "./outcome.ts";
 import type { StoredLine } from "./run-details.ts";
 import type { TaskTags } from "./tags.ts";
 
@@ -116,16 +116,16 @@ export const maxLostRecordNumbers = 2 ** 32;
 export const maxSkippedRecordNumber = 2 ** 52;
 
 /**
- * A runtime became the log's leader. `boot` identifies its process, and `process` comes from `formatProcess`.
+ * A runtime became the log's leader. `runtimeId` identifies its process, and `process` comes from `formatProcess`.
  *
  * The next `skipped` record numbers go unused, because lost entries may already have issued them as run IDs and tokens.
  *
- * If the previous leader didn't stop cleanly and its `boot` is an app ID, its process may still be alive, so its attempts are transferred
- * to the worker with that ID.
+ * If the previous leader didn't stop cleanly and its `runtimeId` is an app ID, its process may still be alive, so its attempts are
+ * transferred to the worker with that ID.
  */
 export type RuntimeStarted = readonly [
   kind: typeof Kind.RUNTIME_STARTED,
-  boot: string,
+  runtimeId: string,
   skipped?: number,
   process?: string,
 ];
@@ -162,7 +162,7 @@ export type TimerCreated = readonly [
  * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the anchor, due time, and status. Omitting `tags` keeps the current
  * ones.
  *
- * `another` is 1 if this reuses a one-time timer's ID for new work. Its unfinished runs then keep their payload, and if `nextAtMs` is -1,
+ * `reusesId` is 1 if this reuses a one-time timer's ID for new work. Its unfinished runs then keep their payload, and if `nextAtMs` is -1,
  * the job must not have started.
  */
 export type TimerUpdated = readonly [
@@ -172,7 +172,7 @@ export type TimerUpdated = readonly [
   anchorMs: number,
   nextAtMs: number,
   payload: unknown,
-  another?: 0 | 1,
+  reusesId?: 0 | 1,
   tags?: readonly string[],
   traceparent?: string,
 ];
@@ -255,14 +255,14 @@ export type RunTriggered = readonly [
   traceparent?: string,
 ];
 /**
- * Starts an attempt of a waiting or retrying run. `ahead` is 1 for a prefetched attempt, which executes once a slot is free (see
+ * Starts an attempt of a waiting or retrying run. `prefetched` is 1 for a prefetched attempt, which executes once a slot is free (see
  * `prefetch.ts`). Counting those, a timer may have up to twice its `concurrency` running.
  */
 export type RunStarted = readonly [
   kind: typeof Kind.RUN_STARTED,
   run: number,
   attempt: number,
-  ahead?: 0 | 1,
+  prefetched?: 0 | 1,
   waitedFor?: number,
 ];
 /**
@@ -276,11 +276,11 @@ export type RunSucceeded = readonly [
   tookUs: number,
   nextAtMs: number,
   result: unknown,
-  resultNote: string | null,
+  resultOmittedReason: string | null,
 ];
 /**
- * An attempt failed, timed out, was lost, or let its lease expire. A `retryAtMs` of 0 means the run is dead. `ending` says how the attempt
- * was forcibly stopped. If `interrupted` is 1, it doesn't count toward `maxAttempts` (see `retry.ts`).
+ * An attempt failed, timed out, was lost, or let its lease expire. A `retryAtMs` of 0 means the run is dead. `termination` says how the
+ * attempt was forcibly stopped. If `interrupted` is 1, it doesn't count toward `maxAttempts` (see `retry.ts`).
  */
 export type RunFailed = readonly [
   kind: typeof Kind.RUN_FAILED | typeof Kind.RUN_TIMED_OUT | typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED,
@@ -290,16 +290,16 @@ export type RunFailed = readonly [
   retryAtMs: number,
   nextAtMs: number,
   error: LoggedError,
-  ending?: Ending | null,
+  termination?: Termination | null,
   interrupted?: 0 | 1,
 ];
-/** A run was cancelled. `nextAtMs` is as in `RunSucceeded`, and `ending` is as in `RunFailed`. */
+/** A run was cancelled. `nextAtMs` is as in `RunSucceeded`, and `termination` is as in `RunFailed`. */
 export type RunCancelled = readonly [
   kind: typeof Kind.RUN_CANCELLED,
   run: number,
   reason: CancelReason,
   nextAtMs: number,
-  ending?: Ending,
+  termination?: Termination,
 ];
 /** `count` occurrences from `firstAtMs` through `lastAtMs` were missed, and the next is at `nextAtMs`. `timer` may be `previousTimer`. */
 export type RunMissed = readonly [
@@ -323,14 +323,14 @@ export type RunSkippedOverlap = readonly [
 
 /**
  * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime itself, and `run` 0 is the
- * run created by the previous record. `countsMs` is how long the start counts toward the task's rate limit, or 0 if it doesn't.
+ * run created by the previous record. `rateWindowMs` is how long the start counts toward the task's rate limit, or 0 if it doesn't.
  */
 export type RunClaimed = readonly [
   kind: typeof Kind.RUN_CLAIMED,
   run: number,
   attempt: number,
   worker: number,
-  countsMs?: number,
+  rateWindowMs?: number,
   waitedFor?: number,
 ];
 /** A worker or the runtime returns an attempt that it never executed. It doesn't count, and the run goes back to waiting or retrying. */

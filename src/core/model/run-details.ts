@@ -79,9 +79,9 @@ export interface RunMetadata {
 /** Returns how long after its due time a run's first attempt started, or undefined if it hasn't. */
 export function lateMsOf(
   { scheduledAtMs, startedAtMs }: { readonly scheduledAtMs: number; readonly startedAtMs: number },
-  notes: RunMetadata | undefined,
+  metadata: RunMetadata | undefined,
 ): number | undefined {
-  return startedAtMs === 0 ? undefined : Math.max(0, notes?.lateMs ?? startedAtMs - scheduledAtMs);
+  return startedAtMs === 0 ? undefined : Math.max(0, metadata?.lateMs ?? startedAtMs - scheduledAtMs);
 }
 
 const maxLines = 100;

@@ -1,7 +1,7 @@
 /** A live run, from the moment its occurrence comes due until it has an outcome. */
 
 import { formatInstant } from "../time/instant.ts";
-import type { AttemptOutcome, Ending } from "./outcome.ts";
+import type { AttemptOutcome, Termination } from "./outcome.ts";
 import type { LoggedError } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
 import type { RunMetadata } from "./run-details.ts";
@@ -21,7 +21,7 @@ export interface AttemptRecord {
   /** The fencing token if a worker ran it, and 0 otherwise. */
   readonly token: number;
   /** How it was forcibly stopped, or null if it finished on its own. */
-  readonly ending: Ending | null;
+  readonly termination: Termination | null;
   /** As in `Run.process`. Absent if unknown. */
   readonly process?: string;
 }
@@ -66,7 +66,7 @@ export interface Run {
   /** What delayed the first attempt, as a `waitCode`. 0 means nothing did. */
   waitedFor: number;
   /** Replaced rather than mutated. */
-  notes: RunMetadata | undefined;
+  metadata: RunMetadata | undefined;
 }
 
 /** Returns the highest attempt number the run may reach, barring further interruptions. */

@@ -207,7 +207,7 @@ export type PlainData<Value> = Value extends Uint8Array
           : Value;
 
 /** A request to create or update a timer. */
-export interface TimerRequest {
+export interface ParsedScheduleOptions {
   readonly id: string;
   readonly definition: TimerDefinition;
   /** The value of `at`, or undefined for other schedules. */
@@ -242,7 +242,7 @@ export function parseScheduleOptions(
   options: unknown,
   compile: (schedule: CronSpec) => Cron | undefined,
   labelFor = identityLabel,
-): TimerRequest {
+): ParsedScheduleOptions {
   const timerId = parseNewTimerId(id);
   if (typeof options === "string" || typeof options === "function")
     throw optionError(

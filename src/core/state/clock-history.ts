@@ -25,7 +25,7 @@ export const clockToleranceMs = 60_000;
 const earliestPlausibleMs = 1_420_070_400_000;
 
 /** Present in the state while the clock is earlier than the log. See `apply-clock.ts`. */
-export interface Distrust {
+export interface UntrustedClock {
   /** The clock is trusted again when it reaches this time. */
   readonly untilMs: number;
   /** The sum of all steps that provisional deadlines have followed. */
@@ -35,30 +35,30 @@ export interface Distrust {
   readonly runs: Set<number>;
 }
 
-/** A `Distrust` as snapshots store it. */
-export type DistrustFields = readonly [untilMs: number, shiftMs: number, timers: number[], runs: number[]];
+/** A `UntrustedClock` as snapshots store it. */
+export type UntrustedClockFields = readonly [untilMs: number, shiftMs: number, timers: number[], runs: number[]];
 
 /** Returns a copy that later records don't change. */
-export function distrustFields({ untilMs, shiftMs, timers, runs }: Distrust): DistrustFields {
+export function untrustedClockFields({ untilMs, shiftMs, timers, runs }: UntrustedClock): UntrustedClockFields {
   return [untilMs, shiftMs, [...timers], [...runs]];
 }
 
 /** Returns the time that a clock showing `nowMs` must reach to be trusted, or undefined if it's already trusted. */
 export function distrustedUntilMs(
-  { distrust, atMs }: { readonly distrust: Distrust | undefined; readonly atMs: number },
+  { untrustedClock, atMs }: { readonly untrustedClock: UntrustedClock | undefined; readonly atMs: number },
   nowMs: number,
 ): number | undefined {
-  const untilMs = distrust?.untilMs ?? (atMs || earliestPlausibleMs);
-  return nowMs < untilMs - (distrust === undefined ? clockToleranceMs : 0) ? untilMs : undefined;
+  const untilMs = untrustedClock?.untilMs ?? (atMs || earliestPlausibleMs);
+  return nowMs < untilMs - (untrustedClock === undefined ? clockToleranceMs : 0) ? untilMs : undefined;
 }
 
 /** Formats the warning shown in the log, `kron runtime status`, and `kron doctor`. */
-export function formatDistrustWarning(untilMs: number): string {
+export function formatUntrustedClockWarning(untilMs: number): string {
   return `The clock looks wrong: it should be ${formatInstant(untilMs)} or later. Scheduled work is waiting for it`;
 }
 
-/** The hint that goes with `formatDistrustWarning`. */
-export const distrustHint = "Set the clock. If it's already right, run `kron runtime trust-clock`";
+/** The hint that goes with `formatUntrustedClockWarning`. */
+export const untrustedClockHint = "Set the clock. If it's already right, run `kron runtime trust-clock`";
 
 /** Smaller steps are trusted immediately. */
 const minSuspectStepMs = 86_400_000;

@@ -6,7 +6,7 @@
  */
 
 import type { AttemptRecord, Run } from "../model/run.ts";
-import { distrustFields } from "./clock-history.ts";
+import { untrustedClockFields } from "./clock-history.ts";
 import type { State } from "./state.ts";
 
 /** Returns the state's digest as 16 hex digits. */
@@ -16,7 +16,7 @@ export function digest(state: State): string {
     hasher.number(number);
   }
   hasher.number(state.historyCount);
-  hasher.text(state.boot);
+  hasher.text(state.runtimeId);
   hasher.text(state.process);
   hasher.number(state.isRunning ? 1 : 0);
   hashDefinitions(hasher, state);
@@ -25,12 +25,12 @@ export function digest(state: State): string {
   hashWorkersAndRequests(hasher, state);
   hasher.value(state.alerts.lists());
   // This order determines which timer is evicted next and which index is reused next, so it's part of the state.
-  hasher.value([...state.retired.keys()]);
+  hasher.value([...state.evictable.keys()]);
   hasher.value(state.tombstones.head);
   for (const part of state.tombstones.parts()) hasher.value(part);
   hasher.number(state.format);
   hasher.value(state.timers.freeIndexes);
-  if (state.distrust !== undefined) hasher.value(distrustFields(state.distrust));
+  if (state.untrustedClock !== undefined) hasher.value(untrustedClockFields(state.untrustedClock));
   return hasher.end();
 }
 
@@ -83,15 +83,15 @@ function hashRun(hasher: Hasher, run: Run): void {
   for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) hasher.number(number);
   hasher.number(run.worker);
   hasher.number(run.interruptions);
-  hasher.value([run.payload, run.process, run.waitedFor, run.notes]);
+  hasher.value([run.payload, run.process, run.waitedFor, run.metadata]);
   hashFailures(hasher, run.failures);
 }
 
 function hashFailures(hasher: Hasher, failures: readonly AttemptRecord[] | null | undefined): void {
   hasher.number(failures?.length ?? 0);
-  for (const { attempt, outcome, endedAtMs, tookUs, error, worker, ending, process } of failures ?? []) {
+  for (const { attempt, outcome, endedAtMs, tookUs, error, worker, termination, process } of failures ?? []) {
     hasher.text(outcome);
-    hasher.value([attempt, endedAtMs, tookUs, error, ending, worker, process]);
+    hasher.value([attempt, endedAtMs, tookUs, error, termination, worker, process]);
   }
 }
 

@@ -7,7 +7,7 @@ import type { Run } from "../model/run.ts";
 import { maxTaskLimit } from "../policy/task-limit.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
-import { ClockHistory, type Distrust } from "./clock-history.ts";
+import { ClockHistory, type UntrustedClock } from "./clock-history.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { type Pause, Pauses } from "./pauses.ts";
@@ -19,13 +19,13 @@ import { WorkerTable } from "./worker-table.ts";
 /** Limits that affect how the log is applied. Every node in a cluster must use the same values. */
 export interface StateLimits {
   /** How many finished timers the engine keeps in the state. Dead, cancelled, and other timers each get this many. */
-  readonly maxRetired: number;
+  readonly maxEvictable: number;
   /** The maximum number of timers, including finished ones. The default and maximum is 2^24. */
   readonly maxTimers?: number;
 }
 
 /** Keeps 10,000 finished timers of each kind. */
-export const defaultStateLimits: StateLimits = { maxRetired: 10_000 };
+export const defaultStateLimits: StateLimits = { maxEvictable: 10_000 };
 
 /** The replicated state, as of `appliedIndex`. */
 export class State {
@@ -37,12 +37,12 @@ export class State {
   readonly requests = new RequestTable();
   readonly taskStarts = new TaskStarts();
   readonly clockHistory = new ClockHistory();
-  distrust: Distrust | undefined;
+  untrustedClock: UntrustedClock | undefined;
   readonly restarts = new Restarts();
   readonly pauses = new Pauses();
   readonly alerts = new Alerts();
   readonly changes = new Changes();
-  readonly retired = new RetiredTimers();
+  readonly evictable = new EvictableTimers();
   readonly tombstones = new Tombstones();
   /** The newest format that records and snapshots may use. See `format.ts`. */
   format = 1;
@@ -61,7 +61,7 @@ export class State {
   /** The latest entry's timestamp. */
   atMs = 0;
   /** The ID of the last runtime to start, and whether it has yet to record a clean shutdown. */
-  boot = "";
+  runtimeId = "";
   isRunning = false;
   /** That runtime's process (see `formatProcess`), or "" if unknown. */
   process = "";
@@ -152,7 +152,7 @@ export class RunTable {
  *
  * It's a doubly linked list stored in columns, because every finished job passes through it, and a `Map` is five times slower.
  */
-export class RetiredTimers {
+export class EvictableTimers {
   /** Each timer's record number, or 0 if it isn't in the list. */
   readonly #records = floatColumn();
   /** Each timer's neighbors, as their index plus 1, or 0 for none. */
@@ -171,7 +171,7 @@ export class RetiredTimers {
     return this.#records.get(timerIndex) !== 0;
   }
 
-  /** Returns the number of the record that finished a timer, or undefined if it isn't retired. */
+  /** Returns the number of the record that finished a timer, or undefined if it isn't evictable. */
   get(timerIndex: number): number | undefined {
     return this.#records.get(timerIndex) || undefined;
   }

@@ -115,12 +115,12 @@ export class TimerTable {
   }
 
   /** How many more timers fit. */
-  get room(): number {
+  get remainingCapacity(): number {
     return this.#free.length + Math.max(0, this.#maxTimers - this.#indexCount);
   }
 
   get isFull(): boolean {
-    return this.room === 0;
+    return this.remainingCapacity === 0;
   }
 
   indexOf(id: string): number | undefined {
@@ -159,7 +159,7 @@ export class TimerTable {
 
   /** Allocates an index for a new ID, with all columns set to 0. */
   insert(id: string): number {
-    assert(!this.isFull, "there is room for a timer");
+    assert(!this.isFull, "there is remainingCapacity for a timer");
     const timerIndex = this.nextIndex;
     this.ids.insert(timerIndex, id);
     if (timerIndex === this.#indexCount) this.#indexCount += 1;

@@ -3,7 +3,7 @@
 import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
 import type { HistoryGaps } from "../model/history.ts";
 import type { Tenant } from "../model/ids.ts";
-import type { AttemptOutcome, Ending, RunOutcome } from "../model/outcome.ts";
+import type { AttemptOutcome, RunOutcome, Termination } from "../model/outcome.ts";
 import type { LoggedDetails } from "../model/record.ts";
 import type { ScheduleOptions } from "../options/options.ts";
 
@@ -210,7 +210,7 @@ export interface AttemptView {
   readonly durationMs: number;
   readonly error: ErrorInfo;
   /** How it was forcibly stopped. Absent if it finished on its own. */
-  readonly ending?: Ending;
+  readonly termination?: Termination;
   readonly process?: ProcessName;
   /** The worker that ran it, and its fencing token. Only set for tasks. */
   readonly workerId?: string;
@@ -246,11 +246,11 @@ export interface HistoryEntry extends RunDiagnostics {
   /** The handler's return value. */
   readonly result?: unknown;
   /** Why there's no result, if it couldn't be stored. */
-  readonly resultNote?: string;
+  readonly resultOmittedReason?: string;
   /** Why the occurrence was cancelled or missed. */
   readonly reason?: string;
   /** For a cancelled run, how its last attempt was forcibly stopped. */
-  readonly ending?: Ending;
+  readonly termination?: Termination;
   /** The worker that ran the last attempt, and its fencing token. Only set for tasks. */
   readonly workerId?: string;
   readonly fencingToken?: number;

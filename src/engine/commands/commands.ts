@@ -248,7 +248,7 @@ export class Commands {
           this.#engine.scheduler.beginChange(outcome.timerIndex);
         }
         resolve({ timerId: id, action: isNew ? "created" : "updated" });
-      } else if (outcome.kind === "refused" && outcome.code === "KRON_TIMERS_FULL") {
+      } else if (outcome.kind === "rejected" && outcome.code === "KRON_TIMERS_FULL") {
         reject(rejectionError(id, outcome));
       } else {
         this.#schedule(call, resolve, reject, tries + 1);
@@ -415,14 +415,14 @@ export class Commands {
       else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
         this.#engine.scheduler.replaceRuns(timerIndex);
       const outcome = await this.#engine.logWriter.submit(record, 64 + payloadBytes, requestId);
-      if (outcome.kind === "refused" && outcome.originalRuns?.[0] !== undefined) {
+      if (outcome.kind === "rejected" && outcome.originalRuns?.[0] !== undefined) {
         return this.#duplicateTriggerResult(id, outcome.originalRuns[0]);
       }
       if (outcome.kind === "run") {
         return { timerId: id, runId: formatRunId(outcome.id), state: startsNow ? "running" : "waiting" };
       }
       // Another run started in the meantime, but this one can still be queued.
-      const canRetry = outcome.kind === "refused" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
+      const canRetry = outcome.kind === "rejected" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
       if (!canRetry) throw rejectionError(id, outcome);
     }
   }
@@ -636,6 +636,6 @@ function tooManyConflictsError(id: string): KronError {
 }
 
 function rejectionError(id: string, outcome: Outcome): KronError {
-  if (outcome.kind !== "refused") return new KronError("KRON_CONFLICT", `Timer "${id}" was not changed`);
+  if (outcome.kind !== "rejected") return new KronError("KRON_CONFLICT", `Timer "${id}" was not changed`);
   return new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
 }

@@ -134,7 +134,7 @@ export class Jobs {
     }
     this.#propose([...planned.values()], (outcome, error) => {
       if (outcome === undefined) reject(error);
-      else if (outcome.kind !== "refused") resolve(results);
+      else if (outcome.kind !== "rejected") resolve(results);
       else if (outcome.code !== "KRON_CONFLICT")
         reject(new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`));
       else {

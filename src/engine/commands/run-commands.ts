@@ -86,7 +86,7 @@ export class RunCommands {
     const timerId = this.#engine.data.timers.idOf(run.timerIndex) ?? "";
     if (run.state !== "running") {
       const outcome = await this.#propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
-      if (outcome.kind === "refused")
+      if (outcome.kind === "rejected")
         throw new KronError(outcome.code, `Run "${runId}" was not cancelled: ${outcome.reason}`);
       return { timerId, runId, state: "cancelled" };
     }
@@ -247,7 +247,7 @@ export class RunCommands {
       return await this.#startNow(timerId, run, requestId);
     const runId = formatRunId(run.id);
     const outcome = await this.#propose([Kind.RUN_RETRY_ADVANCED, run.id], requestId);
-    if (outcome.kind === "refused" && outcome.originalRuns === undefined) {
+    if (outcome.kind === "rejected" && outcome.originalRuns === undefined) {
       throw new KronError("KRON_TIMER_STATE", `Run "${runId}" was not retried: ${outcome.reason}`);
     }
     return { timerId, runId, state: "waiting", isNewRun: false };
@@ -272,7 +272,7 @@ export class RunCommands {
       worker === 0 ? [Kind.RUN_STARTED, run.id, attempt] : [Kind.RUN_CLAIMED, run.id, attempt, worker];
     scheduler.reserveSlot(worker);
     const outcome = await this.#propose(record, requestId);
-    if (outcome.kind === "refused" && outcome.originalRuns === undefined)
+    if (outcome.kind === "rejected" && outcome.originalRuns === undefined)
       throw new KronError(outcome.code, `Run "${runId}" was not started: ${outcome.reason}`);
     return { timerId, runId, state: "running", isNewRun: false };
   }

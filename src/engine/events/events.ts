@@ -1,7 +1,7 @@
 /** Builds events from applied records, so an event never reports something that could still be lost. */
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
-import type { Ending } from "../../core/model/outcome.ts";
+import type { Termination } from "../../core/model/outcome.ts";
 import { copyPayload, fromLoggedPayload } from "../../core/model/payload.ts";
 import {
   type Entry,
@@ -32,13 +32,13 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_SUCCEEDED`: The attempt succeeded, and the run is finished. Has `durationMs` and `result`.
  * - `RUN_FAILED`: The attempt threw, rejected, or returned a failing exit code or status. Has `durationMs` and
  *   `error`.
- * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `ending`.
+ * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `termination`.
  * - `RUN_LOST`: The attempt's process or thread exited, or the runtime was killed. Has `durationMs` and `error`.
  * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
  * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
  * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`.
  * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason` and
- *   `ending`.
+ *   `termination`.
  */
 export type RunEventType = TypesOf<"run">;
 
@@ -64,7 +64,7 @@ export interface RunEvent {
   /** Set for failures and `RUN_DEAD`. */
   readonly error?: ErrorInfo;
   /** How the attempt was forcibly terminated, for failures and `RUN_CANCELLED`. Absent if it finished on its own. */
-  readonly ending?: Ending;
+  readonly termination?: Termination;
   /** The retry policy's attempt limit. Set for failures. */
   readonly maxAttempts?: number;
   /** When the next attempt is due. Set for `RUN_RETRYING` and the failure that precedes it. */
@@ -220,7 +220,7 @@ export function emitEntry(sink: EventSink, state: State, entry: Entry, { outcome
 /** Emits the events for one applied record. */
 export function emitRecord(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
   sink.tap?.(atMs, record, outcome);
-  if (outcome.kind === "refused") return;
+  if (outcome.kind === "rejected") return;
   if (outcome.kind !== "run") emitOther(sink, state, atMs, record, outcome);
   else if (sink.has("run", routineKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
 }
@@ -356,14 +356,14 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED: {
-      const { 6: logged, 7: ending } = record;
+      const { 6: logged, 7: termination } = record;
       const error = errorInfo(logged);
       const { maxAttempts } = state.definitionOf(run.timerIndex).retry;
       emit(kindName(record[0]), run.attempt, {
         durationMs: tookUsOf(record) / 1_000,
         error,
         maxAttempts,
-        ...endingOf(ending),
+        ...terminationOf(termination),
         ...(run.state === "retrying" && { retryAtMs: run.retryAtMs }),
       });
       if (run.state === "retrying") emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
@@ -371,8 +371,8 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
       break;
     }
     case Kind.RUN_CANCELLED: {
-      const [, , reason, , ending] = record;
-      emit("RUN_CANCELLED", run.attempt, { reason, ...endingOf(ending) });
+      const [, , reason, , termination] = record;
+      emit("RUN_CANCELLED", run.attempt, { reason, ...terminationOf(termination) });
       break;
     }
     default:
@@ -392,6 +392,6 @@ export function errorInfo(error: LoggedError): ErrorInfo {
   };
 }
 
-function endingOf(ending: Ending | null | undefined): Pick<RunEvent, "ending"> {
-  return ending === undefined || ending === null ? {} : { ending };
+function terminationOf(termination: Termination | null | undefined): Pick<RunEvent, "termination"> {
+  return termination === undefined || termination === null ? {} : { termination };
 }

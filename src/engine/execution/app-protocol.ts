@@ -11,7 +11,7 @@
  *                [CONFIRMED]                               the response to CONFIRM
  *
  * app → engine   [SUCCEEDED, run, token, tookUs, result?, note?]
- *                [FAILED, run, token, tookUs, error, reason, isLost, ending]     reason: why it was aborted, or null
+ *                [FAILED, run, token, tookUs, error, reason, isLost, termination]     reason: why it was aborted, or null
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a slot
  *                [ABANDONED, task, isExecuting]            an abandoned handler is running, or has returned; task is null for a callback
  *                [LINE, run, token, atMs, level, text, fields]
@@ -27,7 +27,7 @@
 
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { isLoggedDetails } from "../../core/model/logged-error.ts";
-import { isEnding } from "../../core/model/outcome.ts";
+import { isTermination } from "../../core/model/outcome.ts";
 import { toStoredResult } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, idempotencyKeyOf } from "../../core/model/run.ts";
@@ -146,8 +146,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
 export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report: ResultReport): Message {
   const { tookUs } = report;
   if (report.kind !== "succeeded") {
-    const { error, abortReason = null, kind, ending = null } = report;
-    return [FromApp.FAILED, runNumber, fencingToken, tookUs, error, abortReason, kind === "lost", ending];
+    const { error, abortReason = null, kind, termination = null } = report;
+    return [FromApp.FAILED, runNumber, fencingToken, tookUs, error, abortReason, kind === "lost", termination];
   }
   const stored = toStoredResult(report.result);
   if (stored === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs];
@@ -163,12 +163,12 @@ export function parseResultMessage(message: Message): ResultReport {
     const { 4: result, 5: note } = message;
     return { kind: "succeeded", tookUs, result, note: parseOptionalStringField(note) };
   }
-  const { 4: rawError, 5: rawAbortReason, 6: isLost, 7: rawEnding = null } = message;
+  const { 4: rawError, 5: rawAbortReason, 6: isLost, 7: rawTermination = null } = message;
   const error = parseErrorField(rawError);
   const abortReason = rawAbortReason === null ? undefined : parseAbortReason(rawAbortReason);
-  const ending = parseOptionalStringField(rawEnding);
-  if (ending !== undefined && !isEnding(ending)) throw malformedMessageError("a termination method");
-  return { kind: isLost === true ? "lost" : "failed", tookUs, error, abortReason, ending };
+  const termination = parseOptionalStringField(rawTermination);
+  if (termination !== undefined && !isTermination(termination)) throw malformedMessageError("a termination method");
+  return { kind: isLost === true ? "lost" : "failed", tookUs, error, abortReason, termination };
 }
 
 /** Parses a non-negative integer. Like the other parsers here, it throws `KRON_IPC_PROTOCOL`. */

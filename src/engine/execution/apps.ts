@@ -298,7 +298,7 @@ export class Apps {
     const { runs, workers } = this.#state;
     for (const run of runs.values()) {
       if (run.state !== "running") continue;
-      const id = outlivesRuntime(this.#state, run) ? this.#state.boot : workers.get(run.worker)?.id;
+      const id = outlivesRuntime(this.#state, run) ? this.#state.runtimeId : workers.get(run.worker)?.id;
       if (id === undefined || !isAppId(id)) continue;
       this.#grant(this.#getOrCreateApp(id), run, attemptAgeMs(this.#state, run, this.#deps.clock.nowMs()));
     }
@@ -489,7 +489,7 @@ export class Apps {
   /** Records those attempts as lost, and returns their run names. */
   abandonOwn(): string[] {
     const leases = this.#ownLeases();
-    for (const lease of leases) this.#leases.revoke(lease, abortError(lease.spec, "shutdown"), "given-up");
+    for (const lease of leases) this.#leases.revoke(lease, abortError(lease.spec, "shutdown"), "abandoned");
     return leases.map(nameOf);
   }
 
@@ -671,7 +671,7 @@ export class Apps {
       });
     app.isRegistering = false;
     const worker = this.#state.workers.withId(app.id);
-    if (outcome?.kind !== "noted" || worker === undefined || this.#byId.get(app.id) !== app) return;
+    if (outcome?.kind !== "accepted" || worker === undefined || this.#byId.get(app.id) !== app) return;
     app.worker = worker.number;
     this.#byWorker.set(worker.number, app);
     this.#deps.onCapacityAvailable();

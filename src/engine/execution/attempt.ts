@@ -13,7 +13,7 @@ import {
 } from "../../core/model/definition.ts";
 import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
-import type { AttemptOutcome, Ending } from "../../core/model/outcome.ts";
+import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
 import { payloadOfRun } from "../../core/model/payload.ts";
 import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
@@ -209,7 +209,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     );
     const error = attempt.abortError ?? abortError(spec, "shutdown");
     attempt.abortReason ??= "shutdown";
-    this.#report(attempt, this.#failure(attempt, "lost", error, "given-up"), "abandoned");
+    this.#report(attempt, this.#failure(attempt, "lost", error, "abandoned"), "abandoned");
     return nameOf(attempt);
   }
 
@@ -282,15 +282,15 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       if (attempt.abortReason === "timeout") return this.#failure(attempt, "failed", attempt.abortError);
       return { kind: "succeeded", tookUs: this.#tookUs(attempt), result: result.result, note: result.note };
     }
-    return this.#failure(attempt, result.kind, result.error, result.ending);
+    return this.#failure(attempt, result.kind, result.error, result.termination);
   }
 
-  #failure(attempt: Attempt<Spec>, kind: "failed" | "lost", thrown: unknown, ending?: Ending): ResultReport {
+  #failure(attempt: Attempt<Spec>, kind: "failed" | "lost", thrown: unknown, termination?: Termination): ResultReport {
     const { abortReason, abortError: abortCause } = attempt;
     // Combine the abort reason with the details from the runner that terminated the attempt.
-    const isForced = ending !== undefined && abortCause !== undefined;
+    const isForced = termination !== undefined && abortCause !== undefined;
     const error = isForced ? withDetailsOf(toLoggedError(abortCause), toLoggedError(thrown)) : toLoggedError(thrown);
-    return { kind, tookUs: this.#tookUs(attempt), error, ending, abortReason };
+    return { kind, tookUs: this.#tookUs(attempt), error, termination, abortReason };
   }
 
   #tookUs({ startedMonotonicMs }: Attempt): number {
@@ -436,7 +436,7 @@ export class RunAttemptSpec implements StoppableSpec {
   }
 
   get traceparent(): string | undefined {
-    return this.run.notes?.traceparent;
+    return this.run.metadata?.traceparent;
   }
 
   get idempotencyKey(): string {

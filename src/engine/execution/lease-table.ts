@@ -13,7 +13,7 @@
  */
 
 import { toLoggedError } from "../../core/model/logged-error.ts";
-import type { Ending } from "../../core/model/outcome.ts";
+import type { Termination } from "../../core/model/outcome.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
@@ -42,7 +42,7 @@ export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
 }
 
 /** Why `verify` rejected a message about an attempt. */
-export type LeaseRejection = "not-active" | "not-owner" | "stale-token";
+export type LeaseRejection = "not-active" | "not-lease-holder" | "stale-token";
 
 /** The dependencies of `LeaseTable`. */
 export interface LeaseTableDeps<Holder> {
@@ -98,7 +98,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   verify(holder: Holder, runNumber: number, token: number): Lease<Holder, Reason> | LeaseRejection {
     const lease = this.#byRun.get(runNumber);
     if (lease === undefined || lease.phase === "finishing") return "not-active";
-    if (lease.holder !== holder) return "not-owner";
+    if (lease.holder !== holder) return "not-lease-holder";
     return lease.spec.fencingToken === token ? lease : "stale-token";
   }
 
@@ -157,9 +157,15 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
    * Records a result without waiting for the holder: as cancelled or timed out if it was asked to stop for that reason, otherwise as
    * interrupted.
    */
-  revoke(lease: Lease<Holder, Reason>, error: Error, ending?: Ending): void {
+  revoke(lease: Lease<Holder, Reason>, error: Error, termination?: Termination): void {
     const tookUs = this.elapsedUs(lease);
-    this.complete(lease, { kind: "lost", tookUs, error: toLoggedError(error), abortReason: lease.stopReason, ending });
+    this.complete(lease, {
+      kind: "lost",
+      tookUs,
+      error: toLoggedError(error),
+      abortReason: lease.stopReason,
+      termination,
+    });
   }
 
   /** Requeues a run that its holder never started. This doesn't use up an attempt, so it works even with `retry: false`. */

@@ -1,7 +1,7 @@
 /** Builds the records for attempt results, including when to retry, the next due time, and the return value or error for the history. */
 
 import { maxDetailsBytes } from "../../core/model/logged-error.ts";
-import type { Ending } from "../../core/model/outcome.ts";
+import type { Termination } from "../../core/model/outcome.ts";
 import { toLoggedPayload, toStoredResult } from "../../core/model/payload.ts";
 import {
   type CancelReason,
@@ -36,7 +36,7 @@ export type ResultReport =
       readonly kind: "failed" | "lost";
       readonly tookUs: number;
       readonly error: LoggedError;
-      readonly ending?: Ending | undefined;
+      readonly termination?: Termination | undefined;
       readonly abortReason: AbortReason | undefined;
       /** True if retrying can't help. */
       readonly isFinal?: boolean;
@@ -51,7 +51,7 @@ export interface Failure {
   readonly token: number;
   readonly tookUs: number;
   readonly error: LoggedError;
-  readonly ending?: Ending | undefined;
+  readonly termination?: Termination | undefined;
   /** True if retrying can't help. */
   readonly isFinal?: boolean | undefined;
   /** True if a shutdown stopped it, in which case it can't have crashed its process and needs no backoff. */
@@ -78,9 +78,9 @@ export class ResultRecorder {
     lostKind: LostKind = Kind.RUN_LOST,
   ): { record: LogRecord; weight: number } {
     if (report.kind === "succeeded") return this.#success(run, token, report.tookUs, report.result, report.note);
-    const { tookUs, error, ending, abortReason, isFinal } = report;
+    const { tookUs, error, termination, abortReason, isFinal } = report;
     if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
-      return { record: this.cancellation(run, abortReason, ending), weight: 64 };
+      return { record: this.cancellation(run, abortReason, termination), weight: 64 };
     }
     const isLost = report.kind === "lost" || abortReason !== undefined;
     const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? lostKind : Kind.RUN_FAILED;
@@ -89,7 +89,7 @@ export class ResultRecorder {
       token,
       tookUs,
       error,
-      ending,
+      termination,
       isFinal,
       wasStopped: abortReason === "shutdown",
     });
@@ -117,16 +117,16 @@ export class ResultRecorder {
 
   /** Schedules a retry if the policy allows another attempt, and otherwise marks the run dead. A lost attempt counts as an interruption. */
   failure(run: Run, failure: Failure): RunFailed {
-    const { kind, token, tookUs, error, ending, isFinal } = failure;
+    const { kind, token, tookUs, error, termination, isFinal } = failure;
     this.#output.write(run);
     const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
     const waitMs = isInterrupted ? this.#interruptionBackoffMs(run, failure) : this.#backoffMs(run, error);
     const isLast = isFinal === true || waitMs === undefined;
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
-    if (isInterrupted) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending ?? null, 1];
-    if (ending === undefined) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error];
-    return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending];
+    if (isInterrupted) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, termination ?? null, 1];
+    if (termination === undefined) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error];
+    return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, termination];
   }
 
   /** Returns the backoff after a failure, or undefined if there are no attempts left or the error isn't retriable. */
@@ -144,11 +144,11 @@ export class ResultRecorder {
     return wasStopped === true ? 0 : interruptionDelayMs(retry, count, run.id);
   }
 
-  cancellation(run: Run, reason: CancelReason, ending?: Ending): RunCancelled {
+  cancellation(run: Run, reason: CancelReason, termination?: Termination): RunCancelled {
     this.#output.write(run);
     const nextAtMs = this.#nextFixedDelayAtMs(run);
-    if (ending === undefined) return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs];
-    return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs, ending];
+    if (termination === undefined) return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs];
+    return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs, termination];
   }
 
   /** Returns the next due time for a fixed-delay schedule, or 0 for any other. */
@@ -157,9 +157,10 @@ export class ResultRecorder {
     const { schedule } = definition;
     if (schedule.kind !== "every" || !isFixedDelay(definition)) return 0;
     // Due times must increase, even if the wall clock was set back during the run.
-    const { distrust, timers } = this.#state;
+    const { untrustedClock, timers } = this.#state;
     // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
-    const earliestMs = distrust === undefined || distrust.timers.has(run.timerIndex) ? 0 : distrust.untilMs;
+    const earliestMs =
+      untrustedClock === undefined || untrustedClock.timers.has(run.timerIndex) ? 0 : untrustedClock.untilMs;
     const finishedAtMs = Math.max(earliestMs, this.#clock.nowMs());
     return Math.max(finishedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.timerIndex) + 1);
   }

@@ -49,8 +49,8 @@ export class RunOutput {
   /** Returns a run's metadata, including buffered output. */
   metadataOf(run: Run): RunMetadata | undefined {
     const buffered = this.#buffered.get(run);
-    if (buffered === undefined) return run.notes;
-    return { ...run.notes, ...buffered, ...(buffered.log && { log: appendLog(run.notes?.log, buffered.log) }) };
+    if (buffered === undefined) return run.metadata;
+    return { ...run.metadata, ...buffered, ...(buffered.log && { log: appendLog(run.metadata?.log, buffered.log) }) };
   }
 
   /** Proposes a run's buffered output. Call it before proposing the attempt's result. */

@@ -109,7 +109,7 @@ export class WorkerRegistry {
       else if (lease.renewedMs + this.#leaseMs(lease) <= untilMs) {
         this.#revoke(lease);
         this.#signals.onUnresponsive(lease.holder);
-      } else if (lease.stopReason !== undefined) this.#revoke(lease, "given-up");
+      } else if (lease.stopReason !== undefined) this.#revoke(lease, "abandoned");
       else this.stop(lease.spec.run, "timeout");
     }
     this.monitor.expire(untilMs);
@@ -119,13 +119,13 @@ export class WorkerRegistry {
     return Math.min(this.leases.nextDeadlineMs(), this.monitor.nextDeadlineMs());
   }
 
-  #revoke(lease: WorkerLease, ending?: "given-up"): void {
+  #revoke(lease: WorkerLease, termination?: "abandoned"): void {
     const { name } = splitScopedId(this.#state.workers.get(lease.holder)?.id ?? "");
     const error =
       lease.stopReason === undefined
         ? new KronError("KRON_LEASE_LOST", `Worker "${name}" sent no heartbeat for ${this.#leaseMs(lease)} ms`)
         : abortError(lease.spec, lease.stopReason);
-    this.leases.revoke(lease, error, ending);
+    this.leases.revoke(lease, error, termination);
   }
 
   #arm(lease: WorkerLease): void {

@@ -19,10 +19,10 @@ import { Kind, type LogRecord } from "../../core/model/record.ts";
 import {
   clockToleranceMs,
   distrustedUntilMs,
-  distrustHint,
-  formatDistrustWarning,
+  formatUntrustedClockWarning,
   type Span,
   stepConfirmMs,
+  untrustedClockHint,
 } from "../../core/state/clock-history.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
@@ -46,7 +46,7 @@ export class ClockMonitor {
   #pendingStepMs = 0;
   /** False until this engine first writes to the log. */
   #hasAssessed = false;
-  /** Our view of `State.distrust`, which the log follows one write later. `#untilMs` is undefined while the clock is trusted. */
+  /** Our view of `State.untrustedClock`, which the log follows one write later. `#untilMs` is undefined while the clock is trusted. */
   #untilMs: number | undefined;
   #shiftMs = 0;
   #isWriteQueued = false;
@@ -68,8 +68,11 @@ export class ClockMonitor {
 
   /** Whether the log reflects the current clock. Until it does, provisional deadlines may look overdue, so nothing may start. */
   get isInSync(): boolean {
-    const { distrust } = this.#logWriter.state;
-    return distrust?.untilMs === this.#untilMs && (distrust === undefined || distrust.shiftMs === this.#shiftMs);
+    const { untrustedClock } = this.#logWriter.state;
+    return (
+      untrustedClock?.untilMs === this.#untilMs &&
+      (untrustedClock === undefined || untrustedClock.shiftMs === this.#shiftMs)
+    );
   }
 
   /** The monotonic time at which `check` next needs to be called. */
@@ -120,8 +123,8 @@ export class ClockMonitor {
 
   /** Call after each entry that another leader wrote. */
   onFollowed(): void {
-    const { distrust, atMs } = this.#logWriter.state;
-    this.#hasClockEvidence ||= distrust === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
+    const { untrustedClock, atMs } = this.#logWriter.state;
+    this.#hasClockEvidence ||= untrustedClock === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
   }
 
   /** Call after each entry while leading. */
@@ -157,7 +160,7 @@ export class ClockMonitor {
     this.#pendingStepMs = 0;
     this.#hasAssessed = true;
     const nowMs = this.#clock.nowMs();
-    this.#shiftMs = state.distrust === undefined ? 0 : state.distrust.shiftMs + nowMs - state.atMs;
+    this.#shiftMs = state.untrustedClock === undefined ? 0 : state.untrustedClock.shiftMs + nowMs - state.atMs;
     this.#setUntil(distrustedUntilMs(state, nowMs));
   }
 
@@ -174,7 +177,7 @@ export class ClockMonitor {
     if (untilMs === this.#untilMs) return;
     this.#untilMs = untilMs;
     if (untilMs === undefined) this.#logger.info({}, "The clock is trusted again");
-    else this.#logger.warn({ untilMs, hint: distrustHint }, formatDistrustWarning(untilMs));
+    else this.#logger.warn({ untilMs, hint: untrustedClockHint }, formatUntrustedClockWarning(untilMs));
   }
 
   /** Moves back timers that were scheduled while the clock was ahead. Returns whether the log has entries from the future. */

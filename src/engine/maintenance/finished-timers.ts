@@ -84,15 +84,15 @@ export class FinishedTimers {
     this.#logWriter = logWriter;
     this.#state = logWriter.state;
     this.#deps = deps;
-    this.#checkAt = Math.min(checkInterval, logWriter.state.limits.maxRetired + 1);
+    this.#checkAt = Math.min(checkInterval, logWriter.state.limits.maxEvictable + 1);
   }
 
   /** Call with each applied entry. Only the leader decides which timers to evict. */
   applied(applied: Applied, isLeading: boolean): void {
-    for (const timerIndex of applied.retired) this.#retainCallback(timerIndex);
+    for (const timerIndex of applied.evictable) this.#retainCallback(timerIndex);
     if (!isLeading) return;
-    this.#newCount += applied.retired.length;
-    if (this.#state.retired.size >= this.#checkAt && this.#evicting === undefined) {
+    this.#newCount += applied.evictable.length;
+    if (this.#state.evictable.size >= this.#checkAt && this.#evicting === undefined) {
       // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the event loop.
       if (!this.#canDefer(applied)) this.#evict(Math.max(checkInterval, this.#newCount) + checkInterval);
       this.#newCount = 0;
@@ -102,8 +102,8 @@ export class FinishedTimers {
 
   /** Due work takes priority as long as the number of timers isn't growing, so that a burst of jobs doesn't wait for eviction. */
   #canDefer(applied: Applied): boolean {
-    const { timers, retired, limits } = this.#state;
-    const hasRoom = timers.size <= this.#remainingCount && retired.size < deferralFactor * limits.maxRetired;
+    const { timers, evictable, limits } = this.#state;
+    const hasRoom = timers.size <= this.#remainingCount && evictable.size < deferralFactor * limits.maxEvictable;
     return hasRoom && this.#deps.hasDueWork(applied);
   }
 
@@ -151,9 +151,9 @@ export class FinishedTimers {
 
   /** Only enqueued jobs expire. Other one-time timers may be declared at every startup, and would run again once their ID was free. */
   #findExpired(nowMs: number, defaultAgeMs: number): number[] {
-    const { timers, retired } = this.#state;
+    const { timers, evictable } = this.#state;
     const expired: number[] = [];
-    for (let timerIndex = retired.newest; timerIndex !== undefined; timerIndex = retired.before(timerIndex)) {
+    for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       const definition = this.#state.definitionOf(timerIndex);
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
       const finishedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
@@ -178,10 +178,10 @@ export class FinishedTimers {
    * If you've just read the timer, pass it as `viewed` to avoid a second read.
    */
   restore(id: string, viewed?: TimerRow): Promise<boolean> | undefined {
-    const { timers, tombstones, retired } = this.#state;
+    const { timers, tombstones, evictable } = this.#state;
     const timerIndex = timers.indexOf(id);
     if (timerIndex === undefined) return tombstones.get(id) === undefined ? undefined : this.#restore(id, viewed);
-    if (!retired.has(timerIndex) || this.#evicting?.timers.includes(timers.reference(timerIndex)) !== true)
+    if (!evictable.has(timerIndex) || this.#evicting?.timers.includes(timers.reference(timerIndex)) !== true)
       return undefined;
     return this.#evicting.settled.then(() => this.restore(id) ?? true);
   }
@@ -209,7 +209,7 @@ export class FinishedTimers {
     this.#deps.requireOpen();
     const { 4: payload } = record;
     const outcome = await this.#logWriter.submit(record, restoreRecordBytes + loggedBytes(payload));
-    if (outcome.kind !== "refused") return true;
+    if (outcome.kind !== "rejected") return true;
     // A concurrent call restored it first.
     if (outcome.code === "KRON_CONFLICT") return this.restore(id) ?? true;
     throw new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
@@ -218,7 +218,7 @@ export class FinishedTimers {
   #evict(maxEvictions: number): void {
     const timerIndexes = this.#takeSurplus(maxEvictions);
     this.#checkAt =
-      this.#state.retired.size - timerIndexes.length + (timerIndexes.length < maxEvictions ? checkInterval : 0);
+      this.#state.evictable.size - timerIndexes.length + (timerIndexes.length < maxEvictions ? checkInterval : 0);
     this.#remainingCount = this.#state.timers.size - timerIndexes.length;
     this.#proposeEviction(timerIndexes);
   }
@@ -238,12 +238,12 @@ export class FinishedTimers {
 
   /** Returns the oldest `count` surplus timers. A burst leaves many more than that, so one scan serves several calls. */
   #takeSurplus(count: number): number[] {
-    const { retired, recordCount } = this.#state;
+    const { evictable, recordCount } = this.#state;
     const { timerIndexes, untilRecord } = this.#lastScan;
     // A timer that has finished again since the scan has a later record number.
     const taken = timerIndexes
       .splice(-count)
-      .filter((timerIndex) => (retired.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord);
+      .filter((timerIndex) => (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord);
     if (taken.length === count && this.#pinned.size === 0) return taken.reverse();
     this.#lastScan = { timerIndexes: this.#findSurplus(), untilRecord: recordCount };
     return this.#lastScan.timerIndexes.splice(-count).reverse();
@@ -254,11 +254,11 @@ export class FinishedTimers {
    * so that successful jobs don't crowd them out.
    */
   #findSurplus(): number[] {
-    const { timers, retired, limits } = this.#state;
-    const createBudget = () => ({ count: limits.maxRetired, bytes: maxPayloadBytesPerGroup });
+    const { timers, evictable, limits } = this.#state;
+    const createBudget = () => ({ count: limits.maxEvictable, bytes: maxPayloadBytesPerGroup });
     const [dead, cancelled, others] = [createBudget(), createBudget(), createBudget()];
     const surplus: number[] = [];
-    for (let timerIndex = retired.newest; timerIndex !== undefined; timerIndex = retired.before(timerIndex)) {
+    for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
       if (this.#isPinned(timerIndex)) continue;
       const finalState = finishedStateOf(timers.status.get(timerIndex), timers.lastOutcome.get(timerIndex));
@@ -281,8 +281,8 @@ export class FinishedTimers {
   }
 
   #retainCallback(timerIndex: number): void {
-    const { timers, retired } = this.#state;
-    const record = retired.get(timerIndex);
+    const { timers, evictable } = this.#state;
+    const record = evictable.get(timerIndex);
     // The same entry rescheduled it.
     if (record === undefined) return;
     const reference = timers.reference(timerIndex);
@@ -297,8 +297,8 @@ export class FinishedTimers {
   }
 
   #free({ timerIndex, reference, record }: FinishedTimer): void {
-    const { timers, retired } = this.#state;
+    const { timers, evictable } = this.#state;
     const isKnown = timers.resolve(reference) !== undefined;
-    if (!isKnown || retired.get(timerIndex) === record) this.#deps.free(timerIndex, reference);
+    if (!isKnown || evictable.get(timerIndex) === record) this.#deps.free(timerIndex, reference);
   }
 }

@@ -514,7 +514,7 @@ export class Scheduler implements SlotAllocator {
       case Kind.ALL_PAUSED:
       case Kind.ALL_RESUMED: {
         const [, tenant] = record;
-        if (outcome?.kind === "noted") this.#onPauseChanged(tenant);
+        if (outcome?.kind === "accepted") this.#onPauseChanged(tenant);
         break;
       }
       case Kind.RUN_TRIGGERED:
@@ -524,7 +524,7 @@ export class Scheduler implements SlotAllocator {
       case Kind.RUN_CLAIMED: {
         this.#countStart(workerOf(record), -1);
         const run = this.#state.runs.get(runOf(record));
-        if (run !== undefined && (outcome === undefined || outcome.kind === "refused")) this.onRunChanged(run);
+        if (run !== undefined && (outcome === undefined || outcome.kind === "rejected")) this.onRunChanged(run);
         break;
       }
       default:
@@ -906,6 +906,6 @@ export class Scheduler implements SlotAllocator {
     const timerIndex = this.#state.timers.resolve(timer);
     if (timerIndex === undefined) return;
     this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~InFlight.OCCURRENCE);
-    if (outcome === undefined || outcome.kind === "refused") this.arm(timerIndex);
+    if (outcome === undefined || outcome.kind === "rejected") this.arm(timerIndex);
   }
 }

@@ -28,7 +28,7 @@ const measurementTtlMs = 10_000;
 /** Liveness and clock measurements for the other nodes. */
 export class Peers {
   readonly #clock: Clock;
-  readonly #heardMs = new Map<number, number>();
+  readonly #lastContactMs = new Map<number, number>();
   /** By node: when we sent the latest heartbeat that it has responded to. */
   readonly #respondedMs = new Map<number, number>();
   readonly #offsets = new Map<number, ClockOffset & { readonly atMs: number }>();
@@ -63,7 +63,7 @@ export class Peers {
   onReceived(messages: readonly Message[]): void {
     const atMs = this.#clock.monotonicMs();
     for (const message of messages) {
-      this.#heardMs.set(message.from, atMs);
+      this.#lastContactMs.set(message.from, atMs);
       if (message.type === "MsgHeartbeatResp") this.#measure(message, atMs);
       else if (message.type === "MsgHeartbeat") this.#isSkewedPerLeader = message.reject;
     }
@@ -71,7 +71,7 @@ export class Peers {
 
   /** Whether we've received a message from the node in the last `withinMs`. */
   hasHeardFrom(id: number, withinMs: number): boolean {
-    const atMs = this.#heardMs.get(id);
+    const atMs = this.#lastContactMs.get(id);
     return atMs !== undefined && this.#clock.monotonicMs() - atMs <= withinMs;
   }
 

@@ -6,7 +6,7 @@ import { FRAME_KIND } from "../../journal/format/frame.ts";
 import { syncFile, writeFully } from "../../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { nextTurn } from "../../system/system.ts";
+import { yieldToEventLoop } from "../../system/system.ts";
 import { sleep } from "../../system/waiting.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { dial, type HandshakeContext } from "./handshake.ts";
@@ -22,7 +22,7 @@ export async function hashFile(disk: Disk, file: FileHandle, bytes: number): Pro
     if (count === 0) return undefined;
     hash.update(chunk.subarray(0, count));
     position += count;
-    await nextTurn();
+    await yieldToEventLoop();
   }
   return new Uint8Array(hash.digest());
 }

@@ -4,7 +4,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
-import { nextTurn, systemClock } from "../../system/system.ts";
+import { systemClock, yieldToEventLoop } from "../../system/system.ts";
 import { pollUntil } from "../../system/waiting.ts";
 import { plainFields, plainText } from "../callback-context.ts";
 import type { HostReport } from "./module-hosts.ts";
@@ -57,7 +57,7 @@ function reportMemory(): void {
 function sendSoon(): void {
   if (isSendScheduled) return;
   isSendScheduled = true;
-  sending = sending.then(nextTurn).then(async () => {
+  sending = sending.then(yieldToEventLoop).then(async () => {
     isSendScheduled = false;
     const kronReport: HostReport = { messages: unsent.splice(0), rssBytes };
     const callbacks = sentCallbacks.splice(0);

@@ -7,7 +7,7 @@
 
 import type { ModuleTarget } from "../../core/model/definition.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
-import type { Ending } from "../../core/model/outcome.ts";
+import type { Termination } from "../../core/model/outcome.ts";
 import type {
   AttemptHandle,
   AttemptResult,
@@ -108,13 +108,13 @@ export class ModuleRunner implements TargetRunner {
     return closed;
   }
 
-  /** Call when the pool is gone. Attempts that were being terminated fail with `ending`. The rest are interrupted with `error`. */
-  onPoolLost(error: Error, ending: Ending): void {
+  /** Call when the pool is gone. Attempts that were being terminated fail with `termination`. The rest are interrupted with `error`. */
+  onPoolLost(error: Error, termination: Termination): void {
     this.#isClosed = true;
     const sent = Array.from(this.#tasks.values(), ({ attempt }) => attempt);
     const attempts = [...sent, ...[...this.#waiting.values()].flatMap((waiting) => [...waiting])];
     for (const all of [this.#tasks, this.#running, this.#waiting]) all.clear();
-    for (const attempt of attempts) this.#interrupt(attempt, error, ending);
+    for (const attempt of attempts) this.#interrupt(attempt, error, termination);
   }
 
   /** Sends waiting attempts while there are free threads. */
@@ -275,10 +275,10 @@ export class ModuleRunner implements TargetRunner {
     if (this.#waiting.size > 0) queueMicrotask(() => this.sendWaiting());
   }
 
-  #interrupt(attempt: Attempt, error: Error, ending: Ending): void {
+  #interrupt(attempt: Attempt, error: Error, termination: Termination): void {
     this.#finish(
       attempt,
-      attempt.isTerminated ? { kind: "failed", error: attempt.abortReason, ending } : { kind: "lost", error },
+      attempt.isTerminated ? { kind: "failed", error: attempt.abortReason, termination } : { kind: "lost", error },
     );
   }
 

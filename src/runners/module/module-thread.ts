@@ -18,7 +18,7 @@ import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { runInRootContext } from "../../system/async-context.ts";
 import { pathOf } from "../../system/file-path.ts";
-import { nextTurn, systemClock, toDate } from "../../system/system.ts";
+import { systemClock, toDate, yieldToEventLoop } from "../../system/system.ts";
 import { isThenable } from "../../system/waiting.ts";
 import {
   type Callback,
@@ -128,7 +128,7 @@ async function execute(task: Task, handler: Callback): Promise<TaskResult> {
     attempt.result = { kind: "failed", error: toLoggedError(error) };
   }
   // Node.js reports an unhandled rejection at the end of this event loop iteration, and that still fails the attempt.
-  await nextTurn();
+  await yieldToEventLoop();
   attempt.writer?.close();
   return attempt.result;
 }

@@ -33,7 +33,7 @@ import type { Checkpointer } from "../../snapshot/checkpointer.ts";
 import type { SnapshotNotice } from "../../snapshot/errors.ts";
 import { processName } from "../../system/process/process-name.ts";
 import type { Reaper } from "../../system/process/reaper.ts";
-import { nextTurn, randomId, systemClock } from "../../system/system.ts";
+import { randomId, systemClock, yieldToEventLoop } from "../../system/system.ts";
 import { resolvesWithin, withRealTime } from "../../system/waiting.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
 import { createProcessProbe, removeSpooledResults } from "../attached/app-processes.ts";
@@ -191,7 +191,7 @@ export class EngineHost {
         engine,
         snapshots,
         snapshot,
-        boot: deps.attemptAdopter?.id ?? randomId(settings.random, 8),
+        runtimeId: deps.attemptAdopter?.id ?? randomId(settings.random, 8),
         lead,
       });
     } catch (error) {
@@ -399,7 +399,7 @@ export class EngineHost {
     const waiting = this.#onDrained ?? [];
     this.#onDrained = undefined;
     for (const resolve of waiting) resolve();
-    if (waiting.length > 0) await nextTurn();
+    if (waiting.length > 0) await yieldToEventLoop();
     await tryStep(this.#beforeClosing);
     engine.abortAll();
     engine.step("stop");

@@ -52,7 +52,7 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
       return drained;
     },
     apps: options.apps ?? (() => appService?.apps() ?? []),
-    taskHolders: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskHolders() ?? [])],
+    taskProcesses: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskProcesses() ?? [])],
     hosts: () => host.hosts?.views() ?? [],
     cluster: () => host.cluster,
     attaching: {

@@ -56,7 +56,7 @@ export interface SupervisorDeps {
 }
 
 /** How a supervisor exited: normally, because the app or engine failed, or with interrupted runs. */
-export type SupervisorExit = "clean" | "failed" | "cut-short";
+export type SupervisorExit = "clean" | "failed" | "interrupted";
 
 type Phase = "running" | "draining" | "stopped";
 
@@ -306,7 +306,7 @@ export class Supervisor {
       print(`run ${runId} of ${timerId} was interrupted`, "warn");
     this.#log.close();
     this.#phase = "stopped";
-    const exit = this.#instances.hasFailed || hasFailed ? "failed" : this.#hasInterruptedRuns ? "cut-short" : "clean";
+    const exit = this.#instances.hasFailed || hasFailed ? "failed" : this.#hasInterruptedRuns ? "interrupted" : "clean";
     if (Array.isArray(this.#exit)) for (const resolve of this.#exit) resolve(exit);
     this.#exit = exit;
     return exit;

@@ -172,7 +172,7 @@ const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
 /** The messages Kron for Python uses for rejected worker reports. */
 const reportMessages: Readonly<Record<NonNullable<ReportResult["reason"]>, string>> = {
   "not-active": "run not active",
-  "not-owner": "worker is not run owner",
+  "not-lease-holder": "worker is not run owner",
   "stale-token": "stale fencing token",
   "other-tenant": "token tenant does not match run tenant",
 };

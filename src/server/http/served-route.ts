@@ -55,7 +55,7 @@ type AnyCall = Omit<Call<HttpName>, "input"> & { readonly input: object };
 /** The leader's response to a forwarded request. */
 interface ForwardedResponse {
   readonly response?: unknown;
-  readonly refusal?: ConstructorParameters<typeof HttpError>;
+  readonly httpError?: ConstructorParameters<typeof HttpError>;
 }
 
 const json = "application/json; charset=utf-8";
@@ -157,8 +157,8 @@ export class ServedRoute {
       throw caller.session.recheck() ?? new HttpError(503, { error: "the request was aborted" }, {}, null);
     });
     if (signal !== undefined) ensureAuthorized(caller.session);
-    const { response, refusal } = JSON.parse(leaderResponse as string) as ForwardedResponse;
-    if (refusal !== undefined) throw new HttpError(...refusal);
+    const { response, httpError } = JSON.parse(leaderResponse as string) as ForwardedResponse;
+    if (httpError !== undefined) throw new HttpError(...httpError);
     return response;
   }
 
@@ -173,7 +173,7 @@ export class ServedRoute {
     } catch (error) {
       if (isKronError(error, "KRON_NOT_LEADER")) throw error;
       const { status, body, headers, audited } = this.#toHttpError(error);
-      return JSON.stringify({ refusal: [status, body, headers, audited] });
+      return JSON.stringify({ httpError: [status, body, headers, audited] });
     }
   }
 

@@ -16,7 +16,7 @@ export interface SnapshotMeta {
   readonly recordCount: number;
   /** Timestamp of the last applied entry. */
   readonly atMs: number;
-  readonly boot: string;
+  readonly runtimeId: string;
   readonly process: string;
   readonly isRunning: boolean;
   readonly lastDefinitionNumber: number;
@@ -44,7 +44,7 @@ const names = [
   "appliedTerm",
   "recordCount",
   "atMs",
-  "boot",
+  "runtimeId",
   "process",
   "isRunning",
   "lastDefinitionNumber",
@@ -82,7 +82,7 @@ export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
 
 function isValidField(name: string, value: unknown): boolean {
   if (name === "uuid") return value instanceof Uint8Array && value.length === uuidBytes;
-  if (name === "boot" || name === "process") return typeof value === "string";
+  if (name === "runtimeId" || name === "process") return typeof value === "string";
   if (name === "isRunning") return typeof value === "boolean";
   return isNonNegativeInteger(value);
 }

@@ -3,13 +3,13 @@
  *
  *     page   version, then one row per timer index, up to the last one in use
  *     row    0, generation, position in the free list                                a free index
- *            1, bits:4, id, a number per bit set, [retiredBy], [tags], [extras]      a timer
+ *            1, bits:4, id, a number per bit set, [evictableSince], [tags], [extras]      a timer
  *     extras [payload or null, retries or null, last error or null?, traceparent?], count of live runs, each run as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
-import { attemptOutcomeCode, attemptOutcomeOf, isEnding } from "../../core/model/outcome.ts";
+import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/model/outcome.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
@@ -25,7 +25,7 @@ import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 const pageVersion = 1;
 
 /** Row flags. The lower bits say which numeric fields are present. */
-const bit = { retired: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
+const bit = { evictable: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
 const maxNumberFields = 28;
 const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
 const payloadView = new DataView(new ArrayBuffer(maxCopiedBytes));
@@ -76,7 +76,7 @@ export class PageEncoder {
   }
 
   #encodeTimer(timerIndex: number, onLargePayload: (timerIndex: number, bytes: Uint8Array) => void): void {
-    const { timers, retired, runs } = this.#state;
+    const { timers, evictable, runs } = this.#state;
     const writer = this.#writer;
     const numbers = this.#numbers;
     timers.copyNumbers(timerIndex, numbers);
@@ -87,17 +87,18 @@ export class PageEncoder {
     const error = timers.lastErrors.get(timerIndex);
     const traceparent = timers.traceparents.get(timerIndex);
     const liveRuns = runs.ofTimer(timerIndex);
-    const retiredBy = retired.get(timerIndex);
+    const evictableSince = evictable.get(timerIndex);
     const hasOtherExtras = retries.length > 0 || (error ?? traceparent) !== undefined;
     const hasExtras = hasSmall || hasOtherExtras || liveRuns.length > 0;
-    let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
+    let bits =
+      (evictableSince === undefined ? 0 : bit.evictable) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
     if (timers.tags.has(timerIndex)) bits |= bit.tags;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(1);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
     writer.filled(timers.ids.byteLengthOf(timerIndex), (target, at) => timers.ids.copyInto(timerIndex, target, at));
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
-    if (retiredBy !== undefined) writer.number(retiredBy);
+    if (evictableSince !== undefined) writer.number(evictableSince);
     if (timers.tags.has(timerIndex)) this.#block(timers.ownTags(timerIndex));
     if (!hasExtras) return;
     if (hasSmall && !hasOtherExtras) this.#encodePayloadOnly(timerIndex);
@@ -133,7 +134,7 @@ export class PageEncoder {
 interface PageSink {
   /** Called if the timer's payload is stored under its own key. */
   largePayload(timerIndex: number): void;
-  retired(timerIndex: number, retiredBy: number): void;
+  evictable(timerIndex: number, evictableSince: number): void;
   run(run: Run): void;
 }
 
@@ -187,7 +188,7 @@ export class PageDecoder {
     for (let remaining = bits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {
       numbers[lowestBit(remaining) * timersPerPage + row] = reader.number();
     }
-    if ((bits & bit.retired) !== 0) this.#sink.retired(timerIndex, reader.number());
+    if ((bits & bit.evictable) !== 0) this.#sink.evictable(timerIndex, reader.number());
     if ((bits & bit.tags) !== 0) this.#decodeTags(timerIndex, reader);
     if ((bits & bit.payload) !== 0) this.#sink.largePayload(timerIndex);
     if ((bits & bit.extras) !== 0) this.#decodeExtras(timerIndex, reader);
@@ -236,7 +237,7 @@ export function restorePayload(state: State, timerIndex: number, payload: unknow
 }
 
 const minRunFields = 12;
-/** The optional fields are the worker number (13th), the interruption count (14th), and then `process`, `waitedFor`, and `notes`. */
+/** The optional fields are the worker number (13th), the interruption count (14th), and then `process`, `waitedFor`, and `metadata`. */
 const maxRunFields = 17;
 
 /** Encodes a live run. The result is valid until the next call. */
@@ -260,9 +261,9 @@ function encodeRun(run: Run): unknown[] {
     run.retryAtMs,
     run.failures === null ? null : encodeFailures(run.failures),
   ];
-  const { process, waitedFor, notes } = run;
-  if (process !== "" || waitedFor !== 0 || notes !== undefined) {
-    return [...fields, run.worker, run.interruptions, process, waitedFor, notes ?? null];
+  const { process, waitedFor, metadata } = run;
+  if (process !== "" || waitedFor !== 0 || metadata !== undefined) {
+    return [...fields, run.worker, run.interruptions, process, waitedFor, metadata ?? null];
   }
   if (run.interruptions !== 0) return [...fields, run.worker, run.interruptions];
   return run.worker === 0 ? fields : [...fields, run.worker];
@@ -291,25 +292,25 @@ function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[]
     failures: fields[11] === null ? null : decodeFailures(fields[11], reader),
     process: (fields[14] as string | undefined) ?? "",
     waitedFor: (fields[15] as number | undefined) ?? 0,
-    notes: (fields[16] as Run["notes"] | null) ?? undefined,
+    metadata: (fields[16] as Run["metadata"] | null) ?? undefined,
   };
 }
 
 /** Encodes a run's failed attempts as positional arrays. */
 function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
-  return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, ending, token, process }) => {
+  return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, termination, token, process }) => {
     const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, tookUs, error];
-    if (process !== undefined) return [...fields, ending, worker, token, process];
-    if (token !== 0) return [...fields, ending, worker, token];
-    if (worker !== null) return [...fields, ending, worker];
-    return ending === null ? fields : [...fields, ending];
+    if (process !== undefined) return [...fields, termination, worker, token, process];
+    if (token !== 0) return [...fields, termination, worker, token];
+    if (worker !== null) return [...fields, termination, worker];
+    return termination === null ? fields : [...fields, termination];
   });
 }
 
 /** The inverse of `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
 function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
   return asArray(value, undefined, reader).map((failure) => {
-    const [attempt, code, endedAtMs, tookUs, error, ending = null, worker = null, token = 0, process] = asArray(
+    const [attempt, code, endedAtMs, tookUs, error, termination = null, worker = null, token = 0, process] = asArray(
       failure,
       5,
       reader,
@@ -317,7 +318,8 @@ function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
     );
     const outcome = attemptOutcomeOf(code as number);
     if (outcome === undefined) throw reader.corrupt("has an attempt with an unknown outcome");
-    if (ending !== null && !isEnding(ending)) throw reader.corrupt("has an attempt with an unknown termination reason");
+    if (termination !== null && !isTermination(termination))
+      throw reader.corrupt("has an attempt with an unknown termination reason");
     return {
       attempt: attempt as number,
       outcome,
@@ -325,7 +327,7 @@ function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
       tookUs: tookUs as number,
       error: asArray(error, 4, reader, 5) as unknown as LoggedError,
       worker: worker as string | null,
-      ending,
+      termination,
       token: token as number,
       ...(process !== undefined && { process: process as string }),
     };

@@ -8,7 +8,7 @@
  *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
  *     alerts        the result of `Alerts.lists`, or null
  *     [stoppedAtMs, restart, …]   see `Restarts`
- *     distrust?     see `DistrustFields`
+ *     untrustedClock?  see `UntrustedClockFields`
  *
  * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
@@ -16,7 +16,7 @@
 import type { TaskTags } from "../../core/model/tags.ts";
 import type { TaskLimit } from "../../core/policy/task-limit.ts";
 import type { AlertLists } from "../../core/state/alerts.ts";
-import { type DistrustFields, distrustFields, type Span } from "../../core/state/clock-history.ts";
+import { type Span, type UntrustedClockFields, untrustedClockFields } from "../../core/state/clock-history.ts";
 import { type Pause, pauseOf } from "../../core/state/pauses.ts";
 import type { Restart } from "../../core/state/restarts.ts";
 import type { AppliedRequest, Starts, State } from "../../core/state/state.ts";
@@ -43,12 +43,12 @@ export interface FrozenWork {
   readonly pauses: readonly Pause[];
   readonly alerts: AlertLists | undefined;
   readonly restarts: readonly [stoppedAtMs: number, ...all: Restart[]];
-  readonly distrust: DistrustFields | undefined;
+  readonly untrustedClock: UntrustedClockFields | undefined;
 }
 
 /** Copies that state, so it can be encoded later while the engine keeps running. */
 export function freezeWork(state: State): FrozenWork {
-  const { workers, requests, clockHistory, taskStarts, pauses, alerts, restarts, distrust } = state;
+  const { workers, requests, clockHistory, taskStarts, pauses, alerts, restarts, untrustedClock } = state;
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
     requests: [...requests.entries()],
@@ -56,7 +56,7 @@ export function freezeWork(state: State): FrozenWork {
     pauses: pauses.all,
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
-    distrust: distrust && distrustFields(distrust),
+    untrustedClock: untrustedClock && untrustedClockFields(untrustedClock),
     starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
       return [task, { withinMs, timesMs: [...timesMs] }];
     }),
@@ -72,10 +72,10 @@ export function encodeWork({
   pauses,
   alerts,
   restarts,
-  distrust,
+  untrustedClock,
 }: FrozenWork): Uint8Array | undefined {
   const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
-  if (listedCount === 0 && alerts === undefined && distrust === undefined) return undefined;
+  if (listedCount === 0 && alerts === undefined && untrustedClock === undefined) return undefined;
   return packCopy([
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
@@ -89,7 +89,7 @@ export function encodeWork({
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
     alerts ?? null,
     restarts,
-    ...(distrust === undefined ? [] : [distrust]),
+    ...(untrustedClock === undefined ? [] : [untrustedClock]),
   ]);
 }
 
@@ -110,7 +110,7 @@ type RequestFields = [string, number, readonly number[]];
 /** The inverse of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if the counts don't match `meta`. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum matched, so we can trust the value's shape.
-  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], distrust] = (
+  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], untrustedClock] = (
     bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
   ) as [
     WorkerFields[],
@@ -120,7 +120,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     Parameters<typeof pauseOf>[]?,
     (AlertLists | null)?,
     [number, ...Restart[]]?,
-    DistrustFields?,
+    UntrustedClockFields?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
     throw incompleteSnapshotError("some workers or requests");
@@ -147,9 +147,9 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   if (alerts) state.alerts.restore(alerts);
   [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;
   state.clockHistory.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
-  if (distrust === undefined) return;
-  const [untilMs, shiftMs, timers, runs] = distrust;
-  state.distrust = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
+  if (untrustedClock === undefined) return;
+  const [untilMs, shiftMs, timers, runs] = untrustedClock;
+  state.untrustedClock = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
 }
 
 // Tombstones (see `core/state/tombstones.ts`) are stored as a msgpack header plus one value per group.

@@ -2,7 +2,7 @@
 
 import { constants } from "node:os";
 import type { Logger } from "../../ports.ts";
-import { nextTurn, systemClock } from "../system.ts";
+import { systemClock, yieldToEventLoop } from "../system.ts";
 
 /** Callbacks for `listenForSignals`. */
 export interface SignalActions {
@@ -124,7 +124,7 @@ export function shutDownOnSignals(
     });
     // A listener that has finished re-sends the signal right away. Any later signal must be from the user.
     const onListenerRemoved = async (): Promise<void> => {
-      for (let turn = 0; turn < signalDeliveryTurns; turn += 1) await nextTurn();
+      for (let turn = 0; turn < signalDeliveryTurns; turn += 1) await yieldToEventLoop();
       checkRemovals(signal);
     };
     process.on("removeListener", onListenerRemoved);

@@ -68,7 +68,7 @@ function header(model: Model, columns: number): Row {
     while (details.length > 0 && displayWidth(status.dataDir + details.join("")) > available) details.pop();
     left.push([truncateStart(status.dataDir, available), "plain"], [details.join(""), "dim"]);
   }
-  return { spans: [...fitRow({ spans: left }, width).spans, ...right], look: "bar" };
+  return { spans: [...fitRow({ spans: left }, width).spans, ...right], style: "bar" };
 }
 
 /** Truncates `text` from the left to fit `width`. */

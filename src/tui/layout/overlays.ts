@@ -172,7 +172,7 @@ function paletteRows(model: Model, height: number): Row[] {
   const lines = matches.slice(top, top + maxRows).map(({ name, description }, at): Row => {
     const isSelected = top + at === overlay.selected;
     const line = row([isSelected ? "› " : "  ", "accent"], cell(name, 22), [cell(description, 38), "dim"]);
-    return isSelected ? { ...line, look: "selected" } : line;
+    return isSelected ? { ...line, style: "selected" } : line;
   });
   if (matches.length === 0) lines.push(row([cell("  No matching commands", 62), "dim"]));
   return [row([":", "accent"], [cell(`${overlay.text}▏`, 61), "strong"]), ...lines];
@@ -189,7 +189,7 @@ function drawBox(body: readonly Row[], content: readonly Row[], columns: number,
     row(top),
     ...content.map((line): Row => {
       const spans: Span[] = [["│ ", "accent"], ...fitRow(line, inner).spans, [" │", "accent"]];
-      return line.look === undefined ? { spans } : { spans, look: line.look };
+      return line.style === undefined ? { spans } : { spans, style: line.style };
     }),
     row([`└${"─".repeat(inner + 2)}┘`, "accent"]),
   ].slice(0, body.length);
@@ -200,7 +200,7 @@ function drawBox(body: readonly Row[], content: readonly Row[], columns: number,
     if (boxRow === undefined) return { spans: line.spans };
     return {
       spans: [...fitRow({ spans: line.spans }, left, true).spans, ...boxRow.spans],
-      ...(boxRow.look !== undefined && { look: boxRow.look }),
+      ...(boxRow.style !== undefined && { style: boxRow.style }),
     };
   });
 }

@@ -42,13 +42,13 @@ function taskRows(tasks: readonly TaskInfo[], columns: number): Row[] {
   return [
     heading("Tasks", columns, formatCount(tasks.length)),
     row([`  ${cell("TASK", nameWidth)} ${headers} DELAYED BY     PROCESSES`, "dim"]),
-    ...tasks.map(({ task, holders, waitingCount, runningCount, retryingCount, deadCount, delayedBy }) =>
+    ...tasks.map(({ task, handledBy, waitingCount, runningCount, retryingCount, deadCount, delayedBy }) =>
       row(
         `  ${cell(task, nameWidth)} ${cell(formatCount(waitingCount), 8)} ${cell(formatCount(runningCount), 8)} `,
         [`${cell(formatCount(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
         [`${cell(formatCount(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
         [`${cell(delayedBy ?? "-", 14)} `, delayedBy === null ? "plain" : "warn"],
-        holders.length > 0 ? holders.join(", ") : ["none", "bad"],
+        handledBy.length > 0 ? handledBy.join(", ") : ["none", "bad"],
       ),
     ),
     row(),

@@ -16,7 +16,7 @@ export type Span = readonly [text: string, tone: Tone];
 /** One line of the screen. `look` highlights the whole row, as a header (`bar`) or as the current selection (`selected`). */
 export interface Row {
   readonly spans: readonly Span[];
-  readonly look?: RowStyle;
+  readonly style?: RowStyle;
   /** Click targets, as half-open column ranges. */
   readonly hits?: readonly (readonly [from: number, to: number, hit: ClickTarget])[];
 }
@@ -84,7 +84,7 @@ export function sideBySide(left: readonly Row[], width: number, right: readonly 
 export function listRow(index: number, isSelected: boolean, ...spans: readonly (Span | string)[]): Row {
   const line = row([isSelected ? "› " : "  ", "accent"], ...spans);
   const hits = [[0, Number.POSITIVE_INFINITY, { kind: "row", index }]] as const;
-  return { ...line, hits, ...(isSelected && { look: "selected" }) };
+  return { ...line, hits, ...(isSelected && { style: "selected" }) };
 }
 
 /** Formats a time of day: `12:03:04`. */

@@ -76,7 +76,7 @@ test("tenants can reuse IDs and can't access each other's timers", async () => {
   const report = { runId: run.runId, fencingToken: run.fencingToken, outcome: "succeeded" } as const;
   assert.equal(await rig.settle(api.report("w", "other", [report])), [{ ok: false, reason: "other-tenant" }]);
   // The same worker ID without a tenant is a different worker, which can claim runs from any tenant.
-  assert.equal(await rig.settle(api.report("w", undefined, [report])), [{ ok: false, reason: "not-owner" }]);
+  assert.equal(await rig.settle(api.report("w", undefined, [report])), [{ ok: false, reason: "not-lease-holder" }]);
   assert.equal(await rig.settle(api.report("w", "acme", [report])), [{ ok: true }]);
   const all = await rig.settle(api.claim(claim));
   assert.equal(
@@ -248,7 +248,7 @@ test("the event stream reports how a timed-out attempt was terminated", async ()
   await rig.clock.advance("10s");
   await rig.settle(api.heartbeat("w", null));
   await rig.clock.advance("5s");
-  assert.match(String(stream.read()), /RUN_TIMED_OUT.*"ending":"given-up"/);
+  assert.match(String(stream.read()), /RUN_TIMED_OUT.*"termination":"abandoned"/);
   stream.destroy();
   api.close();
 });

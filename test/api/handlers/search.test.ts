@@ -49,7 +49,7 @@ async function fill({ rig }: Shop): Promise<void> {
 }
 
 test("finds a customer's failed job from three weeks ago, along with its error", async () => {
-  const shop = new Shop({ limits: { maxRetired: 2 } });
+  const shop = new Shop({ limits: { maxEvictable: 2 } });
   const payload = { customer: 4711, to: "gone@example.org" };
   await shop.job("mail:1", { payload, tags: ["shop"] });
   await shop.rig.clock.advance("21d");

@@ -66,7 +66,7 @@ test("an expired lease retries the run immediately and invalidates the old fenci
   const claim = await work.claimOne("w");
   assert.equal([claim.runId, claim.attempt, claim.idempotencyKey], [lost.runId, 2, lost.idempotencyKey]);
   assert.ok(claim.fencingToken > lost.fencingToken);
-  assert.equal(await work.report("frozen", { ...attemptRefOf(lost), outcome: "succeeded" }), ["not-owner"]);
+  assert.equal(await work.report("frozen", { ...attemptRefOf(lost), outcome: "succeeded" }), ["not-lease-holder"]);
   assert.equal(await work.report("w", { ...attemptRefOf(lost), outcome: "succeeded" }), ["stale-token"]);
   assert.equal(await work.fail("w", claim), ["ok"]);
   const [row] = rig.history("t");
@@ -299,7 +299,7 @@ test("a worker is told to stop a cancelled or timed-out run, and gets its grace 
     ["timeout"],
   );
   await rig.clock.advance("5s");
-  assert.equal([rig.view("t").state, rig.history("t")[0]?.failures[0]?.ending], ["dead", "given-up"]);
+  assert.equal([rig.view("t").state, rig.history("t")[0]?.failures[0]?.termination], ["dead", "abandoned"]);
   const [, second] = claims;
   assert.ok(second !== undefined);
   await rig.settle(rig.commands.cancel("u", true));

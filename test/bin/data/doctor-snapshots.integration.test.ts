@@ -149,7 +149,7 @@ test("reports another journal's snapshot as foreign rather than damaged", async 
 test("detects a snapshot that disagrees with the replayed journal", async () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
-    await rewrite(copy, (_store, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, boot: "another" })]] }));
+    await rewrite(copy, (_store, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, runtimeId: "another" })]] }));
     const report = runDoctor(copy, ["snapshot-differs"]);
     assert.is((report.replay as { snapshotMatches: boolean }).snapshotMatches, false);
   }

@@ -237,10 +237,10 @@ test("timer history shows that an attempt was abandoned after ignoring its timeo
   await clock.advance("10s");
   await runtime.shutdown();
   const { stdout } = kron(["timer", "history", "deaf", "--data-dir", dataDir]);
-  assert.match(stdout, / DEAD .* TIMED_OUT: KronError: Attempt 1 of run_\w+ timed out after 1000 ms, given-up\n$/);
+  assert.match(stdout, / DEAD .* TIMED_OUT: KronError: Attempt 1 of run_\w+ timed out after 1000 ms, abandoned\n$/);
   const { entries } = kronJson(["timer", "history", "deaf", "--data-dir", dataDir]);
-  const [{ failures }] = entries as [{ failures: { ending: string }[] }];
-  assert.is(failures[0]?.ending, "given-up");
+  const [{ failures }] = entries as [{ failures: { termination: string }[] }];
+  assert.is(failures[0]?.termination, "abandoned");
 });
 
 test.run();

@@ -18,7 +18,10 @@ test("shifts only timers scheduled under the distrusted clock, and ignores a rep
   assert.equal(dueTimes(), [atMs + 1_000, atMs + 1_500, 8_001_000]);
   lab.entry([Kind.CLOCK_TRUSTED, 700], [Kind.CLOCK_TRUSTED, 900]);
   assert.equal(dueTimes(), [atMs + 1_000, atMs + 1_700, 8_001_000]);
-  assert.equal([state.distrust, awaitsTrustedClock(state, 1), hasStaleDueTime(state, 1)], [undefined, false, false]);
+  assert.equal(
+    [state.untrustedClock, awaitsTrustedClock(state, 1), hasStaleDueTime(state, 1)],
+    [undefined, false, false],
+  );
 });
 
 test.run();

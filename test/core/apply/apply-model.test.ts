@@ -59,7 +59,7 @@ class Model {
     const { state } = this;
     const before = { ...logPosition(state), digest: digest(state), latestToken: this.#latestToken };
     const dueTimes = this.#dueTimes();
-    const provisional = new Set(state.distrust?.timers);
+    const provisional = new Set(state.untrustedClock?.timers);
     let sequence = state.recordCount;
     const applied = apply(state, state.appliedIndex + 1, 0, entry);
     this.log.push(entry);
@@ -75,7 +75,7 @@ class Model {
       if (record[0] === Kind.RUNTIME_STARTED)
         sequence += Math.min(record[2] ?? 0, Math.max(0, maxSkippedRecordNumber - sequence));
     });
-    const isRejected = applied.outcomes.every((outcome) => outcome.kind === "refused");
+    const isRejected = applied.outcomes.every((outcome) => outcome.kind === "rejected");
     if (isRejected && applied.outcomes.length > 0) this.#expectUnchanged(before);
     if (entry.length === 2) this.#expectMonotonicDueTimes(entry[1] as LogRecord, dueTimes, provisional);
     assert.equal(
@@ -195,7 +195,7 @@ function byNumber(a: number, b: number): number {
 }
 
 const limitsArbitrary: fc.Arbitrary<StateLimits> = fc.record({
-  maxRetired: fc.constantFrom(0, 1, 3),
+  maxEvictable: fc.constantFrom(0, 1, 3),
   maxTimers: fc.constantFrom(2, 5),
 });
 const numbersArbitrary = fc.array(fc.nat(1_000_000), { minLength: 16, maxLength: 16 });
@@ -242,14 +242,14 @@ test("the random logs cover every common run record and rejection code", () => {
   const seen = new Map<string, number>();
   const draws = fc.sample(drawsArbitrary, { numRuns: roundsOf(400), seed: 11 });
   for (const numbers of draws) {
-    const model = new Model({ maxRetired: 1, maxTimers: 3 });
+    const model = new Model({ maxEvictable: 1, maxTimers: 3 });
     model.prelude(new Draw(numbers[0] ?? []));
     for (const stepNumbers of numbers) model.step(new Draw(stepNumbers), false);
     const state = new State(model.limits);
     model.log.forEach((entry, index) => {
       apply(state, index + 1, 0, entry).outcomes.forEach((outcome, at) => {
         const kind = (entry[at + 1] as LogRecord)[0];
-        const what = outcome.kind === "refused" ? outcome.code : outcome.kind === "run" ? outcome.state : outcome.kind;
+        const what = outcome.kind === "rejected" ? outcome.code : outcome.kind === "run" ? outcome.state : outcome.kind;
         seen.set(`${kind} ${what}`, (seen.get(`${kind} ${what}`) ?? 0) + 1);
       });
     });

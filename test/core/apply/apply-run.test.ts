@@ -174,7 +174,7 @@ test("records a success with its result, result note, and earlier failures", () 
   const [retried, withNote, plain] = lab.history("a");
   assert.is(retried?.attempts, 2);
   assert.is(retried?.detail?.failures?.length, 1);
-  assert.equal(withNote?.detail, { resultNote: "too large" });
+  assert.equal(withNote?.detail, { resultOmittedReason: "too large" });
   assert.equal(plain?.detail, { result: { ok: true } });
   assert.is(plain?.tookUs, 7);
   const timerIndex = lab.timerIndex("a");
@@ -277,15 +277,15 @@ test("records how an attempt was forcibly terminated, along with the error detai
   const error = boomWith({ signal: "SIGKILL" });
   lab.run([Kind.RUN_TIMED_OUT, failed.id, failed.token, 5, 30_000, 0, error, "process-killed"]);
   assert.equal(
-    failed.failures?.map(({ ending, error: [, , , , details] }) => [ending, details]),
+    failed.failures?.map(({ termination, error: [, , , , details] }) => [termination, details]),
     [["process-killed", { signal: "SIGKILL" }]],
   );
   lab.run([Kind.RUN_STARTED, failed.id, 2]);
   lab.fail(failed, 30_000);
-  assert.is(failed.failures?.[1]?.ending, null);
+  assert.is(failed.failures?.[1]?.termination, null);
   const cancelled = lab.due(timer, 12_000, 13_000);
   lab.run([Kind.RUN_CANCELLED, cancelled.id, "requested", 0, "thread-terminated"]);
-  assert.equal(lab.history("a")[0]?.detail, { reason: "requested", ending: "thread-terminated" });
+  assert.equal(lab.history("a")[0]?.detail, { reason: "requested", termination: "thread-terminated" });
 });
 
 test("a fixed delay restarts when the run finishes, whatever the outcome", () => {
@@ -369,7 +369,7 @@ test("a one-time timer cancelled during its run stays cancelled", () => {
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.succeed(run);
   assert.is(lab.status("a"), Status.CANCELLED);
-  assert.ok(lab.state.retired.has(lab.timerIndex("a")));
+  assert.ok(lab.state.evictable.has(lab.timerIndex("a")));
 });
 
 test("a run retains its first 4 and last 16 failures", () => {

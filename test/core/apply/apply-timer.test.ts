@@ -92,7 +92,7 @@ test("recreating a cancelled timer preserves a definition that only that timer u
   lab.create("a", definitionOf(), 12_000);
   assert.is(lab.state.definitions.size, 1);
   assert.is(lab.status("a"), Status.ACTIVE);
-  assert.is(lab.state.retired.size, 0);
+  assert.is(lab.state.evictable.size, 0);
 });
 
 test("recreating a cancelled timer resets its due times and keeps its history", () => {
@@ -134,7 +134,7 @@ test("a huge interval still produces a valid due time", () => {
 });
 
 test("rejects new timers beyond the limit", () => {
-  const lab = new StateLab({ maxRetired: 10, maxTimers: 2 });
+  const lab = new StateLab({ maxEvictable: 10, maxTimers: 2 });
   lab.create("a", definitionOf(), 11_000);
   const second = lab.create("b", definitionOf({ overlap: "allow" }), 11_000);
   lab.rejected(createRecord("c", cronOf("* * * * *"), 11_000), "KRON_TIMERS_FULL");
@@ -166,7 +166,7 @@ test("TIMER_UPDATED with a due time reactivates a finished job but doesn't resum
   assert.is(lab.status("once"), Status.COMPLETED);
   lab.do(updateRecord(once, onceOf(), 20_000));
   assert.is(lab.status("once"), Status.ACTIVE);
-  assert.is(lab.state.retired.size, 0);
+  assert.is(lab.state.evictable.size, 0);
   assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("once")), 7);
   const paused = lab.create("paused", definitionOf(), 11_000);
   lab.do([Kind.TIMER_PAUSED, paused]);
@@ -199,7 +199,7 @@ test("TIMER_UPDATED to a one-time occurrence that already ran completes the time
   assert.is(lab.status("a"), Status.COMPLETED);
   assert.is(lab.nextAtMs("a"), 0);
   assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("a")), 7);
-  assert.equal([...lab.state.retired.keys()], [lab.timerIndex("a")]);
+  assert.equal([...lab.state.evictable.keys()], [lab.timerIndex("a")]);
   const dead = lab.create("dead", onceOf({ retry: noRetry }), 10_000);
   lab.fail(lab.due(dead, 10_000, 0), 0);
   lab.do(updateRecord(dead, onceOf(), 10_000));
@@ -245,7 +245,7 @@ test("a cancelled timer rejects cancellations, updates, and new runs", () => {
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   assert.is(lab.nextAtMs("a"), 0);
-  assert.ok(lab.state.retired.has(lab.timerIndex("a")));
+  assert.ok(lab.state.evictable.has(lab.timerIndex("a")));
   lab.rejected([Kind.TIMER_CANCELLED, timer], "KRON_TIMER_STATE");
   lab.rejected(updateRecord(timer, definitionOf(), 12_000), "KRON_TIMER_STATE");
   lab.rejected([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_TIMER_STATE");
@@ -302,7 +302,7 @@ test("a one-time timer finishes when its only occurrence is missed", () => {
   lab.rejected([Kind.RUN_MISSED, timer, 1_000, 2_000, 2, 0, "late"], "KRON_CONFLICT");
   lab.do([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 0, "late"]);
   assert.is(lab.status("a"), Status.MISSED);
-  assert.ok(lab.state.retired.has(lab.timerIndex("a")));
+  assert.ok(lab.state.evictable.has(lab.timerIndex("a")));
 });
 
 test("previousTimer refers to the previous record's timer, unless that record was rejected", () => {
@@ -314,7 +314,7 @@ test("previousTimer refers to the previous record's timer, unless that record wa
     "timer",
     "timer",
   ]);
-  assert.equal(kinds(pause, createRecord("a", onceOf(), 1_000), pause), ["refused", "refused", "refused"]);
+  assert.equal(kinds(pause, createRecord("a", onceOf(), 1_000), pause), ["rejected", "rejected", "rejected"]);
   assert.equal([lab.status("a"), lab.status("b")], [Status.ACTIVE, Status.PAUSED]);
 });
 
@@ -327,7 +327,7 @@ test("an exhausted cron timer stays active with no due time", () => {
 });
 
 test("evicting a timer keeps its history and invalidates its reference", () => {
-  const lab = new StateLab({ maxRetired: 2 });
+  const lab = new StateLab({ maxEvictable: 2 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000));
   const timerIndex = lab.timerIndex("a");
   for (const timer of timers) lab.do([Kind.RUN_MISSED, timer, 10_000, 10_000, 1, 0, "late"]);
@@ -352,7 +352,7 @@ test("an eviction record evicts only finished timers", () => {
   const miss = (timer: number) => lab.do([Kind.RUN_MISSED, timer, 10_000, 10_000, 1, 0, "late"]);
   const [a, b, c] = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000)) as [number, number, number];
   for (const timer of [a, b]) miss(timer);
-  assert.is(lab.state.retired.size, 2);
+  assert.is(lab.state.evictable.size, 2);
   // Unfinished and already evicted timers are ignored.
   lab.entry([Kind.TIMERS_EVICTED, [a, c, a]]);
   assert.equal(
@@ -373,7 +373,7 @@ test("an evicted timer leaves only a tombstone", () => {
 });
 
 test("a timer isn't evicted until its live runs finish", () => {
-  const lab = new StateLab({ maxRetired: 1 });
+  const lab = new StateLab({ maxEvictable: 1 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, definitionOf(), 10_000));
   const runs = timers.map((timer) => lab.due(timer, 10_000, 11_000));
   for (const timer of timers) lab.do([Kind.TIMER_CANCELLED, timer]);
@@ -381,11 +381,11 @@ test("a timer isn't evicted until its live runs finish", () => {
   for (const run of runs) lab.succeed(run);
   assert.is(lab.state.timers.size, 1);
   assert.ok(lab.state.timers.indexOf("c") !== undefined);
-  assert.is(lab.state.retired.size, 1);
+  assert.is(lab.state.evictable.size, 1);
 });
 
 test("a manual run keeps a finished one-time timer from being evicted", () => {
-  const lab = new StateLab({ maxRetired: 1 });
+  const lab = new StateLab({ maxEvictable: 1 });
   const first = lab.create("a", onceOf(), 10_000);
   lab.succeed(lab.due(first, 10_000, 0));
   const run = lab.run([Kind.RUN_TRIGGERED, first, 1, { by: "hand" }]);

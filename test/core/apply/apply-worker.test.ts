@@ -19,7 +19,7 @@ function labWithWorker(overrides: Parameters<typeof definitionOf>[0] = {}): {
 } {
   const lab = new StateLab();
   const timer = lab.create("a", { ...task, ...overrides }, 10_000);
-  assert.is(lab.do([Kind.WORKER_REGISTERED, "w", ["mail"], 30_000]).kind, "noted");
+  assert.is(lab.do([Kind.WORKER_REGISTERED, "w", ["mail"], 30_000]).kind, "accepted");
   return { lab, timer, worker: lab.state.workers.withId("w")?.number ?? 0 };
 }
 
@@ -83,16 +83,16 @@ test("an attached app can run callbacks, isn't counted as a worker, and is remov
   assert.is(lab.history("b")[0]?.detail, undefined);
 });
 
-for (const [boot, hasStopped, isReassigned] of [
+for (const [runtimeId, hasStopped, isReassigned] of [
   ["␟app", false, true],
   ["␟app", true, false],
   ["other", false, false],
   [`␟${"x".repeat(200)}`, false, false],
 ] as const) {
-  const previousRuntime = `${boot.slice(0, 6)} ${hasStopped ? "after" : "without"} a clean stop`;
+  const previousRuntime = `${runtimeId.slice(0, 6)} ${hasStopped ? "after" : "without"} a clean stop`;
   test(`RUNTIME_STARTED ${isReassigned ? "assigns" : "assigns no"} running attempts to previous runtime ${previousRuntime}`, () => {
     const lab = new StateLab();
-    lab.do([Kind.RUNTIME_STARTED, boot]);
+    lab.do([Kind.RUNTIME_STARTED, runtimeId]);
     const targets = [{}, { target: commandTarget }];
     const runs = targets.map((overrides, at) =>
       lab.due(lab.create(`t${at}`, definitionOf(overrides), 10_000), 10_000, 11_000),
@@ -100,7 +100,7 @@ for (const [boot, hasStopped, isReassigned] of [
     if (hasStopped) lab.do([Kind.RUNTIME_STOPPED]);
     lab.do([Kind.RUNTIME_STARTED, "next"]);
     const holders = runs.map(({ worker }) => lab.state.workers.get(worker)?.id);
-    assert.equal([holders, checkState(lab.state)], [runs.map(() => (isReassigned ? boot : undefined)), []]);
+    assert.equal([holders, checkState(lab.state)], [runs.map(() => (isReassigned ? runtimeId : undefined)), []]);
   });
 }
 
@@ -157,7 +157,7 @@ test("a duplicate request to advance a retry is rejected with the original run's
   const request = () => lab.entry([Kind.REQUEST_RECORDED, "again", 1], [Kind.RUN_RETRY_ADVANCED, run.id]).outcomes[1];
   assert.is(request()?.kind, "run");
   const repeated = request();
-  assert.is(repeated?.kind === "refused" && repeated.originalRuns?.[0], run.id);
+  assert.is(repeated?.kind === "rejected" && repeated.originalRuns?.[0], run.id);
 });
 
 test("RUN_RELEASED rolls back an attempt that never executed, given its current token", () => {
@@ -233,7 +233,7 @@ test("a duplicate request is rejected with its original result and changes nothi
   );
   assert.equal(
     claimed.outcomes.map(({ kind }) => kind),
-    ["noted", "run", "run", "timer"],
+    ["accepted", "run", "run", "timer"],
   );
   const again = lab.entry(
     [Kind.REQUEST_RECORDED, "r", 1],
@@ -241,7 +241,7 @@ test("a duplicate request is rejected with its original result and changes nothi
     [Kind.TIMER_RESUMED, timer],
   );
   const [, rejection, after] = again.outcomes;
-  assert.ok(rejection?.kind === "refused");
+  assert.ok(rejection?.kind === "rejected");
   // One run ID and token pair, even though two records referred to that run.
   assert.equal(rejection.originalRuns, [4, 5]);
   assert.is(after?.kind, "timer");

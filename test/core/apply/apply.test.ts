@@ -21,7 +21,7 @@ test("counts entries and records, including rejected ones, and reports which tim
   );
   assert.equal(
     applied.outcomes.map((outcome) => outcome.kind),
-    ["timer", "refused", "run", "noted"],
+    ["timer", "rejected", "run", "accepted"],
   );
   assert.equal(applied.timerIndexes, [0, 0]);
   assert.is(applied.runs[0]?.id, 3);
@@ -65,7 +65,7 @@ test("an entry with a corrupt definition changes nothing", () => {
 test("throws on an unknown record kind", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const emptyResult = { outcomes: [], timerIndexes: [], runs: [], retired: [], forgotten: [] };
+  const emptyResult = { outcomes: [], timerIndexes: [], runs: [], evictable: [], forgotten: [] };
   assert.throws(() => lab.do([99] as unknown as LogRecord), /Unexpected value 99/);
   assert.throws(() => applyRun(lab.state, 5, [99] as unknown as RunRecord, emptyResult), /Unexpected value 99/);
   assert.throws(
@@ -77,7 +77,7 @@ test("throws on an unknown record kind", () => {
 test("tracks the latest runtime and whether it stopped cleanly", () => {
   const lab = new StateLab();
   lab.do([Kind.RUNTIME_STARTED, "boot-1"]);
-  assert.is(lab.state.boot, "boot-1");
+  assert.is(lab.state.runtimeId, "boot-1");
   assert.ok(lab.state.isRunning);
   lab.do([Kind.RUNTIME_STOPPED]);
   assert.not.ok(lab.state.isRunning);
@@ -111,7 +111,7 @@ test("RUNTIME_STARTED makes @reboot timers due, unless they're already due", () 
 });
 
 test("RUNTIME_STARTED ignores cancelled and evicted @reboot timers", () => {
-  const lab = new StateLab({ maxRetired: 1 });
+  const lab = new StateLab({ maxEvictable: 1 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, cronOf("@reboot"), 0));
   for (const timer of timers.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, timer]);
   const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);

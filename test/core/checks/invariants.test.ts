@@ -23,7 +23,7 @@ interface Fixture {
 }
 
 function scene(): Fixture {
-  const lab = new StateLab({ maxRetired: 1 });
+  const lab = new StateLab({ maxEvictable: 1 });
   const timer = lab.create("a", definitionOf({ overlap: "allow", concurrency: 2 }), 11_000);
   for (const id of ["gone", "done"]) lab.do([Kind.TIMER_CANCELLED, lab.create(id, onceOf(), 11_000)]);
   const retrying = lab.due(timer, 11_000, 12_000);
@@ -153,7 +153,7 @@ test("detects miscounted, unused, and missing definitions", () => {
 test("detects data left behind by an evicted timer", () => {
   assertDetects(/unused timer index 1 has leftover column values/, ({ timers }) => timers.nextAtMs.set(1, 5));
   assertDetects(/unused timer index 1 has a leftover payload/, ({ timers }) => timers.payloads.set(1, 5));
-  assertDetects(/unused timer index 1 is marked retired/, ({ state }) => state.retired.add(1, 1));
+  assertDetects(/unused timer index 1 is marked evictable/, ({ state }) => state.evictable.add(1, 1));
 });
 
 test("detects impossible statuses and due times", () => {
@@ -166,8 +166,8 @@ test("detects impossible statuses and due times", () => {
   assertDetects(/is finished but has a due time/, ({ timers, lab }) =>
     timers.nextAtMs.set(lab.timerIndex("done"), 50_000),
   );
-  assertDetects(/is finished but not retired/, ({ state, lab }) => state.retired.delete(lab.timerIndex("done")));
-  assertDetects(/is retired but not finished/, ({ state, timerIndex }) => state.retired.add(timerIndex, 1));
+  assertDetects(/is finished but not evictable/, ({ state, lab }) => state.evictable.delete(lab.timerIndex("done")));
+  assertDetects(/is evictable but not finished/, ({ state, timerIndex }) => state.evictable.add(timerIndex, 1));
   assertDetects(/is recurring but marked completed or dead/, ({ timers, timerIndex }) =>
     timers.status.set(timerIndex, Status.DEAD),
   );

@@ -18,7 +18,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("log verification from a snapshot");
 
 const recurrences = new Recurrences(systemZones());
-const limits = { maxRetired: 2 };
+const limits = { maxEvictable: 2 };
 const minuteMs = 60_000;
 const everyMinute = encodeDefinition(cronOf("* * * * *"));
 

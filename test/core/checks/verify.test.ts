@@ -237,7 +237,7 @@ test("notes an unknown time zone, but rethrows unexpected errors", () => {
 });
 
 test("counts records for timers that are evicted immediately", () => {
-  const lab = new Lab(recurrenceOf, { maxRetired: 0 }).create("a", onceOf(), 7, 7);
+  const lab = new Lab(recurrenceOf, { maxEvictable: 0 }).create("a", onceOf(), 7, 7);
   lab.entry([Kind.RUN_MISSED, 0, 7, 7, 1, 0, "late"]);
   assert.equal(lab.codes(), []);
   assert.is(lab.verifier.timers.tally.missed, 1);
@@ -364,7 +364,7 @@ test("the verifier agrees with the state for any log", () => {
   fc.assert(
     fc.property(numbers, fc.boolean(), (drawn, hostile) => {
       const draw = new Draw(drawn);
-      const lab = new Lab(recurrenceOf, { maxRetired: 2 });
+      const lab = new Lab(recurrenceOf, { maxEvictable: 2 });
       const generator = new RandomRecords(lab.state);
       const step = (...records: LogRecord[]): void => {
         lab.atMs = generator.atMs;

@@ -119,7 +119,10 @@ test("reports an unknown record kind as a version mismatch", () => {
 
 test("names the invalid field and its value", () => {
   for (const [record, message] of [
-    [[Kind.RUNTIME_STARTED, 5], /record 0 \(RUNTIME_STARTED\) has a bad boot: expected a well-formed string, got 5/],
+    [
+      [Kind.RUNTIME_STARTED, 5],
+      /record 0 \(RUNTIME_STARTED\) has a bad runtimeId: expected a well-formed string, got 5/,
+    ],
     [[Kind.CLOCK_STEPPED, 0.5], /bad deltaMs: expected an integer/],
     [
       [Kind.TIMER_CREATED, "a", definition, 0, -1, null],
@@ -136,7 +139,7 @@ test("names the invalid field and its value", () => {
     [[Kind.TIMER_PAUSED, 1n], /bad timer: .* got a bigint/],
     [[Kind.RUN_DUE, 1, 2, 3, 0, 3], /bad start: expected 0, 1, or 2/],
     [[Kind.RUN_DUE, 1, 2, 3, 0, true], /bad start/],
-    [[Kind.RUN_SUCCEEDED, 1, 1, 0, 0, null, 5], /bad resultNote: expected a string or null/],
+    [[Kind.RUN_SUCCEEDED, 1, 1, 0, 0, null, 5], /bad resultOmittedReason: expected a string or null/],
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", null]], /bad error: expected \[name, message, stack, code\]/],
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, "E"], /bad error/],
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, [1, "m", null, null]], /bad error/],
@@ -151,17 +154,17 @@ test("names the invalid field and its value", () => {
 test("the termination method is optional, but must be a known value", () => {
   const failed = [Kind.RUN_FAILED, 1, 1, 0, 0, 0, boom];
   const cancelled = [Kind.RUN_CANCELLED, 1, "requested", 0];
-  for (const ending of ["thread-terminated", "process-terminated", "process-killed", "given-up"]) {
-    checkEntry([5, [...failed, ending], [...cancelled, ending]], "here");
+  for (const termination of ["thread-terminated", "process-terminated", "process-killed", "abandoned"]) {
+    checkEntry([5, [...failed, termination], [...cancelled, termination]], "here");
   }
   for (const record of [failed, cancelled]) {
-    for (const ending of [undefined, 1, {}])
-      assertRejects([5, [...record, ending]], /bad ending: expected a forced termination method/);
+    for (const termination of [undefined, 1, {}])
+      assertRejects([5, [...record, termination]], /bad termination: expected a forced termination method/);
     assertRejects([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
-    assertRejects([5, [...record, "given-up", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
+    assertRejects([5, [...record, "abandoned", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
   }
-  assertRejects([5, [...cancelled, null]], /bad ending/);
-  for (const extraFields of [[null], [null, 1], ["given-up", 0]]) checkEntry([5, [...failed, ...extraFields]], "here");
+  assertRejects([5, [...cancelled, null]], /bad termination/);
+  for (const extraFields of [[null], [null, 1], ["abandoned", 0]]) checkEntry([5, [...failed, ...extraFields]], "here");
   assertRejects([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
 });
 

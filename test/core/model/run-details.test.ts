@@ -78,7 +78,7 @@ test("RUN_LOGGED is rejected for a finished run", () => {
   const lab = new StateLab();
   const run = lab.due(lab.create("t", definitionOf(), 1_000), 1_000, 0);
   lab.do([Kind.RUN_LOGGED, run.id, [], 0, 0.5]);
-  assert.equal(run.notes, { progress: 0.5 });
+  assert.equal(run.metadata, { progress: 0.5 });
   lab.succeed(run);
   lab.rejected([Kind.RUN_LOGGED, run.id, [storedLine("late")], 0], "KRON_CONFLICT");
 });

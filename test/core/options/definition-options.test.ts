@@ -1,14 +1,18 @@
 import * as assert from "uvu/assert";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
-import { parseScheduleOptions, type ScheduleOptions, type TimerRequest } from "../../../src/core/options/options.ts";
+import {
+  type ParsedScheduleOptions,
+  parseScheduleOptions,
+  type ScheduleOptions,
+} from "../../../src/core/options/options.ts";
 import { fc } from "../../support/fast-check.ts";
 import { targetOptions } from "../../support/random-targets.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("converting definitions to options");
 
-function parse(options: ScheduleOptions): TimerRequest {
+function parse(options: ScheduleOptions): ParsedScheduleOptions {
   return parseScheduleOptions("timer", options, () => undefined);
 }
 

@@ -3,10 +3,10 @@ import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/c
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { defaultRetry, noRetry } from "../../../src/core/model/retry.ts";
 import {
+  type ParsedScheduleOptions,
   parseScheduleOptions,
   type ScheduleOptions,
   type TimerOptions,
-  type TimerRequest,
   withTaskOptions,
 } from "../../../src/core/options/options.ts";
 import { parseRetention } from "../../../src/core/options/policy-options.ts";
@@ -20,7 +20,7 @@ const test = suite("schedule options");
 
 const skipCompile = (): undefined => undefined;
 
-function parse(options: ScheduleOptions): TimerRequest {
+function parse(options: ScheduleOptions): ParsedScheduleOptions {
   return parseScheduleOptions("timer", options, skipCompile);
 }
 

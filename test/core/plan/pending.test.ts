@@ -72,7 +72,7 @@ test("findPending() counts one occurrence if the schedule can't be evaluated", (
 });
 
 test("findPending() skips unused timer indexes", () => {
-  const lab = new StateLab({ maxRetired: 0 });
+  const lab = new StateLab({ maxEvictable: 0 });
   const references = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 20_000));
   for (const reference of references.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, reference]);
   assert.equal(

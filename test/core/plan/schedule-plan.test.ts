@@ -26,7 +26,7 @@ class Lab extends StateLab {
     const plan = this.plan(definition, payload);
     assert.ok(plan);
     for (const outcome of this.entry(...(plan.missed === undefined ? [] : [plan.missed]), plan.change).outcomes)
-      assert.is.not(outcome.kind, "refused");
+      assert.is.not(outcome.kind, "rejected");
     return this.nextAtMs("a");
   }
 

@@ -10,7 +10,7 @@ const test = suite("state digest");
 
 /** Creates a state with timers and runs in a variety of states. */
 function busyLab(): StateLab {
-  const lab = new StateLab({ maxRetired: 2 });
+  const lab = new StateLab({ maxEvictable: 2 });
   lab.do([Kind.RUNTIME_STARTED, "boot-1"]);
   for (const id of ["x", "y", "z"]) lab.do([Kind.TIMER_CANCELLED, lab.create(id, onceOf(), 11_000)]);
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000, { b: [1, "2"], a: null });
@@ -47,9 +47,9 @@ test("depends on the run table's contents, not its insertion order", () => {
 test("depends on the order in which timers finished, since that determines eviction order", () => {
   const { state } = busyLab();
   const before = digest(state);
-  const [first, ...others] = state.retired.keys();
+  const [first, ...others] = state.evictable.keys();
   assert.is(others.length, 1);
-  state.retired.add(first ?? -1, state.retired.get(first ?? -1) ?? 0);
+  state.evictable.add(first ?? -1, state.evictable.get(first ?? -1) ?? 0);
   assert.is.not(digest(state), before);
 });
 
@@ -69,7 +69,7 @@ test("covers every part of the state", () => {
     ({ state }) => (state.recordCount += 1),
     ({ state }) => (state.runningCount += 1),
     ({ state }) => (state.atMs += 1),
-    ({ state }) => (state.boot += "x"),
+    ({ state }) => (state.runtimeId += "x"),
     ({ state }) => (state.isRunning = false),
     (lab) => lab.state.timers.payloads.set(timerIndex(lab), { b: [1, 2], a: null }),
     (lab) => lab.state.timers.recordRetry(timerIndex(lab), 1),
@@ -83,8 +83,8 @@ test("covers every part of the state", () => {
     (lab) => (runOf(lab).retryAtMs += 1),
     (lab) => (runOf(lab).state = "running"),
     (lab) => runOf(lab).failures?.pop(),
-    (lab) => changeFailure(lab, { ending: "given-up" }),
-    (lab) => changeFailure(lab, { ending: "process-killed" }),
+    (lab) => changeFailure(lab, { termination: "abandoned" }),
+    (lab) => changeFailure(lab, { termination: "process-killed" }),
     (lab) => changeFailure(lab, { error: boomWith({ exitCode: 1 }) }),
     (lab) => changeFailure(lab, { error: boomWith({ exitCode: 2 }) }),
   ];

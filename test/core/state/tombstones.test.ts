@@ -143,7 +143,7 @@ test("a checkpoint writes only the groups that changed, however many partitions 
 
 /** Creates a state in which the one-time timer `job` was missed and then evicted. */
 function labWithTombstone(): StateLab {
-  const lab = new StateLab({ maxRetired: 0, maxTimers: 1 });
+  const lab = new StateLab({ maxEvictable: 0, maxTimers: 1 });
   const definition = encodeDefinition(onceOf({ target: { kind: "task", task: "mail" } }));
   lab.entry([Kind.TIMER_CREATED, "job", definition, 5, 5, null], [Kind.RUN_MISSED, -1, 5, 5, 1, 0, "late"]);
   return lab;
@@ -157,7 +157,7 @@ test("TIMER_RESTORED requires the tombstone's last row, a one-time definition, a
   const lab = labWithTombstone();
   const codeOf = (record: TimerRestored): string => {
     const [outcome] = lab.entry(record).outcomes;
-    return outcome?.kind === "refused" ? outcome.code : "none";
+    return outcome?.kind === "rejected" ? outcome.code : "none";
   };
   is(codeOf(restoreRecord(2)), "KRON_CONFLICT");
   is(codeOf(restoreRecord(1, encodeDefinition(definitionOf()))), "KRON_TIMER_STATE");
@@ -171,13 +171,13 @@ test("TIMER_RESTORED requires the tombstone's last row, a one-time definition, a
 
 test("the digest covers tombstones, and a new timer supersedes one with the same ID", () => {
   const { state } = labWithTombstone();
-  is(state.retired.newest, undefined);
+  is(state.evictable.newest, undefined);
   const before = digest(state);
   state.tombstones.add([{ id: "job", ...tombstoneAt(1) }], "");
   ok(digest(state) !== before);
   const lab = labWithTombstone();
   lab.entry([Kind.TIMER_CREATED, "job", encodeDefinition(onceOf()), 50_000, 50_000, null]);
-  is(lab.entry(restoreRecord(1)).outcomes[0]?.kind, "refused");
+  is(lab.entry(restoreRecord(1)).outcomes[0]?.kind, "rejected");
   lab.entry([Kind.TIMER_CANCELLED, lab.state.timers.reference(lab.timerIndex("job"))]);
   equal([lab.state.timers.size, lab.state.tombstones.size], [0, 0]);
 });

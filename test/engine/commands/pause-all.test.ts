@@ -128,7 +128,7 @@ test("pausing again moves the end time but keeps the start time and reason", asy
   equal((await pause(rig, { until })).pause, { ...first, untilMs: Date.parse(until) });
   is((await pause(rig, { until })).changed, false);
   // A resume proposed for the original end time is now stale.
-  is((await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "", first?.untilMs ?? 0]))).kind, "refused");
+  is((await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "", first?.untilMs ?? 0]))).kind, "rejected");
   await rig.clock.advance("59m");
   is(rig.engine.data.pauses.all.length, 1);
 });

@@ -29,13 +29,13 @@ test("cancel() kills an attempt that doesn't stop, and records how in the histor
   const result = await commandsOf(rig).cancel(runId);
   assert.equal(result, { timerId: "t", runId, state: "stopping" });
   const attempt = rig.targets.last;
-  attempt.onTerminate = () => attempt.end({ kind: "lost", error: new Error("killed"), ending: "process-killed" });
+  attempt.onTerminate = () => attempt.end({ kind: "lost", error: new Error("killed"), termination: "process-killed" });
   assert.is(attempt.aborts.length, 1);
   await commandsOf(rig).cancel(runId);
   assert.is(attempt.aborts.length, 1, "a second cancel() doesn't abort again");
   await rig.clock.advance("1s");
   const [row] = rig.history("t");
-  assert.equal([row?.outcome, row?.reason, row?.ending], ["CANCELLED", "requested", "process-killed"]);
+  assert.equal([row?.outcome, row?.reason, row?.termination], ["CANCELLED", "requested", "process-killed"]);
   await assertRejects(rig, commandsOf(rig).cancel(runId), "KRON_RUN_NOT_FOUND");
 });
 

@@ -370,7 +370,7 @@ test("a process blocked past a handler's timeout and grace period is reported an
   await rig.clock.advance("1s");
   const results = rig.eventsOf("run").filter(({ error }) => error !== undefined);
   equal(
-    [app.closeReasons, ...results.map(({ type, ending }) => [type, ending])],
+    [app.closeReasons, ...results.map(({ type, termination }) => [type, termination])],
     [["blocked"], ["RUN_TIMED_OUT", "process-killed"], ["RUN_LOST", undefined]],
   );
 });
@@ -395,7 +395,10 @@ test("a handler that ignores cancellation is abandoned after its grace period", 
   await app.add("t", { after: 0, grace: "3s" }, hang);
   await rig.settle(rig.commands.cancel("t", true));
   await rig.clock.advance("1m");
-  equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.ending, app.closeReasons], ["CANCELLED", "given-up", []]);
+  equal(
+    [rig.history("t")[0]?.outcome, rig.history("t")[0]?.termination, app.closeReasons],
+    ["CANCELLED", "abandoned", []],
+  );
 });
 
 test("when attempts are aborted for lack of an engine, a success counts and an error is an interruption", async () => {
@@ -420,7 +423,7 @@ test("a dead app's timers are orphaned unless another process has their handlers
 });
 
 test("a timer that reuses an evicted timer's index doesn't inherit its apps", async () => {
-  const rig = new EngineRig({ limits: { maxRetired: 1 } });
+  const rig = new EngineRig({ limits: { maxEvictable: 1 } });
   const app = await RigApp.start(rig);
   const ids = Array.from({ length: 1_300 }, (_, number) => `t${number}`);
   await rig.settle(Promise.all(ids.map((id, number) => app.schedule(id, { after: number }, () => undefined))));

@@ -194,7 +194,7 @@ for (const [name, result] of [
     const [row] = rig.history("t");
     assert.is(row?.outcome, "SUCCEEDED");
     assert.is(row?.result, undefined);
-    assert.type(row?.resultNote, "string");
+    assert.type(row?.resultOmittedReason, "string");
   });
 }
 

@@ -40,7 +40,7 @@ test("verify() accepts only the holder with the current fencing token, until a r
   const lease = grant("t");
   const { runNumber, fencingToken } = lease.spec;
   is(table.verify("a", runNumber, fencingToken), lease);
-  is(table.verify("b", runNumber, fencingToken), "not-owner");
+  is(table.verify("b", runNumber, fencingToken), "not-lease-holder");
   is(table.verify("a", runNumber, fencingToken + 1), "stale-token");
   is(table.verify("a", runNumber + 1, fencingToken), "not-active");
   table.revoke(lease, lostError);

@@ -232,7 +232,7 @@ test("a handler change notification ignores runnable timers and unused indexes",
 });
 
 test("an evicted timer's missing handler doesn't delay the next timer at its index", async () => {
-  const rig = new EngineRig({ limits: { maxRetired: 0 } });
+  const rig = new EngineRig({ limits: { maxEvictable: 0 } });
   await rig.add("old", { every: "1h" });
   const timerIndex = rig.engine.data.timers.indexOf("old");
   rig.leave("old");

@@ -57,13 +57,13 @@ test("timeout: aborts, terminates after the grace period, and records TIMED_OUT"
   await rig.clock.advance("1s");
   assert.equal(kinds(), [], "the attempt is active until it exits");
   const error = Object.assign(new Error("terminated"), { details: { heapMb: 12 } });
-  attempt.end({ kind: "lost", error, ending: "thread-terminated" });
+  attempt.end({ kind: "lost", error, termination: "thread-terminated" });
   await rig.clock.advance("1m");
   const [failure] = rig.history("t")[0]?.failures ?? [];
-  assert.equal([failure?.outcome, failure?.ending], ["TIMED_OUT", "thread-terminated"]);
+  assert.equal([failure?.outcome, failure?.termination], ["TIMED_OUT", "thread-terminated"]);
   assert.equal([failure?.error.code, failure?.error.details], ["KRON_RUN_TIMEOUT", { heapMb: 12 }]);
   const event = rig.eventsOf("run").find(({ type }) => type === "RUN_TIMED_OUT");
-  assert.equal([event?.ending, event?.error?.details], ["thread-terminated", { heapMb: 12 }]);
+  assert.equal([event?.termination, event?.error?.details], ["thread-terminated", { heapMb: 12 }]);
   assert.equal(kinds(), ["RUN_TIMED_OUT", "RUN_DEAD"]);
   assert.equal([attempt.aborts.length, attempt.terminations], [1, 1]);
   assert.is(rig.engine.dispatcher.abandonedCount, 0);
@@ -72,7 +72,8 @@ test("timeout: aborts, terminates after the grace period, and records TIMED_OUT"
 
 test("accepts a result reported during terminate(), and clears the deadline", async () => {
   const { rig, attempt, kinds } = await startAttempt({ ...once, timeout: "2s", grace: 0 });
-  attempt.onTerminate = () => attempt.end({ kind: "failed", error: new Error("killed"), ending: "process-killed" });
+  attempt.onTerminate = () =>
+    attempt.end({ kind: "failed", error: new Error("killed"), termination: "process-killed" });
   await rig.clock.advance("2s");
   assert.equal(kinds(), ["RUN_TIMED_OUT", "RUN_DEAD"]);
   assert.is(rig.engine.dispatcher.nextDeadlineMs(), Number.POSITIVE_INFINITY);
@@ -85,7 +86,7 @@ test("abandons an attempt that survives termination, and stops counting it once 
   await rig.clock.advance(1);
   assert.equal(kinds(), ["RUN_TIMED_OUT", "RUN_DEAD"]);
   assert.is(rig.engine.dispatcher.abandonedCount, 1);
-  assert.is(rig.history("t")[0]?.failures[0]?.ending, "given-up");
+  assert.is(rig.history("t")[0]?.failures[0]?.termination, "abandoned");
   assert.is(rig.warnings.length, 1);
   attempt.end({ kind: "lost", error: new Error("at last") });
   await rig.clock.settle();
@@ -109,11 +110,14 @@ test("cancel() with abort terminates the attempt after its grace period", async 
   assert.is(attempt.aborts.length, 1);
   await rig.clock.advance("1s");
   assert.is(attempt.terminations, 1);
-  attempt.end({ kind: "lost", error: new Error("terminated"), ending: "process-terminated" });
+  attempt.end({ kind: "lost", error: new Error("terminated"), termination: "process-terminated" });
   await rig.clock.settle();
   assert.equal(kinds(), ["RUN_CANCELLED"]);
-  assert.equal([rig.history("t")[0]?.reason, rig.history("t")[0]?.ending], ["timer-cancelled", "process-terminated"]);
-  assert.is(rig.eventsOf("run").at(-1)?.ending, "process-terminated");
+  assert.equal(
+    [rig.history("t")[0]?.reason, rig.history("t")[0]?.termination],
+    ["timer-cancelled", "process-terminated"],
+  );
+  assert.is(rig.eventsOf("run").at(-1)?.termination, "process-terminated");
 });
 
 test("an attempt that stops when aborted records no termination method", async () => {
@@ -121,7 +125,7 @@ test("an attempt that stops when aborted records no termination method", async (
   attempt.onAbort = () => attempt.end({ kind: "failed", error: attempt.aborts[0] });
   await rig.clock.advance("1s");
   const [failure] = rig.history("t")[0]?.failures ?? [];
-  assert.not.ok("ending" in (failure ?? {}));
+  assert.not.ok("termination" in (failure ?? {}));
   const records = rig.store.entries().flatMap(([, ...entry]) => entry);
   assert.is(records.find(([kind]) => kind === Kind.RUN_TIMED_OUT)?.length, 7);
 });

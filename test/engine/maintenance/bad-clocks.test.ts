@@ -93,11 +93,11 @@ test("existing due times don't move while the clock is behind", async () => {
       if (isReboot) await machine.reboot(10 * minuteMs, wrongTime);
       else rig.clock.set(wrongTime);
       await rig.clock.advance("5m");
-      assert.is(rig.engine.data.distrust?.untilMs, startMs);
+      assert.is(rig.engine.data.untrustedClock?.untilMs, startMs);
       assert.is(rig.warnings.length, 1);
       machine.syncClock();
       await rig.clock.advance("5m");
-      assert.is(rig.engine.data.distrust, undefined);
+      assert.is(rig.engine.data.untrustedClock, undefined);
       assert.equal(dueTimes(), acknowledged);
       assert.is(machine.runs.length, 1, wrongTime);
       assertLogVerifies(rig.store.entries());
@@ -170,9 +170,9 @@ test("a clock that catches up with the log is trusted again", async () => {
   await machine.add("minutely", { cron: "* * * * *" });
   await machine.reboot(0, startMs - 10 * minuteMs);
   await machine.rig.clock.advance("9m59s");
-  assert.ok(machine.rig.engine.data.distrust);
+  assert.ok(machine.rig.engine.data.untrustedClock);
   await machine.rig.clock.advance("61s");
-  assert.equal([machine.rig.engine.data.distrust, machine.runs.length], [undefined, 1]);
+  assert.equal([machine.rig.engine.data.untrustedClock, machine.runs.length], [undefined, 1]);
 });
 
 test("trusting a clock in 1970 writes no negative times", async () => {

@@ -13,7 +13,7 @@ const test = suite("evicted timers");
 
 /** A shop whose state retains five finished timers per group. Its refund jobs die while the bank is down. */
 class Shop {
-  readonly rig = new EngineRig({ limits: { maxRetired: 5 }, wantsRoutineRuns: false });
+  readonly rig = new EngineRig({ limits: { maxEvictable: 5 }, wantsRoutineRuns: false });
   readonly refunded: unknown[] = [];
   isBankDown = true;
   #count = 0;
@@ -192,7 +192,7 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   rig.source.droppedThrough = { jobs: 500, dead: 2 };
   await rig.clock.advance("1m");
   equal(await enqueueAgain(), ["unchanged", "created"]);
-  const follower = new EngineRig({ limits: { maxRetired: 5 }, isFollower: true });
+  const follower = new EngineRig({ limits: { maxEvictable: 5 }, isFollower: true });
   follower.replicate(rig);
   is(digest(follower.engine.data), digest(rig.engine.data));
 });
@@ -203,7 +203,7 @@ test("a change that races with eviction waits for it, then restores the timer", 
   for (let n = 0; n < 5; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
   rig.log.isHeld = true;
   const sixth = shop.enqueue("refund", "refund:5");
-  while (rig.engine.data.retired.size < 6) {
+  while (rig.engine.data.evictable.size < 6) {
     await rig.clock.settle();
     rig.log.commit();
   }
@@ -241,9 +241,9 @@ test("successful jobs don't evict dead or cancelled timers, and large payloads a
 test("due jobs take priority over eviction, up to a limit, unless timers are being added", async () => {
   /** Runs 3,000 jobs and returns the peak and final number of finished timers in the state. */
   const finishedCounts = async (isAdding: boolean): Promise<[peak: number, last: number]> => {
-    const rig = new EngineRig({ limits: { maxRetired: 500 }, concurrency: 4, wantsRoutineRuns: false });
+    const rig = new EngineRig({ limits: { maxEvictable: 500 }, concurrency: 4, wantsRoutineRuns: false });
     const shop = Object.assign(new Shop(), { rig });
-    const { retired } = rig.engine.data;
+    const { evictable } = rig.engine.data;
     for (let from = 0; from < 3_000; from += 1_000) {
       await shop.call("job.enqueue", {
         jobs: Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` })),
@@ -252,13 +252,13 @@ test("due jobs take priority over eviction, up to a limit, unless timers are bei
     let peak = 0;
     let count = 0;
     rig.task("t", () => {
-      peak = Math.max(peak, retired.size);
+      peak = Math.max(peak, evictable.size);
       count += 1;
       if (isAdding && count % 500 === 0) void rig.schedule(`new${count}`, { after: "1h" }, () => undefined);
     });
     await rig.clock.advance(1);
     is(count, 3_000);
-    return [peak, retired.size];
+    return [peak, evictable.size];
   };
   const [backlogPeak, last] = await finishedCounts(false);
   ok(backlogPeak > 2_000 && backlogPeak < 2_900, `${backlogPeak} finished timers`);
@@ -268,7 +268,7 @@ test("due jobs take priority over eviction, up to a limit, unless timers are bei
 });
 
 test("evicts the oldest timers after a burst, except one that has run again", async () => {
-  const rig = new EngineRig({ limits: { maxRetired: 2_000 }, concurrency: 64, wantsRoutineRuns: false });
+  const rig = new EngineRig({ limits: { maxEvictable: 2_000 }, concurrency: 64, wantsRoutineRuns: false });
   const shop = Object.assign(new Shop(), { rig });
   for (let from = 0; from < 11_000; from += 1_000) {
     const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` }));
@@ -288,13 +288,13 @@ test("evicts the oldest timers after a burst, except one that has run again", as
 
 test("eviction keeps up when thousands of timers finish per write", async () => {
   const [inFlight, total] = [6_000, 24_000];
-  const rig = new EngineRig({ limits: { maxRetired: 500 }, concurrency: inFlight, wantsRoutineRuns: false });
-  const { retired } = rig.engine.data;
+  const rig = new EngineRig({ limits: { maxEvictable: 500 }, concurrency: inFlight, wantsRoutineRuns: false });
+  const { evictable } = rig.engine.data;
   let peak = 0;
   let count = 0;
   const add = (): void => void rig.schedule(`t${count++}`, { after: 0, task: "t" });
   rig.task("t", () => {
-    peak = Math.max(peak, retired.size);
+    peak = Math.max(peak, evictable.size);
     if (count < total) add();
   });
   while (count < inFlight) add();

@@ -53,7 +53,7 @@ test("gives the next slot to the longest-overdue run, including retries", async 
 });
 
 test("rejects a timer over the limit, and accepts it after another is evicted", async () => {
-  const rig = new EngineRig({ limits: { maxTimers: 2, maxRetired: 0 } });
+  const rig = new EngineRig({ limits: { maxTimers: 2, maxEvictable: 0 } });
   await rig.add("a", { every: "1h" });
   await rig.add("b", { every: "1h" });
   const { length } = rig.store.entries();

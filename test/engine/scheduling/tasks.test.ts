@@ -42,7 +42,7 @@ test("tasks share slots with callbacks, and the oldest due run goes first", asyn
 });
 
 test("jobs with the same due time start in creation order", async () => {
-  const rig = new EngineRig({ concurrency: 1, limits: { maxRetired: 5 } });
+  const rig = new EngineRig({ concurrency: 1, limits: { maxEvictable: 5 } });
   const received: string[] = [];
   rig.task("mail", ({ timerId }) => void received.push(timerId));
   const ids = Array.from({ length: 10 }, (_, n) => `job-${n}`);

@@ -120,7 +120,7 @@ const entries: Entry[] = [
   [2_001, [Kind.RUN_SUCCEEDED, 14, 14, 500, 0, "ok", null], [Kind.RUN_FAILED, 15, 16, 5, 9_000, 0, error]],
   [2_002, [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null]],
   [2_003, [Kind.RUN_TIMED_OUT, 19, 19, 5, 9_000, 0, errorWithDetails, "process-killed"]],
-  [2_004, [Kind.RUN_LOST, 20, 20, 5, 0, 0, errorWithDetails], [Kind.RUN_CANCELLED, 21, "requested", 0, "given-up"]],
+  [2_004, [Kind.RUN_LOST, 20, 20, 5, 0, 0, errorWithDetails], [Kind.RUN_CANCELLED, 21, "requested", 0, "abandoned"]],
   [2_005, [Kind.RUN_TRIGGERED, 0, 0, null], [Kind.RUN_CANCELLED, 25, "replaced", 0]],
   [2_006, [Kind.RUN_MISSED, 2, 2_000, 4_000, 3, 5_000, "late"], [Kind.RUN_SKIPPED_OVERLAP, 3, 2_000, 2_000, 1, 3_000]],
   [2_007, [Kind.RUNTIME_STOPPED]],
@@ -248,7 +248,7 @@ test("reads and applies every record in the golden journal", async () => {
   const reading = readJournal(directory, disk, (index, term, entry) => {
     found.push(entry);
     for (const outcome of apply(state, index, term, checkEntry(entry, `index ${index}`)).outcomes)
-      is.not(outcome.kind, "refused", `index ${index}: ${JSON.stringify(outcome)}`);
+      is.not(outcome.kind, "rejected", `index ${index}: ${JSON.stringify(outcome)}`);
   });
   equal(reading.verdict, { kind: "clean" });
   equal(found, entries);

@@ -215,7 +215,7 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   const interrupted = nextRunEvent(leader, "RUN_LOST");
   const again = nextRunEvent(leader, "RUN_SUCCEEDED");
   await assertRejects(other.shutdown({ drain: 0 }), /t\/run_/);
-  assert.equal([(await interrupted).error?.code, (await interrupted).ending], ["KRON_STOPPED", "given-up"]);
+  assert.equal([(await interrupted).error?.code, (await interrupted).termination], ["KRON_STOPPED", "abandoned"]);
   const third = await attach(dataDir);
   await third.schedule("t", options, () => "at last");
   assert.is((await again).result, "at last");

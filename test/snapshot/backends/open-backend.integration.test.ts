@@ -16,7 +16,7 @@ import { quarantine } from "../../../src/snapshot/backends/snapshot-files.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
-import { bytesOf, nextTurn, pairsOf, put, testBackendContract } from "../backend-contract.ts";
+import { bytesOf, pairsOf, put, testBackendContract, yieldToEventLoop } from "../backend-contract.ts";
 import { createTempDirectory } from "../rigs.ts";
 
 const test = suite("snapshot backend selection");
@@ -269,7 +269,7 @@ test("close() aborts a migration in progress", () =>
     const second = await open(directory, { preference: "lmdb" });
     const writing = second.write(async (batch) => {
       void second.close();
-      await nextTurn();
+      await yieldToEventLoop();
       batch.put(bytesOf("b"), bytesOf("2"));
     });
     await rejects(writing, hasCode("KRON_STOPPED"));

@@ -1,15 +1,15 @@
 import * as assert from "uvu/assert";
-import { RetiredTimers } from "../../../src/core/state/state.ts";
+import { EvictableTimers } from "../../../src/core/state/state.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("retired timers");
+const test = suite("evictable timers");
 
 test("keeps timers in the order they finished", () => {
   const step = fc.tuple(fc.constantFrom("add", "add", "delete"), fc.nat(20));
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {
-      const timers = new RetiredTimers();
+      const timers = new EvictableTimers();
       const model = new Map<number, number>();
       for (const [at, [operation, timerIndex]] of steps.entries()) {
         model.delete(timerIndex);

@@ -15,7 +15,7 @@ import type { Span } from "../../src/core/state/clock-history.ts";
 import { isReboot } from "../../src/core/state/definition-table.ts";
 import { State } from "../../src/core/state/state.ts";
 
-interface TimerAccount {
+interface TimerModel {
   definition: TimerDefinition;
   anchorMs: number;
   /** The next occurrence without an outcome, or 0 if there is none. */
@@ -28,7 +28,7 @@ interface TimerAccount {
   readonly running: Set<number>;
 }
 
-interface RunAccount {
+interface RunModel {
   attempts: number;
   /** The attempt limit. It's set when an attempt fails, and a later definition can't revoke a retry already granted. */
   maxAttempts: number;
@@ -38,7 +38,7 @@ interface RunAccount {
 }
 
 /** The final state and totals of a log. */
-export interface Account {
+export interface Totals {
   readonly state: State;
   readonly succeeded: number;
   readonly dead: number;
@@ -52,7 +52,7 @@ export interface Account {
 }
 
 /** Checks the log entry by entry, and throws at the first inconsistency. */
-export function checkAccount(entries: readonly Entry[]): Account {
+export function verifyAgainstReference(entries: readonly Entry[]): Totals {
   const checker = new Checker();
   for (const entry of entries) checker.checkEntry(entry);
   checker.finish();
@@ -63,12 +63,12 @@ class Checker {
   readonly state = new State();
   readonly counts = { succeeded: 0, dead: 0, cancelled: 0, lost: 0, released: 0, missed: 0, skipped: 0 };
   readonly tokens = new Set<number>();
-  readonly #timers = new Map<number, TimerAccount>();
-  readonly #runs = new Map<number, RunAccount>();
+  readonly #timers = new Map<number, TimerModel>();
+  readonly #runs = new Map<number, RunModel>();
 
   checkEntry(entry: Entry): void {
     const [atMs] = entry;
-    const provisional = this.state.distrust?.timers ?? [];
+    const provisional = this.state.untrustedClock?.timers ?? [];
     // Check each record against the state immediately after it's applied.
     apply(this.state, this.state.appliedIndex + 1, 0, entry, (record, outcome) => {
       if (outcome.kind === "run") this.#run(record, outcome);
@@ -82,21 +82,17 @@ class Checker {
   #followClock(timerIndexes: Iterable<number>): void {
     const { anchorMs, nextAtMs, lastScheduledAtMs } = this.state.timers;
     for (const timerIndex of timerIndexes) {
-      const account = this.#accountOf(timerIndex);
-      account.anchorMs = anchorMs.get(timerIndex);
-      account.nextAtMs = nextAtMs.get(timerIndex);
-      account.latestAtMs = lastScheduledAtMs.get(timerIndex);
-      account.lastAtMs = Math.min(account.lastAtMs, account.latestAtMs);
+      const model = this.#modelOf(timerIndex);
+      model.anchorMs = anchorMs.get(timerIndex);
+      model.nextAtMs = nextAtMs.get(timerIndex);
+      model.latestAtMs = lastScheduledAtMs.get(timerIndex);
+      model.lastAtMs = Math.min(model.lastAtMs, model.latestAtMs);
     }
   }
 
   finish(): void {
-    for (const [timerIndex, account] of this.#timers) {
-      assert.equal(
-        this.state.timers.nextAtMs.get(timerIndex),
-        account.nextAtMs,
-        `next due time of timer ${timerIndex}`,
-      );
+    for (const [timerIndex, model] of this.#timers) {
+      assert.equal(this.state.timers.nextAtMs.get(timerIndex), model.nextAtMs, `next due time of timer ${timerIndex}`);
     }
     for (const [id, run] of this.#runs) assert.equal(run.isFinished, !this.state.runs.has(id));
   }
@@ -115,36 +111,36 @@ class Checker {
         });
         break;
       case Kind.TIMER_UPDATED: {
-        const account = this.#accountOf(timerIndex);
+        const model = this.#modelOf(timerIndex);
         if (record[4] !== -1) {
-          const isOpen = account.nextAtMs !== 0 && account.nextAtMs <= atMs;
-          assert.ok(!isOpen, `an update left the occurrence ${account.nextAtMs} without an outcome`);
-          account.anchorMs = record[3];
-          account.nextAtMs = record[4];
+          const isOpen = model.nextAtMs !== 0 && model.nextAtMs <= atMs;
+          assert.ok(!isOpen, `an update left the occurrence ${model.nextAtMs} without an outcome`);
+          model.anchorMs = record[3];
+          model.nextAtMs = record[4];
         }
-        account.definition = this.#definition(timerIndex);
+        model.definition = this.#definition(timerIndex);
         // An instant that was already consumed doesn't fire again.
-        if (isOneShot(account.definition) && record[4] === account.latestAtMs) account.nextAtMs = 0;
+        if (isOneShot(model.definition) && record[4] === model.latestAtMs) model.nextAtMs = 0;
         // The user chooses a one-time timer's due time, so it may precede runs from an earlier schedule.
-        if (record[4] === 0) this.#checkFixedDelay(timerIndex, account);
-        if (record[4] !== -1 && isOneShot(account.definition)) account.lastAtMs = 0;
+        if (record[4] === 0) this.#checkFixedDelay(timerIndex, model);
+        if (record[4] !== -1 && isOneShot(model.definition)) model.lastAtMs = 0;
         break;
       }
       case Kind.TIMER_CANCELLED: {
-        const account = this.#accountOf(timerIndex);
-        const isOpen = account.nextAtMs !== 0 && account.nextAtMs <= atMs;
-        assert.ok(!isOpen, `a cancellation left the occurrence ${account.nextAtMs} without an outcome`);
-        account.nextAtMs = 0;
+        const model = this.#modelOf(timerIndex);
+        const isOpen = model.nextAtMs !== 0 && model.nextAtMs <= atMs;
+        assert.ok(!isOpen, `a cancellation left the occurrence ${model.nextAtMs} without an outcome`);
+        model.nextAtMs = 0;
         break;
       }
       case Kind.TIMER_CLOCK_CORRECTED: {
         // The clock was wrong. An earlier occurrence is next, and occurrences that ran early aren't repeated.
-        const account = this.#accountOf(timerIndex);
-        account.anchorMs = record[2];
-        account.nextAtMs = record[3];
-        account.lastAtMs = 0;
-        account.latestAtMs = this.state.timers.lastScheduledAtMs.get(timerIndex);
-        account.ahead = this.state.timers.aheadOf(timerIndex);
+        const model = this.#modelOf(timerIndex);
+        model.anchorMs = record[2];
+        model.nextAtMs = record[3];
+        model.lastAtMs = 0;
+        model.latestAtMs = this.state.timers.lastScheduledAtMs.get(timerIndex);
+        model.ahead = this.state.timers.aheadOf(timerIndex);
         break;
       }
       case Kind.RUN_MISSED:
@@ -159,111 +155,110 @@ class Checker {
   }
 
   #run(record: LogRecord, run: Run): void {
-    const account = this.#accountOf(run.timerIndex);
+    const model = this.#modelOf(run.timerIndex);
     switch (record[0]) {
       case Kind.RUN_DUE:
         this.#consume(run.timerIndex, record[2], record[2], 1, record[3]);
-        this.#createRun(run, record[5] !== 0, account);
+        this.#createRun(run, record[5] !== 0, model);
         break;
       case Kind.RUN_TRIGGERED:
-        this.#createRun(run, record[2] === 1, account);
+        this.#createRun(run, record[2] === 1, model);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED:
-        this.#attempt(run, account, record[0] === Kind.RUN_STARTED && record[3] === 1);
+        this.#attempt(run, model, record[0] === Kind.RUN_STARTED && record[3] === 1);
         break;
       case Kind.RUN_RELEASED:
-        this.#release(run, account);
+        this.#release(run, model);
         break;
       case Kind.RUN_RETRY_ADVANCED:
         break;
       default:
-        this.#finishAttempt(record, run, account);
+        this.#finishAttempt(record, run, model);
     }
   }
 
-  #createRun(run: Run, isStarted: boolean, account: TimerAccount): void {
+  #createRun(run: Run, isStarted: boolean, model: TimerModel): void {
     assert.ok(!this.#runs.has(run.id), "a run is created only once");
     this.#runs.set(run.id, { attempts: 0, maxAttempts: 1, token: 0, isFinished: false });
-    if (isStarted) this.#attempt(run, account);
+    if (isStarted) this.#attempt(run, model);
   }
 
-  #attempt(run: Run, account: TimerAccount, isPrefetched = false): void {
-    const runAccount = this.#runOf(run);
-    assert.equal(runAccount.token, 0, "an attempt starts only after the previous one finishes");
+  #attempt(run: Run, model: TimerModel, isPrefetched = false): void {
+    const runModel = this.#runOf(run);
+    assert.equal(runModel.token, 0, "an attempt starts only after the previous one finishes");
     assert.ok(!this.tokens.has(run.token), "tokens are unique");
-    const { overlap, concurrency } = account.definition;
-    if (overlap !== "allow") assert.equal(account.running.size, 0, `overlap under ${overlap}`);
+    const { overlap, concurrency } = model.definition;
+    if (overlap !== "allow") assert.equal(model.running.size, 0, `overlap under ${overlap}`);
     else if (concurrency > 0)
-      assert.ok(account.running.size < concurrency * (isPrefetched ? 2 : 1), "more runs than allowed");
-    runAccount.attempts += 1;
-    assert.ok(runAccount.attempts <= runAccount.maxAttempts, "more attempts than allowed");
-    runAccount.token = run.token;
+      assert.ok(model.running.size < concurrency * (isPrefetched ? 2 : 1), "more runs than allowed");
+    runModel.attempts += 1;
+    assert.ok(runModel.attempts <= runModel.maxAttempts, "more attempts than allowed");
+    runModel.token = run.token;
     this.tokens.add(run.token);
-    account.running.add(run.id);
+    model.running.add(run.id);
   }
 
   /** A released attempt never executed, so it doesn't count. */
-  #release(run: Run, account: TimerAccount): void {
-    const runAccount = this.#runOf(run);
-    assert.notEqual(runAccount.token, 0, "only a running attempt can be released");
-    runAccount.attempts -= 1;
-    runAccount.token = 0;
-    account.running.delete(run.id);
+  #release(run: Run, model: TimerModel): void {
+    const runModel = this.#runOf(run);
+    assert.notEqual(runModel.token, 0, "only a running attempt can be released");
+    runModel.attempts -= 1;
+    runModel.token = 0;
+    model.running.delete(run.id);
     this.counts.released += 1;
   }
 
-  #finishAttempt(record: LogRecord, run: Run, account: TimerAccount): void {
-    const runAccount = this.#runOf(run);
-    assert.ok(!runAccount.isFinished, "a finished run does not change");
-    account.running.delete(run.id);
-    runAccount.token = 0;
-    runAccount.isFinished = run.state === "finished";
+  #finishAttempt(record: LogRecord, run: Run, model: TimerModel): void {
+    const runModel = this.#runOf(run);
+    assert.ok(!runModel.isFinished, "a finished run does not change");
+    model.running.delete(run.id);
+    runModel.token = 0;
+    runModel.isFinished = run.state === "finished";
     if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.counts.lost += 1;
     if (record[0] === Kind.RUN_SUCCEEDED) this.counts.succeeded += 1;
     else if (record[0] === Kind.RUN_CANCELLED) this.counts.cancelled += 1;
-    else if (runAccount.isFinished) this.counts.dead += 1;
+    else if (runModel.isFinished) this.counts.dead += 1;
     if (run.state === "retrying") {
-      runAccount.maxAttempts = account.definition.retry.maxAttempts + run.interruptions;
+      runModel.maxAttempts = model.definition.retry.maxAttempts + run.interruptions;
       // An interrupted attempt is retried even if the timer's policy has changed since it started.
-      if (record[8] === 1) runAccount.maxAttempts = Math.max(runAccount.maxAttempts, run.attempt + 1);
+      if (record[8] === 1) runModel.maxAttempts = Math.max(runModel.maxAttempts, run.attempt + 1);
     }
-    if (runAccount.isFinished) this.#checkFixedDelay(run.timerIndex, account);
+    if (runModel.isFinished) this.#checkFixedDelay(run.timerIndex, model);
   }
 
   /** A fixed-delay timer gets its next due time when a run finishes, or from an update if no run is active. */
-  #checkFixedDelay(timerIndex: number, account: TimerAccount): void {
+  #checkFixedDelay(timerIndex: number, model: TimerModel): void {
     const nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
-    if (account.nextAtMs !== 0 || nextAtMs === 0) return;
-    assert.ok(isFixedDelay(account.definition), "only a fixed-delay timer waits for its run to finish");
-    assert.ok(nextAtMs > account.lastAtMs, "due times increase");
-    account.nextAtMs = nextAtMs;
+    if (model.nextAtMs !== 0 || nextAtMs === 0) return;
+    assert.ok(isFixedDelay(model.definition), "only a fixed-delay timer waits for its run to finish");
+    assert.ok(nextAtMs > model.lastAtMs, "due times increase");
+    model.nextAtMs = nextAtMs;
   }
 
   /** Checks that occurrences get their outcomes in order, with no gaps or duplicates. */
   #consume(timerIndex: number, firstAtMs: number, lastAtMs: number, count: number, nextAtMs: number): void {
-    const account = this.#accountOf(timerIndex);
-    assert.equal(firstAtMs, account.nextAtMs, "outcomes are recorded in occurrence order");
-    assert.ok(firstAtMs > account.lastAtMs, "due times increase");
+    const model = this.#modelOf(timerIndex);
+    assert.equal(firstAtMs, model.nextAtMs, "outcomes are recorded in occurrence order");
+    assert.ok(firstAtMs > model.lastAtMs, "due times increase");
     let atMs = firstAtMs;
-    for (let n = 1; n < count; n++) atMs = expectedAfter(account, atMs);
+    for (let n = 1; n < count; n++) atMs = expectedAfter(model, atMs);
     assert.equal(atMs, lastAtMs, `the last of ${count} occurrences`);
-    const expectedMs = expectedAfter(account, atMs);
+    const expectedMs = expectedAfter(model, atMs);
     // A missed fixed-delay timer restarts at the time given in its record.
-    if (expectedMs !== 0 || !isFixedDelay(account.definition))
-      assert.equal(nextAtMs, expectedMs, "the next occurrence");
-    account.lastAtMs = lastAtMs;
-    account.latestAtMs = Math.max(account.latestAtMs, lastAtMs);
-    account.nextAtMs = nextAtMs;
-    this.#checkFixedDelay(timerIndex, account);
+    if (expectedMs !== 0 || !isFixedDelay(model.definition)) assert.equal(nextAtMs, expectedMs, "the next occurrence");
+    model.lastAtMs = lastAtMs;
+    model.latestAtMs = Math.max(model.latestAtMs, lastAtMs);
+    model.nextAtMs = nextAtMs;
+    this.#checkFixedDelay(timerIndex, model);
   }
 
   #reboot(atMs: number): void {
-    for (const [timerIndex, account] of this.#timers) {
-      if (!isReboot(account.definition) || account.nextAtMs !== 0) continue;
+    for (const [timerIndex, model] of this.#timers) {
+      if (!isReboot(model.definition) || model.nextAtMs !== 0) continue;
       if (this.state.timers.status.get(timerIndex) === Status.CANCELLED) continue;
-      account.nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
-      assert.equal(account.nextAtMs, Math.max(atMs, account.latestAtMs + 1), "@reboot is due at startup");
+      model.nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
+      assert.equal(model.nextAtMs, Math.max(atMs, model.latestAtMs + 1), "@reboot is due at startup");
     }
   }
 
@@ -271,30 +266,30 @@ class Checker {
     return this.state.definitions.get(this.state.timers.definition.get(timerIndex));
   }
 
-  #accountOf(timerIndex: number): TimerAccount {
-    const account = this.#timers.get(timerIndex);
-    assert.ok(account !== undefined);
-    return account;
+  #modelOf(timerIndex: number): TimerModel {
+    const model = this.#timers.get(timerIndex);
+    assert.ok(model !== undefined);
+    return model;
   }
 
-  #runOf(run: Run): RunAccount {
-    const account = this.#runs.get(run.id);
-    assert.ok(account !== undefined);
-    return account;
+  #runOf(run: Run): RunModel {
+    const model = this.#runs.get(run.id);
+    assert.ok(model !== undefined);
+    return model;
   }
 }
 
 /** Returns the next occurrence after `atMs`, skipping those consumed while the clock was ahead. */
-function expectedAfter(account: TimerAccount, atMs: number): number {
-  const nextMs = enumerateNext(account, atMs);
-  const { ahead } = account;
+function expectedAfter(model: TimerModel, atMs: number): number {
+  const nextMs = enumerateNext(model, atMs);
+  const { ahead } = model;
   return ahead !== undefined && nextMs >= ahead.fromMs && nextMs <= ahead.toMs
-    ? enumerateNext(account, ahead.toMs)
+    ? enumerateNext(model, ahead.toMs)
     : nextMs;
 }
 
 /** Returns the next occurrence after `atMs`, counting from the anchor for intervals and second by second for cron. */
-function enumerateNext({ definition, anchorMs }: TimerAccount, atMs: number): number {
+function enumerateNext({ definition, anchorMs }: TimerModel, atMs: number): number {
   const { schedule } = definition;
   if (schedule.kind === "every") {
     if (isFixedDelay(definition)) return 0;
