@@ -280,6 +280,9 @@ export interface AttemptSpec {
   readonly dueAtMs: number;
   readonly startedAtMs: number;
   readonly missedCount: number;
+  /** Undefined means 0. */
+  readonly priority?: number | undefined;
+  readonly group?: string | undefined;
   /** The attempt's time limit, or 0 for none. Enforced by the dispatcher, not the runner. */
   readonly timeoutMs: number;
   /** Set if this job delivers a notification. */

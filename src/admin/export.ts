@@ -67,6 +67,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
   const anchorMs = timers.anchorMs.get(timerIndex);
   const payload = fromLoggedPayload(timers.payload(timerIndex));
   const status = timers.status.get(timerIndex);
+  const group = timers.groups.get(timerIndex);
   return {
     kind: "timer",
     id: timers.idOf(timerIndex),
@@ -74,6 +75,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
     options: {
       ...scheduleOptionsOf(definition, anchorMs),
       ...(timers.tags.has(timerIndex) && { tags: timers.ownTags(timerIndex) }),
+      ...(group !== undefined && { group }),
       ...(payload !== undefined && { payload: encodePayloadJson(payload) }),
     },
     anchorMs,

@@ -97,7 +97,8 @@ function createRemoteFinder(caller: Caller): TimerCalls["find"] {
 export function toRecordedTimer(row: TimerRow | null): StoredTimer | undefined {
   if (row === null || row.timer.state === "cancelled") return undefined;
   const { id, definition, anchorMs, timer } = row;
-  return { id, definition, anchorMs, payload: timer.payload, tags: timer.options.tags, hidesSecrets: true };
+  const { tags, group } = timer.options;
+  return { id, definition, anchorMs, payload: timer.payload, tags, group, hidesSecrets: true };
 }
 
 /** Like `toRecordedTimer`, but reads from `state`, so secrets are included. */
@@ -106,5 +107,6 @@ function findInState({ timers, definitions }: State, id: string): StoredTimer | 
   if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) return undefined;
   const definition = definitions.get(timers.definition.get(timerIndex));
   const payload = fromLoggedPayload(timers.payload(timerIndex));
-  return { id, definition, anchorMs: timers.anchorMs.get(timerIndex), payload, tags: timers.ownTags(timerIndex) };
+  const labels = { tags: timers.ownTags(timerIndex), group: timers.groups.get(timerIndex) };
+  return { id, definition, anchorMs: timers.anchorMs.get(timerIndex), payload, ...labels };
 }

@@ -274,6 +274,8 @@ export class Worker implements AsyncDisposable {
       dueAtMs: claim.dueAtMs,
       startedAtMs: this.#clock.nowMs(),
       missedCount: claim.missedCount,
+      priority: claim.priority,
+      group: claim.group,
       payload: claim.payload === null ? toLoggedPayload(null) : claim.payload,
       idempotencyKey: claim.idempotencyKey,
       fencingToken: claim.fencingToken,

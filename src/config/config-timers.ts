@@ -69,8 +69,16 @@ function timerPath(id: string): string {
 }
 
 function toConfiguredTimer(id: string, options: DeclaredTimerOptions, recurrences: Recurrences): ConfiguredTimer {
-  const { definition, atMs, payload, tags } = parse(id, options, recurrences);
-  return { id, definition, atMs, payload: copyPayload(payload), ...(tags !== undefined && { tags }), options };
+  const { definition, atMs, payload, tags, group } = parse(id, options, recurrences);
+  return {
+    id,
+    definition,
+    atMs,
+    payload: copyPayload(payload),
+    ...(tags !== undefined && { tags }),
+    ...(group !== undefined && { group }),
+    options,
+  };
 }
 
 function parse(id: string, options: unknown, recurrences: Recurrences): ReturnType<typeof parseScheduleOptions> {

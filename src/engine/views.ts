@@ -44,15 +44,18 @@ export function createTimerViewer(state: State): (timerIndex: number, blockedRea
     const anchorMs = timers.anchorMs.get(timerIndex);
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const payload = fromLoggedPayload(timers.payload(timerIndex));
+    const group = timers.groups.get(timerIndex);
     const unfinished = unfinishedRunInfoOf(state, timerIndex);
     const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
     const timer: TimerView = {
       id: name,
       tenant,
       state: stateOf(state, timerIndex, blockedReason),
-      options: optionsOf(definition, anchorMs, { payload, tags: timers.ownTags(timerIndex) }),
+      options: optionsOf(definition, anchorMs, { payload, tags: timers.ownTags(timerIndex), group }),
       payload,
       tags: [...state.tagsOf(timerIndex)],
+      priority: definition.priority ?? 0,
+      group,
       createdAtMs: timers.createdAtMs.get(timerIndex),
       nextRunAtMs: nextAtMs === 0 ? undefined : nextAtMs + jitterOf(state, timerIndex, nextAtMs),
       nextRetryAtMs: unfinished.retryAtMs,

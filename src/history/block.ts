@@ -4,7 +4,7 @@
  *
  *     header   see summary.ts
  *     terms    a sorted hash of each ID, tenant, task, and tag in the block
- *     head     the rows' numbers, column by column, then their strings: IDs, tasks, tags, and processes
+ *     head     the rows' numbers, column by column, then their strings: IDs, tasks, tags, processes, and groups
  *     body     the rows' msgpack values: payloads, details, and definitions
  *
  * The head and body are compressed separately, so a search only inflates the body when it needs a row's values.
@@ -47,7 +47,7 @@ const initialBytes = 4_096;
 /** Smaller blocks aren't compressed. */
 const minDeflateBytes = 512;
 
-/** Each column's offset in a block's number array. The last seven hold `BytePool` item numbers, with 0 meaning none. */
+/** Each column's offset in a block's number array. The last eight hold `BytePool` item numbers, with 0 meaning none. */
 const column = {
   n: 0,
   run: stride,
@@ -69,11 +69,12 @@ const column = {
   task: 16 * stride,
   tags: 17 * stride,
   process: 18 * stride,
-  payload: 19 * stride,
-  detail: 20 * stride,
-  definition: 21 * stride,
+  group: 19 * stride,
+  payload: 20 * stride,
+  detail: 21 * stride,
+  definition: 22 * stride,
 } as const;
-const numberCount = 22 * stride;
+const numberCount = 23 * stride;
 
 /** The bits of `flags` above the outcome code. `waitedFor` sits above these. */
 const flag = { isManual: 8, hasStarted: 16, isOneShot: 32, hasOwnPayload: 64 } as const;
@@ -198,6 +199,7 @@ export class OpenBlock {
   #terms: number[] = [];
   readonly #tasks = new Interner<string>((task) => this.#addName(task, TermKind.task));
   readonly #processes = new Interner<string>((process) => (process === "" ? 0 : this.#addName(process)));
+  readonly #groups = new Interner<string>((group) => (group === "" ? 0 : this.#addName(group)));
   readonly #definitions = new Interner<TimerDefinition>((definition) =>
     this.#values.addValue(encodeDefinition(definition)),
   );
@@ -248,6 +250,7 @@ export class OpenBlock {
     numbers[column.task + at] = target.kind === "task" ? this.#tasks.numberOf(target.task) : 0;
     numbers[column.tags + at] = this.#addTags(state.tagsOf(timerIndex));
     numbers[column.process + at] = this.#processes.numberOf(row.process);
+    numbers[column.group + at] = this.#groups.numberOf(timers.groups.get(timerIndex) ?? "");
     numbers[column.payload + at] = this.#addPayload(state, timerIndex, ownPayload, isOneTime || row.outcome === "DEAD");
     numbers[column.detail + at] = row.detail === undefined ? 0 : this.#values.addValue(row.detail);
     numbers[column.definition + at] = isOneTime ? this.#definitions.numberOf(definition) : 0;
@@ -268,7 +271,7 @@ export class OpenBlock {
     this.#texts = this.#texts.next();
     this.#values = this.#values.next();
     this.#terms = [];
-    for (const interner of [this.#tasks, this.#processes, this.#definitions]) interner.clear();
+    for (const interner of [this.#tasks, this.#processes, this.#groups, this.#definitions]) interner.clear();
     return block;
   }
 
@@ -557,6 +560,7 @@ class Row implements FinishedRun {
   readonly #task: number;
   readonly #tags: number;
   readonly #process: number;
+  readonly #group: number;
   readonly #payload: number;
   readonly #detail: number;
   readonly #definition: number;
@@ -588,6 +592,7 @@ class Row implements FinishedRun {
     this.#task = get(column.task) | 0;
     this.#tags = get(column.tags) | 0;
     this.#process = get(column.process) | 0;
+    this.#group = get(column.group) | 0;
     this.#payload = get(column.payload) | 0;
     this.#detail = get(column.detail) | 0;
     this.#definition = get(column.definition) | 0;
@@ -607,6 +612,10 @@ class Row implements FinishedRun {
 
   get process(): string {
     return this.#process === 0 ? "" : this.#rows.texts.text(this.#process);
+  }
+
+  get group(): string | undefined {
+    return this.#group === 0 ? undefined : this.#rows.texts.text(this.#group);
   }
 
   get payload(): unknown {

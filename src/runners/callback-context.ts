@@ -35,6 +35,10 @@ export interface RunContext<Payload = unknown> {
   readonly startedAtMs: number;
   /** How many occurrences were missed immediately before this one. */
   readonly missedCount: number;
+  /** The job's or timer's priority. Jobs that the handler enqueues don't inherit it, so pass it on if they should. */
+  readonly priority: number;
+  /** The job's or timer's group, if it has one. Like `priority`, it isn't inherited. */
+  readonly group: string | undefined;
   /** A frozen copy of the payload. */
   readonly payload: Payload;
   /** Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects. */
@@ -141,6 +145,14 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   get missedCount(): number {
     return this.#spec.missedCount;
+  }
+
+  get priority(): number {
+    return this.#spec.priority ?? 0;
+  }
+
+  get group(): string | undefined {
+    return this.#spec.group;
   }
 
   get fencingToken(): number {

@@ -38,6 +38,8 @@ function timer(id: string, options: ScheduleOptions, overrides: Partial<TimerVie
     tenant: null,
     options,
     fencingToken: 0,
+    priority: 0,
+    group: undefined,
     payload: undefined,
     createdAtMs: nowMs,
     nextRunAtMs: undefined,

@@ -188,6 +188,7 @@ function statusLines(
     ["", scheduleDescription],
     ["target:", target && truncateText(target, maxValueLength)],
     ["tags:", timer.tags.length === 0 ? undefined : printable(timer.tags.join(", "))],
+    ["group:", timer.group && printable(timer.group)],
     ["policies:", formatPolicies(definition)],
     ["created:", time(timer.createdAtMs)],
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],

@@ -110,6 +110,8 @@ export const claim = object({
   scheduledAtMs: instant(),
   dueAtMs: instant(),
   missedCount: integer(),
+  priority: optional(integer("Omitted if neither the job nor its task has one", -(2 ** 31))),
+  group: optional(string()),
   leaseMs: integer("The attempt is lost if the worker sends no heartbeat for this long"),
   timeoutMs: integer("After this long, the server tells the worker to stop. 0 means no timeout"),
 });

@@ -78,6 +78,8 @@ const timer = object({
   options: openObject("A request body that would recreate this timer, minus the payload and secrets"),
   payload: optional(anything("Omitted if there is no payload")),
   tags: array(string(), "The timer's own tags plus its task's"),
+  priority: integer("Lower runs first", -(2 ** 31)),
+  group: nullable(string()),
   createdAtMs: instant(),
   nextRunAtMs: nullable(instant()),
   nextRetryAtMs: nullable(instant()),

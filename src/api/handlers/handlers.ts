@@ -258,8 +258,8 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
       });
     }
     const payload = fromLoggedPayload(data.timers.payload(timerIndex));
-    const tags = data.timers.ownTags(timerIndex);
-    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(timerIndex)), payload, tags };
+    const labels = { tags: data.timers.ownTags(timerIndex), group: data.timers.groups.get(timerIndex) };
+    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(timerIndex)), payload, ...labels };
     // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
     const options = mergeOptions(before, updates, input.timezone);
     const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };

@@ -1,6 +1,7 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
+import { parseGroup } from "../../core/model/group.ts";
 import { isStorableId, parseNewTimerId, parseScopedId, scopedId, splitScopedId } from "../../core/model/ids.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
 import { copyPayload, loggedBytes } from "../../core/model/payload.ts";
@@ -43,8 +44,8 @@ export interface AppRequest {
 export const maxIdsPerRequest = 5_000;
 
 /**
- * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent]`. It
- * sends `ageMs`, the time since the call, because the runtime's clock may differ.
+ * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent,
+ * group]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false, requestId = null } = registration;
@@ -60,14 +61,26 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     requestId,
     registration.tags ?? null,
     registration.traceparent ?? null,
+    registration.group ?? null,
   ];
 }
 
 /** The inverse of `packRegistration`. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
 export function unpackRegistration(params: unknown, nowMs: number): Registration {
   if (!Array.isArray(params) || params.length < 5) throw malformedRequest();
-  const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null, tags = null, traceparent] =
-    params as readonly unknown[];
+  const [
+    id,
+    encoded,
+    atMs,
+    payload,
+    ageMs,
+    isRow,
+    isDeclared,
+    requestId = null,
+    tags = null,
+    traceparent,
+    group = null,
+  ] = params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw malformedRequest();
   if (!isNonNegativeInteger(ageMs)) throw malformedRequest();
   if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw malformedRequest();
@@ -81,6 +94,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     payload: copyPayload(payload),
     payloadBytes: loggedBytes(payload),
     tags: tags === null ? undefined : parseTags(tags),
+    group: group === null ? undefined : parseGroup(group),
     traceparent: parseTraceparent(traceparent),
     requestedAtMs: Math.max(0, nowMs - ageMs),
     isOutboxRow: isRow === true,

@@ -272,6 +272,8 @@ function createClaim(state: State, run: Run): Claim {
     scheduledAtMs,
     dueAtMs: run.dueAtMs,
     missedCount: run.missedCount,
+    priority: definition.priority,
+    group: timers.groups.get(run.timerIndex),
     leaseMs: workers.get(run.worker)?.leaseMs ?? 0,
     timeoutMs,
   };

@@ -104,7 +104,7 @@ function checkCreation(
 }
 
 function create(state: State, atMs: number, record: TimerCreated): TimerOutcome | Rejection {
-  const { 1: id, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: traceparent } = record;
+  const { 1: id, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: group, 8: traceparent } = record;
   const { timers } = state;
   const existing = timers.indexOf(id);
   const definition = checkCreation(state, record, existing, timers.remainingCapacity);
@@ -115,6 +115,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerOutcome 
   if (existing !== undefined) pinPayload(state, timerIndex);
   define(state, timerIndex, definition, payload);
   if (existing !== undefined || tags.length > 0) timers.setTags(timerIndex, tags);
+  timers.groups.set(timerIndex, group || undefined);
   if (existing !== undefined || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
   state.evictable.delete(timerIndex);
   timers.status.set(timerIndex, Status.ACTIVE);
@@ -142,7 +143,7 @@ function update(
   record: TimerUpdated,
   applied: Applied,
 ): TimerOutcome | Rejection {
-  const [, , definitionField, anchorMs, nextAtMs, payload, isNewWork = 0, tags, traceparent] = record;
+  const [, , definitionField, anchorMs, nextAtMs, payload, isNewWork = 0, tags, group, traceparent] = record;
   const { timers, definitions } = state;
   if (timers.status.get(timerIndex) === Status.CANCELLED) return rejected("KRON_TIMER_STATE", "the timer is cancelled");
   if (nextAtMs !== -1 && isDue(state, atMs, timerIndex)) return occurrenceStillDue();
@@ -156,7 +157,10 @@ function update(
   if (wouldCarryPayload(state, timerIndex, definition, record)) return payloadInUse();
   if (isNewWork === 1) pinPayload(state, timerIndex);
   define(state, timerIndex, definition, payload);
-  if (tags !== undefined) timers.setTags(timerIndex, tags);
+  if (tags !== undefined) {
+    timers.setTags(timerIndex, tags);
+    timers.groups.set(timerIndex, group || undefined);
+  }
   if (nextAtMs !== -1 || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
   if (nextAtMs === -1) return { kind: "timer", timerIndex };
   timers.anchorMs.set(timerIndex, anchorMs);
@@ -446,6 +450,7 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   const timerIndex = timers.insert(id);
   define(state, timerIndex, state.definitions.read(definition) as TimerDefinition, payload);
   timers.setTags(timerIndex, tags);
+  timers.groups.set(timerIndex, record[16] || undefined);
   if (lastError !== null) timers.lastErrors.set(timerIndex, lastError);
   timers.status.set(timerIndex, tombstone.status);
   timers.lastOutcome.set(timerIndex, tombstone.lastOutcome);

@@ -66,6 +66,7 @@ export interface FinishedRun extends HistoryRow {
   readonly timerId: string;
   readonly task: string | undefined;
   readonly tags: readonly string[];
+  readonly group?: string | undefined;
   readonly isOneShot: boolean;
   /**
    * In its logged form, or undefined if there's none. For recurring timers, payloads over about 250 bytes are only stored for dead runs.

@@ -108,6 +108,7 @@ const format1Shapes = parseShapes({
     "nextAtMs: time",
     "payload: value",
     "tags?: texts",
+    "group?: text",
     "traceparent?: text",
   ],
   TIMER_UPDATED: [
@@ -118,6 +119,7 @@ const format1Shapes = parseShapes({
     "payload: value",
     "reusesId?: flag",
     "tags?: texts",
+    "group?: text",
     "traceparent?: text",
   ],
   TIMER_PAUSED: ["timer: timer"],
@@ -141,6 +143,7 @@ const format1Shapes = parseShapes({
     "succeededCount: count",
     "deadCount: count",
     "missedCount: count",
+    "group?: text",
   ],
   IDS_DROPPED: ["jobsThrough: count", "deadThrough: count"],
   RUN_DUE: [

@@ -147,6 +147,7 @@ export type AllPaused = readonly [kind: typeof Kind.ALL_PAUSED, tenant: string, 
 export type AllResumed = readonly [kind: typeof Kind.ALL_RESUMED, tenant: string, untilMs: number];
 /**
  * Creates a timer. `definition` is encoded, or is a definition number if the state already has it. `traceparent` applies to the next run.
+ * An empty `group` means none.
  */
 export type TimerCreated = readonly [
   kind: typeof Kind.TIMER_CREATED,
@@ -156,11 +157,12 @@ export type TimerCreated = readonly [
   nextAtMs: number,
   payload: unknown,
   tags?: readonly string[],
+  group?: string,
   traceparent?: string,
 ];
 /**
  * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the anchor, due time, and status. Omitting `tags` keeps the current
- * ones.
+ * tags and group.
  *
  * `reusesId` is 1 if this reuses a one-time timer's ID for new work. Its unfinished runs then keep their payload, and if `nextAtMs` is -1,
  * the job must not have started.
@@ -174,6 +176,7 @@ export type TimerUpdated = readonly [
   payload: unknown,
   reusesId?: 0 | 1,
   tags?: readonly string[],
+  group?: string,
   traceparent?: string,
 ];
 /** Stops the timer from starting runs until it's resumed. Manual triggers still work. `timer` may be `previousTimer`. */
@@ -217,6 +220,7 @@ export type TimerRestored = readonly [
   succeededCount: number,
   deadCount: number,
   missedCount: number,
+  group?: string,
 ];
 /** The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be reused. */
 export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];

@@ -37,10 +37,11 @@ export function formatPolicy(definition: TimerDefinition, policy: Policy): unkno
 interface PerTimerOptions {
   readonly payload: unknown;
   readonly tags: readonly string[];
+  readonly group: string | undefined;
 }
 
 /**
- * Returns a function that builds a timer's frozen options, including its payload and tags. Create one per response: it caches by
+ * Returns a function that builds a timer's frozen options, including its payload, tags, and group. Create one per response: it caches by
  * definition, so that timers with the same definition share objects.
  */
 export function createOptionsFormatter(): (
@@ -49,17 +50,17 @@ export function createOptionsFormatter(): (
   perTimer: PerTimerOptions,
 ) => ScheduleOptions {
   const cache = new Map<TimerDefinition, ScheduleOptions>();
-  return (definition, anchorMs, { payload, tags }) => {
+  return (definition, anchorMs, { payload, tags, group }) => {
     let options = cache.get(definition);
     if (options === undefined) {
       options = copyPayload(scheduleOptionsOf(definition, anchorMs)) as ScheduleOptions;
       cache.set(definition, options);
     }
-    if (options.at === undefined && payload === undefined && tags.length === 0) return options;
+    if (options.at === undefined && payload === undefined && tags.length === 0 && group === undefined) return options;
     const at = options.at !== undefined && { at: formatInstant(anchorMs) };
     const tagged = tags.length > 0 && { tags: Object.freeze([...tags]) };
     return Object.freeze(
-      Object.assign({}, options, at, tagged, payload !== undefined && { payload }),
+      Object.assign({}, options, at, tagged, group !== undefined && { group }, payload !== undefined && { payload }),
     ) as ScheduleOptions;
   };
 }

@@ -40,6 +40,11 @@ export interface JobOptions extends AttemptOptions {
   readonly id?: string | undefined;
   /** Labels for finding the job with `search`. The same rules apply as for a timer's `tags`. */
   readonly tags?: readonly string[] | undefined;
+  /**
+   * Who the job is for, such as a customer ID, in up to 200 bytes. Groups take turns in their queue, and `groupConcurrency` limits each
+   * one. Jobs without a group share one per tenant.
+   */
+  readonly group?: string | undefined;
 }
 
 /** One job in a bulk `enqueue`. */

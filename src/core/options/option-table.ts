@@ -7,6 +7,7 @@
  */
 
 import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
+import { maxGroupBytes } from "../model/group.ts";
 import { maxTagChars, maxTags } from "../model/tags.ts";
 import {
   duration,
@@ -94,6 +95,18 @@ export const policyOptions = {
     inheritBit: 16,
   },
   // logIndex 3 is taken by `notification`, which isn't an option.
+  priority: {
+    type: integer(-(2 ** 31), 2 ** 31 - 1),
+    help: "the order within the queue; lower runs first (default: 0)",
+    field: "priority",
+    logIndex: 4,
+    inheritBit: 32,
+  },
+  group: {
+    type: string("name", maxGroupBytes),
+    help: "who the work is for, such as a customer; groups take turns in their queue",
+    isJobOption: true,
+  },
   payload: { type: json, help: "JSON to pass to each run, up to 256 KiB", isJobOption: true },
   tags: {
     type: { kind: "list", label: "tag", maxLength: maxTagChars, maxItems: maxTags },

@@ -13,6 +13,7 @@ import {
   type TimerDefinition,
 } from "../model/definition.ts";
 import { ownDefinition } from "../model/definition-codec.ts";
+import { parseGroup } from "../model/group.ts";
 import { parseNewTimerId } from "../model/ids.ts";
 import { checkPayload } from "../model/payload.ts";
 import type { RetryPolicy } from "../model/retry.ts";
@@ -134,6 +135,11 @@ export interface AttemptOptions {
   readonly expect?: ExpectOptions | undefined;
   /** A task to enqueue for each dead run, with a `DeadJob` as its payload. */
   readonly onDead?: string | undefined;
+  /**
+   * Orders the due work in a queue: lower runs first. A 32-bit integer that defaults to 0 and may be negative. It never interrupts a
+   * running attempt. Use a handful of levels, because each distinct value costs about 1 KB of memory.
+   */
+  readonly priority?: number | undefined;
 }
 
 /** A timer's options. It runs either the callback passed alongside them, or one of `module`, `command`, `http`, or `task`. */
@@ -173,6 +179,11 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
    * quotes.
    */
   readonly tags?: readonly string[] | undefined;
+  /**
+   * Who the work is for, such as a customer ID, in up to 200 bytes. Groups take turns in their queue, and `groupConcurrency` limits each
+   * one. Work without a group shares one per tenant.
+   */
+  readonly group?: string | undefined;
   /**
    * A URL to ping when a run starts and finishes, for healthchecks.io, Sentry Crons, or similar. Use `"${env:NAME}"` to read it from an
    * environment variable.
@@ -217,6 +228,7 @@ export interface ParsedScheduleOptions {
   /** The payload's size in msgpack bytes, or 0 if there's none. */
   readonly payloadBytes: number;
   readonly tags?: readonly string[];
+  readonly group?: string;
 }
 
 const minEveryMs = 10;
@@ -266,7 +278,12 @@ export function parseScheduleOptions(
   const payload = raw.payload;
   const payloadBytes = payload === undefined ? 0 : checkPayload(payload, labelFor("payload"));
   const request = { id: timerId, definition, atMs, payload, payloadBytes };
-  return raw.tags === undefined ? request : { ...request, tags: parseTags(raw.tags, labelFor("tags")) };
+  if (raw.tags === undefined && raw.group === undefined) return request;
+  return {
+    ...request,
+    ...(raw.tags !== undefined && { tags: parseTags(raw.tags, labelFor("tags")) }),
+    ...(raw.group !== undefined && { group: parseGroup(raw.group, labelFor("group")) }),
+  };
 }
 
 /** Parses one option into `fields`, a definition under construction. */

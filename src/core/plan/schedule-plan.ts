@@ -40,6 +40,7 @@ export interface TimerRequest {
   readonly atMs: number | undefined;
   readonly payload: unknown;
   readonly tags?: readonly string[] | undefined;
+  readonly group?: string | undefined;
   /** The caller's trace context. A one-time timer's run is linked to it. */
   readonly traceparent?: string | undefined;
   /** When the call was made. `after` counts from this time. */
@@ -76,29 +77,31 @@ export function planSchedule(
   definitionField: unknown,
 ): SchedulePlan | undefined {
   const plan = planChange(context, request, definitionField);
-  const { traceparent, definition, tags = noTags } = request;
+  const { traceparent, definition, tags = noTags, group = "" } = request;
   if (plan === undefined || traceparent === undefined || !isOneShot(definition)) return plan;
   // `traceparent` is positional, so the optional fields before it must be present.
   const { change } = plan;
   const before = change.slice(0, change[0] === Kind.TIMER_CREATED ? 6 : 7);
-  return { ...plan, change: [...before, tags, traceparent] as unknown as SchedulePlan["change"] };
+  return { ...plan, change: [...before, tags, group, traceparent] as unknown as SchedulePlan["change"] };
 }
 
 function planChange(context: PlanContext, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {
   const { state } = context;
   const { timers } = state;
-  const { id, definition, key, atMs, tags = noTags, isDeclared = false } = request;
+  const { id, definition, key, atMs, tags = noTags, group, isDeclared = false } = request;
   const payload = request.payload ?? null;
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) {
     const [anchorMs, nextAtMs] = firstTimes(context, request, previousDueMs(context, timerIndex));
     const created = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload] as const;
-    const change: TimerCreated = tags.length === 0 ? created : [...created, tags];
+    const change: TimerCreated =
+      tags.length === 0 && group === undefined ? created : [...created, ...labelFields(request)];
     return withMissedIfLate(context, request, { change, missed: undefined });
   }
   const timer = timers.reference(timerIndex);
   const isSamePayload = isEqualPayload(timers.payload(timerIndex), payload);
-  const newTags = isSameTags(timers.ownTags(timerIndex), tags) ? ([] as const) : ([tags] as const);
+  const hasSameLabels = isSameTags(timers.ownTags(timerIndex), tags) && timers.groups.get(timerIndex) === group;
+  const newLabels = hasSameLabels ? ([] as const) : labelFields(request);
   const isSameDefinition =
     state.definitions.keyOf(timers.definition.get(timerIndex)) === key ||
     isSameExceptInherited(state.definitionOf(timerIndex), definition);
@@ -113,9 +116,9 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
   // A one-time timer's run keeps its payload, so a new payload needs a new run.
   const isNewWork = isOneShot(definition) && !isSamePayload;
   if (isSameSchedule && !(isNewWork && timers.nextAtMs.get(timerIndex) === 0) && !requestsNewRun(request)) {
-    if (isSameDefinition && isSamePayload && newTags.length === 0) return undefined;
+    if (isSameDefinition && isSamePayload && newLabels.length === 0) return undefined;
     return {
-      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isNewWork ? 1 : 0, ...newTags],
+      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isNewWork ? 1 : 0, ...newLabels],
       missed: undefined,
     };
   }
@@ -125,7 +128,7 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
   // run.
   const isNewWorkFlag = isOneShot(state.definitionOf(timerIndex)) ? 1 : 0;
   if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || isNewWorkFlag === 0)) {
-    return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload, 0, ...newTags], missed };
+    return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload, 0, ...newLabels], missed };
   }
   const [anchorMs, nextAtMs] = firstTimes(context, request, lastMs, timers.aheadOf(timerIndex));
   const waitsForFinish = isFixedDelay(definition) && state.runs.ofTimer(timerIndex).some((run) => !run.isManual);
@@ -138,9 +141,14 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
     nextMs,
     payload,
     isNewWorkFlag,
-    ...newTags,
+    ...newLabels,
   ];
   return withMissedIfLate(context, request, { change, missed });
+}
+
+/** Returns a record's `tags` and `group` fields, which are always written together. */
+function labelFields({ tags = noTags, group }: TimerRequest): readonly [tags: readonly string[], group?: string] {
+  return group === undefined ? [tags] : [tags, group];
 }
 
 /**

@@ -22,6 +22,7 @@ export interface DeclaredTimer {
   readonly atMs: number | undefined;
   readonly payload: unknown;
   readonly tags?: readonly string[] | undefined;
+  readonly group?: string | undefined;
 }
 
 /** A stored timer that isn't cancelled. */
@@ -31,6 +32,7 @@ export interface StoredTimer {
   readonly anchorMs: number;
   readonly payload: unknown;
   readonly tags?: readonly string[] | undefined;
+  readonly group?: string | undefined;
   /** Whether the definition's secrets have been replaced with `[redacted]`. */
   readonly hidesSecrets?: boolean;
 }
@@ -162,6 +164,7 @@ function isUpToDate(declared: DeclaredTimer, recorded: StoredTimer): boolean {
   const keys = [declared, recorded].map(({ definition }) => definitionKey(ownDefinition(definition)));
   if (keys[0] !== keys[1]) return false;
   if (declared.atMs !== undefined && declared.atMs !== recorded.anchorMs) return false;
+  if (declared.group !== recorded.group) return false;
   return isEqualPayload(declared.payload, recorded.payload) && isSameTags(declared.tags, recorded.tags);
 }
 
@@ -183,7 +186,7 @@ export function optionChanges(recorded: StoredTimer, declared: DeclaredTimer): O
 }
 
 function flattenOptions(
-  { definition, payload, tags = noTags }: DeclaredTimer | StoredTimer,
+  { definition, payload, tags = noTags, group }: DeclaredTimer | StoredTimer,
   anchorMs: number,
 ): ReadonlyMap<string, unknown> {
   const options = new Map<string, unknown>();
@@ -196,6 +199,7 @@ function flattenOptions(
   };
   add("", scheduleOptionsOf(definition, anchorMs));
   if (tags.length > 0) options.set("tags", tags);
+  if (group !== undefined) options.set("group", group);
   if (payload !== undefined) options.set("payload", payload);
   return options;
 }

@@ -59,6 +59,8 @@ function hashTimers(hasher: Hasher, state: State): void {
     hasher.value(timers.lastErrors.get(timerIndex));
     if (timers.traceparents.has(timerIndex)) hasher.value(timers.traceparents.get(timerIndex));
     if (timers.tags.has(timerIndex)) hasher.value(timers.ownTags(timerIndex));
+    const group = timers.groups.get(timerIndex);
+    if (group !== undefined) hasher.value({ group });
   }
 }
 

@@ -15,6 +15,7 @@ import { noTags } from "../model/tags.ts";
 import { hourMs } from "../time/units.ts";
 import type { Span } from "./clock-history.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
+import { GroupTable } from "./group-table.ts";
 import { IdTable } from "./id-table.ts";
 import { PayloadTable } from "./payload-table.ts";
 
@@ -88,6 +89,7 @@ export class TimerTable {
   readonly traceparents = new Map<number, string>();
   /** The timers' own tags. See `ownTags` and `setTags`. */
   readonly tags = new PayloadTable();
+  readonly groups = new GroupTable();
   readonly #retries = new Map<number, RetryWindow>();
   readonly #maxTimers: number;
   readonly #maxGeneration: number;
@@ -159,7 +161,7 @@ export class TimerTable {
 
   /** Allocates an index for a new ID, with all columns set to 0. */
   insert(id: string): number {
-    assert(!this.isFull, "there is remainingCapacity for a timer");
+    assert(!this.isFull, "there is room for a timer");
     const timerIndex = this.nextIndex;
     this.ids.insert(timerIndex, id);
     if (timerIndex === this.#indexCount) this.#indexCount += 1;
@@ -179,6 +181,7 @@ export class TimerTable {
   #release(timerIndex: number): void {
     this.payloads.delete(timerIndex);
     this.tags.delete(timerIndex);
+    this.groups.set(timerIndex, undefined);
     if (this.#retries.size > 0) this.#retries.delete(timerIndex);
     if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
     if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);

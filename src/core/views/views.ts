@@ -64,6 +64,9 @@ export interface TimerView {
   readonly payload: unknown;
   /** The timer's own tags, which are also in `options`, plus its task's. */
   readonly tags: readonly string[];
+  /** Its own priority, or else the one it last inherited from its task, or else 0. */
+  readonly priority: number;
+  readonly group: string | undefined;
   readonly createdAtMs: number;
   /** When the next occurrence is due, including jitter. It's in the past if that occurrence hasn't become a run yet. */
   readonly nextRunAtMs: number | undefined;

@@ -2,6 +2,7 @@
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
+import { parseGroup } from "../../core/model/group.ts";
 import { parseNewTimerId, tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { checkPayload, toLoggedPayload } from "../../core/model/payload.ts";
@@ -33,7 +34,7 @@ export function parseJobRegistration(
   recurrences: Recurrences,
   nowMs: number,
 ): Registration {
-  const { task, payload, tags } = options as RawOptions;
+  const { task, payload, tags, group } = options as RawOptions;
   const otherOptionsKey = optionsKey(options);
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
   const cached = cacheKey === undefined ? undefined : definitionCache.get(cacheKey);
@@ -55,6 +56,7 @@ export function parseJobRegistration(
     payload: toLoggedPayload(payload),
     payloadBytes,
     tags: tags === undefined ? undefined : parseTags(tags),
+    group: group === undefined ? undefined : parseGroup(group),
     requestedAtMs: nowMs,
     requestedMonotonicMs: undefined,
     isDeclared: false,
@@ -66,11 +68,11 @@ const primitiveTypes: ReadonlySet<string> = new Set(["number", "string", "boolea
 /** Caches parsed definitions by their options. Parsing is slow, and most jobs differ only in ID and payload. */
 const definitionCache = new Map<string, Pick<Registration, "definition" | "key">>();
 
-/** Builds a cache key from every option except task, payload, and tags. Returns undefined unless they're all primitives or flat objects. */
+/** Builds a cache key from every option except task, payload, tags, and group. Returns undefined unless they're all primitives or flat objects. */
 function optionsKey(options: object, isNested = false): string | undefined {
   let key = "";
   for (const name of Object.keys(options)) {
-    if (!isNested && (name === "task" || name === "payload" || name === "tags")) continue;
+    if (!isNested && (name === "task" || name === "payload" || name === "tags" || name === "group")) continue;
     const value = (options as RawOptions)[name];
     const nested = isNested || !isPlainObject(value) ? undefined : optionsKey(value, true);
     if (nested === undefined && !primitiveTypes.has(typeof value)) return undefined;

@@ -102,7 +102,7 @@ export function parseRegistration(
     // The ID has been validated by now.
     recurrences.compile(id as string, schedule),
   );
-  const { definition, atMs, payload, payloadBytes, tags } = request;
+  const { definition, atMs, payload, payloadBytes, tags, group } = request;
   rejectRedacted(
     definition.target,
     "Timers are displayed with their secrets redacted. Pass the target with the real values",
@@ -117,6 +117,7 @@ export function parseRegistration(
     payload: toLoggedPayload(payload),
     payloadBytes,
     tags,
+    group,
     requestedAtMs,
     requestedMonotonicMs,
     isDeclared,
@@ -199,6 +200,7 @@ export function rejectTakenIds(
 }
 
 /** Estimates the size of a registration's record. For definitions with a large target, the length of `key` approximates their size. */
-export function weightOf({ key, payloadBytes, tags }: Registration): number {
-  return 256 + payloadBytes + 3 * (tags?.join().length ?? 0) + (key.length > 256 ? 3 * key.length : 0);
+export function weightOf({ key, payloadBytes, tags, group }: Registration): number {
+  const labelChars = (tags?.join().length ?? 0) + (group?.length ?? 0);
+  return 256 + payloadBytes + 3 * labelChars + (key.length > 256 ? 3 * key.length : 0);
 }

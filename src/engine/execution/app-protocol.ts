@@ -88,6 +88,8 @@ export function startMessage(spec: StoppableSpec): Message {
     spec.wouldOverlap,
     spec.payload ?? null,
     spec.traceparent ?? null,
+    spec.priority ?? 0,
+    spec.group ?? null,
   ];
 }
 
@@ -111,6 +113,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly wouldOverlap: boolean;
   readonly payload: unknown;
   readonly traceparent: string | undefined;
+  readonly priority: number;
+  readonly group: string | undefined;
   span: AttemptSpan | undefined;
 
   /** Throws `KRON_IPC_PROTOCOL`. */
@@ -131,6 +135,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.wouldOverlap = message[14] === true;
     this.payload = message[15] ?? undefined;
     this.traceparent = parseTraceparent(message[16]);
+    this.priority = Number(message[17]) | 0;
+    this.group = parseOptionalStringField(message[18]);
   }
 
   get runId(): string {

@@ -364,6 +364,7 @@ export class RunAttemptSpec implements StoppableSpec {
   readonly maxAttempts: number;
   readonly fencingToken: number;
   readonly startedAtMs: number;
+  readonly group: string | undefined;
   readonly run: Run;
   readonly definition: TimerDefinition;
   span: AttemptSpan | undefined;
@@ -378,6 +379,7 @@ export class RunAttemptSpec implements StoppableSpec {
     this.fencingToken = run.token;
     this.maxAttempts = lastAttemptOf(run, this.definition.retry);
     this.startedAtMs = startedAtMs;
+    this.group = state.timers.groups.get(run.timerIndex);
     this.#timerPayload = state.timers.payload(run.timerIndex);
   }
 
@@ -411,6 +413,10 @@ export class RunAttemptSpec implements StoppableSpec {
 
   get missedCount(): number {
     return this.run.missedCount;
+  }
+
+  get priority(): number | undefined {
+    return this.definition.priority;
   }
 
   get timeoutMs(): number {

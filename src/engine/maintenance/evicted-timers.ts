@@ -72,6 +72,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     countOf("SUCCEEDED"),
     countOf("DEAD"),
     countOf("MISSED"),
+    last.group ?? "",
   ];
   return { tombstone, record };
 }

@@ -3,7 +3,8 @@
  *
  *     page   version, then one row per timer index, up to the last one in use
  *     row    0, generation, position in the free list                                a free index
- *            1, bits:4, id, a number per bit set, [evictableSince], [tags], [extras]      a timer
+ *            1, bits:4, id, a number per bit set, [evictableSince], [labels], [extras]    a timer
+ *     labels tags and group, each as a block that may be empty
  *     extras [payload or null, retries or null, last error or null?, traceparent?], count of live runs, each run as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
@@ -19,13 +20,13 @@ import type { State } from "../../core/state/state.ts";
 import { packCopy, packValue } from "../../journal/format/codec.ts";
 import { assert } from "../../primitives/assert.ts";
 import { lowestBit } from "../../primitives/bit-set.ts";
-import { copyBytes } from "../../primitives/bytes.ts";
+import { copyBytes, readUtf8, utf8Length, writeUtf8 } from "../../primitives/bytes.ts";
 import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 
 const pageVersion = 1;
 
 /** Row flags. The lower bits say which numeric fields are present. */
-const bit = { evictable: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
+const bit = { evictable: 1 << 28, extras: 1 << 29, payload: 1 << 30, labels: 1 << 31 } as const;
 const maxNumberFields = 28;
 const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
 const payloadView = new DataView(new ArrayBuffer(maxCopiedBytes));
@@ -92,14 +93,15 @@ export class PageEncoder {
     const hasExtras = hasSmall || hasOtherExtras || liveRuns.length > 0;
     let bits =
       (evictableSince === undefined ? 0 : bit.evictable) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
-    if (timers.tags.has(timerIndex)) bits |= bit.tags;
+    const hasLabels = timers.tags.has(timerIndex) || timers.groups.get(timerIndex) !== undefined;
+    if (hasLabels) bits |= bit.labels;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(1);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
     writer.filled(timers.ids.byteLengthOf(timerIndex), (target, at) => timers.ids.copyInto(timerIndex, target, at));
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
     if (evictableSince !== undefined) writer.number(evictableSince);
-    if (timers.tags.has(timerIndex)) this.#block(timers.ownTags(timerIndex));
+    if (hasLabels) this.#encodeLabels(timerIndex);
     if (!hasExtras) return;
     if (hasSmall && !hasOtherExtras) this.#encodePayloadOnly(timerIndex);
     else {
@@ -110,6 +112,14 @@ export class PageEncoder {
     writer.number(liveRuns.length);
     if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length);
     else for (const run of liveRuns) writer.block(packRun(run));
+  }
+
+  #encodeLabels(timerIndex: number): void {
+    const { timers } = this.#state;
+    if (timers.tags.has(timerIndex)) this.#block(timers.ownTags(timerIndex));
+    else this.#writer.number(0);
+    const group = timers.groups.get(timerIndex) ?? "";
+    this.#writer.filled(utf8Length(group), (target, at) => writeUtf8(group, target, at));
   }
 
   /**
@@ -189,7 +199,10 @@ export class PageDecoder {
       numbers[lowestBit(remaining) * timersPerPage + row] = reader.number();
     }
     if ((bits & bit.evictable) !== 0) this.#sink.evictable(timerIndex, reader.number());
-    if ((bits & bit.tags) !== 0) this.#decodeTags(timerIndex, reader);
+    if ((bits & bit.labels) !== 0) {
+      this.#decodeTags(timerIndex, reader);
+      this.#decodeGroup(timerIndex, reader);
+    }
     if ((bits & bit.payload) !== 0) this.#sink.largePayload(timerIndex);
     if ((bits & bit.extras) !== 0) this.#decodeExtras(timerIndex, reader);
     return bits;
@@ -199,8 +212,14 @@ export class PageDecoder {
     const { timers } = this.#state;
     const length = reader.number();
     const start = reader.skip(length);
-    if (timers.tags.restore(timerIndex, reader.view, start, start + length)) return;
+    if (length === 0 || timers.tags.restore(timerIndex, reader.view, start, start + length)) return;
     timers.setTags(timerIndex, asArray(reader.unpack(start, length), undefined, reader) as string[]);
+  }
+
+  #decodeGroup(timerIndex: number, reader: ByteReader): void {
+    const length = reader.number();
+    const start = reader.skip(length);
+    if (length > 0) this.#state.timers.groups.set(timerIndex, readUtf8(reader.view, start, start + length));
   }
 
   #decodeExtras(timerIndex: number, reader: ByteReader): void {

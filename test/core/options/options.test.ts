@@ -410,6 +410,7 @@ test("a timer that overrides every task option inherits none", () => {
     grace: "1s",
     expect: { within: "1h" },
     onDead: "d",
+    priority: 1,
   };
   assert.is(parseScheduleOptions("a", overrides, () => undefined).definition.inheritedOptions, undefined);
 });

@@ -176,7 +176,7 @@ const entries: Entry[] = [
   ],
   [
     2_103,
-    [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"], traceparent],
+    [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"], "acme", traceparent],
     [
       Kind.TIMER_UPDATED,
       7,
@@ -186,6 +186,7 @@ const entries: Entry[] = [
       null,
       0,
       ["a"],
+      "",
       traceparent,
     ],
   ],
@@ -214,7 +215,10 @@ const entries: Entry[] = [
     [Kind.RUN_MISSED, -1, 5, 5, 1, 0, "late"],
     [Kind.TIMERS_EVICTED, [14]],
   ],
-  [3_301, [Kind.TIMER_RESTORED, "ended", oneShot, 11, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1]],
+  [
+    3_301,
+    [Kind.TIMER_RESTORED, "ended", oneShot, 11, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1, "acme"],
+  ],
   [3_302, [Kind.TIMERS_EVICTED, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
   // The clock is set back, a timer is created, and the clock is corrected.
   [

@@ -1,0 +1,22 @@
+/** A group is whatever a queue should be fair between, such as a customer, a host, or an account. */
+
+import { utf8Length } from "../../primitives/bytes.ts";
+import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
+import { optionError } from "../options/option-parser.ts";
+
+/** The longest group name, in UTF-8 bytes. */
+export const maxGroupBytes = 200;
+
+/** Validates a group name. `label` is the option's name in errors. Throws `KRON_OPTION_INVALID`. */
+export function parseGroup(value: unknown, label = "group"): string {
+  if (typeof value === "string" && value.length <= maxGroupBytes && unsafeCharacterAt(value) < 0) {
+    const bytes = utf8Length(value);
+    if (bytes > 0 && bytes <= maxGroupBytes) return value;
+  }
+  const expected = `a string of 1 to ${maxGroupBytes} bytes with no control characters`;
+  throw optionError(
+    "group",
+    `Expected ${label} to be ${expected}, got ${describe(value)}`,
+    'For example, group: "customer:4711"',
+  );
+}
