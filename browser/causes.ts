@@ -1,7 +1,7 @@
 /** Describes the context of a failure. Every sentence is derived from server data; nothing is guessed. */
 
 import type { FailureGroup, GroupKey, ProcessRow } from "../src/api/dashboard/responses.ts";
-import { describeStart, formatList, formatRoughDuration, subjectName, type TimeFormatter } from "./text.ts";
+import { describeStart, formatList, formatRoughDuration, type TimeFormatter, timerGroupName } from "./text.ts";
 
 /** Returns text like `First seen at 14:19, 17 min after shop-web started.`, or undefined if the error didn't follow a process start. */
 export function describeAfterStart({ afterStart, firstAtMs }: FailureGroup, times: TimeFormatter): string | undefined {
@@ -11,24 +11,24 @@ export function describeAfterStart({ afterStart, firstAtMs }: FailureGroup, time
   );
 }
 
-/** Returns the group's subjects other than `subject`. */
-export function otherSubjects({ subjects }: FailureGroup, subject: GroupKey): FailureGroup["subjects"] {
-  return subjects.filter(({ kind, id }) => kind !== subject.kind || id !== subject.id);
+/** Returns the group's timer groups other than `timerGroup`. */
+export function otherTimerGroups({ timerGroups }: FailureGroup, timerGroup: GroupKey): FailureGroup["timerGroups"] {
+  return timerGroups.filter(({ kind, id }) => kind !== timerGroup.kind || id !== timerGroup.id);
 }
 
 /** Returns text like `price-sync hit the same error and recovered at 03:15.`, or undefined if nothing else hit the error. */
-export function describeSameError(group: FailureGroup, subject: GroupKey, times: TimeFormatter): string | undefined {
-  const others = otherSubjects(group, subject);
+export function describeSameError(group: FailureGroup, timerGroup: GroupKey, times: TimeFormatter): string | undefined {
+  const others = otherTimerGroups(group, timerGroup);
   const [first] = others;
   if (first === undefined) return undefined;
   const recoveredAtMs = others.length === 1 && first.openCount === 0 ? first.recoveredAtMs : undefined;
   const recovery = recoveredAtMs === undefined ? "" : ` and recovered ${times.at(recoveredAtMs)}`;
-  return `${formatNames(others, group.subjectCount - 1)} hit the same error${recovery}.`;
+  return `${formatNames(others, group.timerGroupCount - 1)} hit the same error${recovery}.`;
 }
 
 /** Formats a list of names, truncating long ones: `a, b, and 12 more`. */
-export function formatNames(subjects: readonly GroupKey[], count = subjects.length): string {
-  const names = subjects.slice(0, count > 3 ? 2 : 3).map(subjectName);
+export function formatNames(timerGroups: readonly GroupKey[], count = timerGroups.length): string {
+  const names = timerGroups.slice(0, count > 3 ? 2 : 3).map(timerGroupName);
   return formatList(count > names.length ? [...names, `${count - names.length} more`] : names);
 }
 

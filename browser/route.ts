@@ -56,13 +56,15 @@ export function searchHref(...terms: readonly string[]): string {
 }
 
 /** Links to the best page for a timer, task, or group of timers. */
-export function subjectHref(subject: GroupKey): string {
-  if (subject.kind === "timer") return timerHref(subject.id);
-  return subject.kind === "task" ? searchHref(subjectSearchTerm(subject)) : href("timers", { q: subject.id });
+export function timerGroupHref(timerGroup: GroupKey): string {
+  if (timerGroup.kind === "timer") return timerHref(timerGroup.id);
+  return timerGroup.kind === "task"
+    ? searchHref(timerGroupSearchTerm(timerGroup))
+    : href("timers", { q: timerGroup.id });
 }
 
-/** Returns the search term that matches only this subject's runs. */
-export function subjectSearchTerm({ kind, id }: GroupKey): string {
+/** Returns the search term that matches only this timer group's runs. */
+export function timerGroupSearchTerm({ kind, id }: GroupKey): string {
   if (kind === "others") return "";
   return searchTerm(kind === "task" ? "task" : "id", kind === "prefix" ? `${id}*` : id);
 }

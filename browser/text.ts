@@ -74,17 +74,17 @@ export function zoneCity(zoneName: string): string {
   return zoneName.slice(zoneName.lastIndexOf("/") + 1).replaceAll("_", " ");
 }
 
-/** Returns a subject's display name, such as `report` or `renew:*`. */
-export function subjectName({ kind, id }: GroupKey): string {
+/** Returns a timer group's display name, such as `report` or `renew:*`. */
+export function timerGroupName({ kind, id }: GroupKey): string {
   if (kind === "others") return "all others";
   return shortId(kind === "prefix" ? `${id}*` : id);
 }
 
 /** Returns `report` for a single timer, or text like `4 mail jobs` for a group. */
-export function describeSubject(subject: GroupKey, count: number): string {
-  if (subject.kind === "timer") return subjectName(subject);
-  if (subject.kind === "others") return pluralize(count, "other timer");
-  return pluralize(count, `${subjectName(subject)} ${subject.kind === "task" ? "job" : "timer"}`);
+export function describeTimerGroup(timerGroup: GroupKey, count: number): string {
+  if (timerGroup.kind === "timer") return timerGroupName(timerGroup);
+  if (timerGroup.kind === "others") return pluralize(count, "other timer");
+  return pluralize(count, `${timerGroupName(timerGroup)} ${timerGroup.kind === "task" ? "job" : "timer"}`);
 }
 
 /** Returns text like `shop-web started`. */

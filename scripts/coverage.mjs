@@ -52,7 +52,7 @@ function runSuite() {
     {
       stdio: ["ignore", "pipe", "inherit"],
       // Run the unbundled build, because coverage of dist/lib can't be attributed to source files.
-      env: { ...process.env, NODE_V8_COVERAGE: rawDirectory, TEST_KRON_PROGRAM: "dist/bin/kron.js", TEST_WHOLE: "1" },
+      env: { ...process.env, NODE_V8_COVERAGE: rawDirectory, TEST_KRON_PROGRAM: "dist/bin/kron.js", TEST_FULL: "1" },
     },
   );
   let tail = "";

@@ -1,7 +1,7 @@
 /**
  * The test runner. Each file gets its own process and deadline, and nothing can pass silently.
  *
- *     node dist/test/run.js [--tier NAME …] [--all] [--no-skips] [--jobs N] [--root DIR] [--silence-ms N] [pattern …]
+ *     node dist/test/run.js [--tier NAME …] [--all] [--no-skips] [--jobs N] [--root DIR] [--idle-timeout-ms N] [pattern …]
  *
  * Runs the unit tier by default (see `find-test-files.ts`). A pattern matches part of a file's path under the root, `dist/test`, in any
  * tier. `--all` runs every tier, with full campaigns and a fresh seed. `--no-skips` fails the run if any test is skipped.
@@ -20,7 +20,7 @@ import { type FileResult, killTestProcesses, runTestFile } from "./support/run-t
 import { freshSeed } from "./support/seeded.ts";
 
 /** How long a file may go without reporting. A test's own deadline fires first, because `suite.ts` can say more about what hung. */
-const defaultSilenceMs = 60_000;
+const defaultIdleTimeoutMs = 60_000;
 const maxOutputTailChars = 64 * 1024;
 /** Four per core, up to eight, because most files spend their time waiting on child processes and real time. */
 const defaultJobs = Math.min(8, 4 * availableParallelism());
@@ -50,18 +50,18 @@ async function main(): Promise<number> {
       "no-skips": { type: "boolean", default: false },
       jobs: { type: "string", default: String(defaultJobs) },
       root: { type: "string", default: dirname(fileURLToPath(import.meta.url)) },
-      "silence-ms": { type: "string", default: String(defaultSilenceMs) },
+      "idle-timeout-ms": { type: "string", default: String(defaultIdleTimeoutMs) },
     },
   });
   const jobs = parsePositiveInteger("--jobs", values.jobs);
-  const silenceMs = parsePositiveInteger("--silence-ms", values["silence-ms"]);
+  const idleTimeoutMs = parsePositiveInteger("--idle-timeout-ms", values["idle-timeout-ms"]);
   const selectedTiers =
     values.tier?.map(parseTier) ?? (values.all || positionals.length > 0 ? tiers : ["unit" as const]);
   const { files, unmatched } = findTestFiles(values.root, positionals, selectedTiers);
   // In any other zone, Kron warns about cron expressions that have no time zone.
   process.env.TZ = "UTC";
   if (values.all) {
-    process.env.TEST_WHOLE = "1";
+    process.env.TEST_FULL = "1";
     process.env.KRON_BASE_SEED ??= String(freshSeed());
     console.log(`KRON_BASE_SEED=${process.env.KRON_BASE_SEED}`);
   }
@@ -69,7 +69,7 @@ async function main(): Promise<number> {
   const queue = [...files];
   const work = async (): Promise<void> => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
-      const result = await runTestFile(values.root, file, silenceMs);
+      const result = await runTestFile(values.root, file, idleTimeoutMs);
       results.push(result);
       print(result);
     }

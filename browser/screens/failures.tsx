@@ -9,7 +9,7 @@ import { ConfirmDialog, DialogButton } from "../changes.tsx";
 import { Icon, type ScreenView, StableList, Title } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { runHref, searchHref, searchTerm, subjectSearchTerm } from "../route.ts";
+import { runHref, searchHref, searchTerm, timerGroupSearchTerm } from "../route.ts";
 import { FailureCounts } from "../small-charts.tsx";
 import { mutedKeys, setMuted } from "../storage.ts";
 import { pluralize, sentences, type TimeFormatter } from "../text.ts";
@@ -63,9 +63,9 @@ function Failures({ list: { count, groupCount, groups, isComplete } }: { readonl
 function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly isMuted: boolean }): VNode {
   const { times } = usePageState();
   const [result, setResult] = useState("");
-  const { key, parts, errorName, count, counts, subjects, subjectCount, openIds, openCount } = group;
+  const { key, parts, errorName, count, counts, timerGroups, timerGroupCount, openIds, openCount } = group;
   const isQuiet = isMuted || !group.needsAttention;
-  const [latest] = subjects
+  const [latest] = timerGroups
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
     .sort((a, b) => b.atMs - a.atMs);
   const retryLabel = `Retry ${pluralize(openIds.length, "run")}`;
@@ -96,7 +96,7 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
           </a>
         </h2>
         <p class="description">
-          {pluralize(count, "run")} of <a href={groupHref(group)}>{formatNames(subjects, subjectCount)}</a>.{" "}
+          {pluralize(count, "run")} of <a href={groupHref(group)}>{formatNames(timerGroups, timerGroupCount)}</a>.{" "}
           {sentences(describeCause(group, times), isMuted && "Muted in this browser.")}{" "}
           <span class="live" role="status">
             {result}
@@ -134,19 +134,26 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
 }
 
 /** Links to a search for the group's runs, using the longest fragment that their error messages have in common. */
-export function groupHref({ parts, subjects, subjectCount, firstAtMs }: FailureGroup): string {
+export function groupHref({ parts, timerGroups, timerGroupCount, firstAtMs }: FailureGroup): string {
   const shared = parts.filter((_, index) => index % 2 === 0).flatMap((part) => part.split(/["\n]/));
   const [longest = ""] = shared.map((part) => part.trim().slice(0, 80)).sort((a, b) => b.length - a.length);
-  const [only] = subjectCount === 1 ? subjects : [];
+  const [only] = timerGroupCount === 1 ? timerGroups : [];
   const since = `since:${new Date(firstAtMs).toISOString().slice(0, 19)}Z`;
-  return searchHref("is:failed", only ? subjectSearchTerm(only) : "", longest && searchTerm("error", longest), since);
+  return searchHref(
+    "is:failed",
+    only ? timerGroupSearchTerm(only) : "",
+    longest && searchTerm("error", longest),
+    since,
+  );
 }
 
 function describeCause(group: FailureGroup, times: TimeFormatter): string {
-  const { subjects, isBaseline, openCount, lastAtMs } = group;
+  const { timerGroups, isBaseline, openCount, lastAtMs } = group;
   if (isBaseline) return "In line with previous days.";
-  const unresolved = subjects.filter((subject) => subject.openCount > 0);
-  const recovered = subjects.filter(({ openCount, recoveredAtMs }) => openCount === 0 && recoveredAtMs !== undefined);
+  const unresolved = timerGroups.filter((timerGroup) => timerGroup.openCount > 0);
+  const recovered = timerGroups.filter(
+    ({ openCount, recoveredAtMs }) => openCount === 0 && recoveredAtMs !== undefined,
+  );
   const verb = (count: number): string => (count === 1 ? "has" : "have");
   return sentences(
     describeAfterStart(group, times),

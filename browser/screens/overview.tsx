@@ -20,12 +20,12 @@ import {
 } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { href, runHref, searchHref, subjectHref, subjectSearchTerm } from "../route.ts";
+import { href, runHref, searchHref, timerGroupHref, timerGroupSearchTerm } from "../route.ts";
 import { clockChangesFor, describeZoneChange, findZone } from "../schedule-text.ts";
 import { mutedKeys } from "../storage.ts";
 import {
   bidiIsolate,
-  describeSubject,
+  describeTimerGroup,
   formatDurationLabel,
   formatList,
   formatLocalClock,
@@ -34,8 +34,8 @@ import {
   sentence,
   sentences,
   shortId,
-  subjectName,
   type TimeFormatter,
+  timerGroupName,
   zoneCity,
 } from "../text.ts";
 
@@ -217,18 +217,22 @@ function IssueItem({ issue }: { readonly issue: Issue }): VNode {
       </IssueRow>
     );
   }
-  const { subject, count } = issue;
-  const isSingle = subject.kind === "timer" || count === 1;
+  const { timerGroup, count } = issue;
+  const isSingle = timerGroup.kind === "timer" || count === 1;
   if (issue.kind === "missed") {
     return (
       <IssueRow
         icon="missed"
-        name={`${describeSubject(subject, count)} missed a run ${times.recently(issue.atMs)}`}
+        name={`${describeTimerGroup(timerGroup, count)} missed a run ${times.recently(issue.atMs)}`}
         description={`It won't be made up, and ${isSingle ? "the timer hasn't" : "the timers haven't"} run since.`}
       >
         <a
           class="button"
-          href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectSearchTerm(subject), "is:missed")}
+          href={
+            timerGroup.kind === "timer"
+              ? timerGroupHref(timerGroup)
+              : searchHref(timerGroupSearchTerm(timerGroup), "is:missed")
+          }
         >
           {isSingle ? "View details" : "View all"}
         </a>
@@ -238,12 +242,16 @@ function IssueItem({ issue }: { readonly issue: Issue }): VNode {
   return (
     <IssueRow
       icon="waiting"
-      name={`${describeSubject(subject, count)} ${isSingle ? "is waiting" : "are waiting"}`}
+      name={`${describeTimerGroup(timerGroup, count)} ${isSingle ? "is waiting" : "are waiting"}`}
       description={describeWaiting(issue, times)}
     >
       <a
         class="button"
-        href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectSearchTerm(subject), "is:waiting")}
+        href={
+          timerGroup.kind === "timer"
+            ? timerGroupHref(timerGroup)
+            : searchHref(timerGroupSearchTerm(timerGroup), "is:waiting")
+        }
       >
         {isSingle ? "View details" : "View all"}
       </a>
@@ -251,26 +259,26 @@ function IssueItem({ issue }: { readonly issue: Issue }): VNode {
   );
 }
 
-function FailedItem({ issue: { subject, group } }: { readonly issue: Extract<Issue, { kind: "dead" }> }): VNode {
+function FailedItem({ issue: { timerGroup, group } }: { readonly issue: Extract<Issue, { kind: "dead" }> }): VNode {
   const { times } = usePageState();
-  const { timerId, runId, atMs, attempts, message } = subject.lastOpen ?? subject.last;
+  const { timerId, runId, atMs, attempts, message } = timerGroup.lastOpen ?? timerGroup.last;
   const triggered = useTriggeredRun(timerId);
-  const isTimer = subject.kind === "timer";
+  const isTimer = timerGroup.kind === "timer";
   const description = sentences(
     sentence(
       bidiIsolate(truncateWithEllipsis(message, 160)),
       isTimer && attempts > 1 && `gave up ${times.at(atMs)} after ${attempts} attempts`,
     ),
     isTimer &&
-      subject.count > 1 &&
-      `${pluralize(subject.count, "run has", "runs have")} failed with this error since ${times.when(subject.firstAtMs)}.`,
+      timerGroup.count > 1 &&
+      `${pluralize(timerGroup.count, "run has", "runs have")} failed with this error since ${times.when(timerGroup.firstAtMs)}.`,
     describeAfterStart(group, times),
-    describeSameError(group, subject, times),
+    describeSameError(group, timerGroup, times),
   );
   return (
     <IssueRow
       icon={triggered.hasSucceeded ? "succeeded" : "failed"}
-      name={`${describeSubject(subject, subject.openCount)} failed${isTimer ? ` ${times.recently(atMs)}` : ""}`}
+      name={`${describeTimerGroup(timerGroup, timerGroup.openCount)} failed${isTimer ? ` ${times.recently(atMs)}` : ""}`}
       description={<ActionResult message={triggered.message}>{description}</ActionResult>}
     >
       <a class="button" href={runHref(timerId, runId)}>
@@ -313,13 +321,13 @@ function RunningLine({
     <li>
       <a
         class="link truncate"
-        href={count === 1 ? runHref(timerId, runId) : searchHref(subjectSearchTerm(running), "is:running")}
+        href={count === 1 ? runHref(timerId, runId) : searchHref(timerGroupSearchTerm(running), "is:running")}
       >
-        {subjectName(running)}
+        {timerGroupName(running)}
       </a>
       <span class="end soft nowrap">
         {doneFraction !== undefined && !isFinished && (
-          <progress value={doneFraction} aria-label={subjectName(running)} />
+          <progress value={doneFraction} aria-label={timerGroupName(running)} />
         )}
         {isFinished ? "finished" : label}
       </span>
@@ -350,7 +358,7 @@ function EmptyState(): VNode {
 function keyOf(issue: Issue): string {
   if (issue.kind === "disk-full") return issue.kind;
   if (issue.kind === "notification") return `${issue.kind} ${issue.rule}`;
-  return `${issue.kind} ${issue.subject.kind} ${issue.subject.id} ${issue.kind === "dead" ? issue.group.key : ""}`;
+  return `${issue.kind} ${issue.timerGroup.kind} ${issue.timerGroup.id} ${issue.kind === "dead" ? issue.group.key : ""}`;
 }
 
 function describeTimerHealth({ isComplete, timerCount, unhealthyCount, issueCount }: Overview): string | false {

@@ -6,7 +6,7 @@ import type { RunExplanation } from "../../src/api/dashboard/responses.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
 
-import { describeAfterStart, otherSubjects } from "../causes.ts";
+import { describeAfterStart, otherTimerGroups } from "../causes.ts";
 import {
   ActionButton,
   ActionResult,
@@ -31,7 +31,7 @@ import {
 } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { currentRoute, href, type Route, replaceQuery, runHref, subjectHref, timerHref } from "../route.ts";
+import { currentRoute, href, type Route, replaceQuery, runHref, timerGroupHref, timerHref } from "../route.ts";
 import { type Attempt, Attempts } from "../small-charts.tsx";
 import {
   bidiIsolate,
@@ -42,8 +42,8 @@ import {
   sentence,
   sentences,
   shortId,
-  subjectName,
   type TimeFormatter,
+  timerGroupName,
 } from "../text.ts";
 import { groupHref } from "./failures.tsx";
 
@@ -56,7 +56,7 @@ export async function runScreen({ id, query }: Route): Promise<ScreenView> {
 
 function Run({ details }: { readonly details: RunExplanation }): VNode | null {
   const { times, session } = usePageState();
-  const { timerId: id, entry, run, timer, subject, payload, output } = details;
+  const { timerId: id, entry, run, timer, timerGroup, payload, output } = details;
   const triggered = useTriggeredRun(id);
   const view = entry ?? run;
   if (view === undefined) return null;
@@ -68,7 +68,9 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
     <>
       <Breadcrumbs
         steps={[
-          subject.kind === "task" ? [`Task ${subjectName(subject)}`, subjectHref(subject)] : ["Timers", href("timers")],
+          timerGroup.kind === "task"
+            ? [`Task ${timerGroupName(timerGroup)}`, timerGroupHref(timerGroup)]
+            : ["Timers", href("timers")],
           timer === undefined ? [bidiIsolate(id)] : [bidiIsolate(id), timerHref(id)],
           [`${times.date(view.dueAtMs)}, ${times.clock(view.dueAtMs)}`],
         ]}
@@ -131,7 +133,7 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
         </div>
         <div>
           <Section name="Details">
-            <DescriptionList items={detailRows(view, attempts, subject.kind === "task", times)} />
+            <DescriptionList items={detailRows(view, attempts, timerGroup.kind === "task", times)} />
           </Section>
           {payload !== undefined && payload !== null && (
             <Section name="Payload">
@@ -451,42 +453,42 @@ interface RelatedEvent {
 }
 
 function findRelatedEvents(
-  { timerId, group, subject, off, succeededBefore, latest, entry }: RunExplanation,
+  { timerId, group, timerGroup, downtime, succeededBefore, latest, entry }: RunExplanation,
   times: TimeFormatter,
 ): RelatedEvent[] {
   const all: RelatedEvent[] = [];
-  if (off !== undefined)
+  if (downtime !== undefined)
     all.push({
       icon: "waiting",
-      text: `Kron was down when this run was due, from ${off.isExact ? "" : "about "}${times.when(off.fromMs)} to ${times.when(off.toMs)}`,
+      text: `Kron was down when this run was due, from ${downtime.isExact ? "" : "about "}${times.when(downtime.fromMs)} to ${times.when(downtime.toMs)}`,
     });
   if (group !== undefined) {
     const link = [`View all ${pluralize(group.count, "", "").trim()}`, groupHref(group)] as const;
-    const current = group.subjects.find(({ kind, id }) => kind === subject.kind && id === subject.id);
-    const between = ({ firstAtMs, last }: (typeof group.subjects)[number]): string =>
+    const current = group.timerGroups.find(({ kind, id }) => kind === timerGroup.kind && id === timerGroup.id);
+    const between = ({ firstAtMs, last }: (typeof group.timerGroups)[number]): string =>
       times.when(firstAtMs) === times.when(last.atMs)
         ? times.at(firstAtMs)
         : `from ${times.when(firstAtMs)} to ${times.when(last.atMs)}`;
     all.push({ icon: "started", text: describeAfterStart(group, times)?.slice(0, -1) });
     if (current !== undefined && current.count > 1) {
-      const runs = pluralize(current.count, `${subjectName(current)} run`);
+      const runs = pluralize(current.count, `${timerGroupName(current)} run`);
       all.push({
         icon: group.isBaseline ? "scheduled" : "failed",
         text: `${runs} failed with this error ${between(current)}${group.isBaseline ? ", in line with previous days" : ""}`,
         link,
       });
     }
-    for (const other of otherSubjects(group, subject).slice(0, 3)) {
+    for (const other of otherTimerGroups(group, timerGroup).slice(0, 3)) {
       const runs = other.kind === "timer" ? "" : `${pluralize(other.count, "run")} of `;
       all.push({
         icon: "failed",
-        text: `${runs}${subjectName(other)} failed with the same error ${between(other)}`,
+        text: `${runs}${timerGroupName(other)} failed with the same error ${between(other)}`,
         link,
       });
       if (other.recoveredAtMs !== undefined)
         all.push({
           icon: "succeeded",
-          text: `${subjectName(other)} recovered ${times.at(other.recoveredAtMs)}`,
+          text: `${timerGroupName(other)} recovered ${times.at(other.recoveredAtMs)}`,
         });
     }
   }

@@ -31,7 +31,7 @@ export async function searchScreen({ query }: Route, timezone: string): Promise<
   let page: SearchPage = { items: [], next: after };
   for (let count = 0; count < maxCallsPerPage && page.next !== undefined && page.items.length < pageSize; count++) {
     const more = await callApi("search", {
-      words,
+      query: words,
       timezone,
       limit: pageSize - page.items.length,
       ...(page.next && { cursor: page.next }),

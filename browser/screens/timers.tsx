@@ -15,10 +15,10 @@ import {
 } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { hrefWithQuery, type Route, subjectHref, timerHref } from "../route.ts";
+import { hrefWithQuery, type Route, timerGroupHref, timerHref } from "../route.ts";
 import { describeSchedule } from "../schedule-text.ts";
 import { LastRuns } from "../small-charts.tsx";
-import { capitalize, formatDurationLabel, pluralize, sentence, sentences, subjectName } from "../text.ts";
+import { capitalize, formatDurationLabel, pluralize, sentence, sentences, timerGroupName } from "../text.ts";
 
 const stateFilters = ["dead", "running", "paused"] as const;
 const filterLabels = { dead: "failed", running: "running", paused: "paused" };
@@ -184,8 +184,8 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
       <td>
         <div class="named">
           <Icon name="none" />
-          <a class="truncate" href={subjectHref(group)}>
-            <b>{subjectName(group)}</b>
+          <a class="truncate" href={timerGroupHref(group)}>
+            <b>{timerGroupName(group)}</b>
           </a>
           <span class="faint">{formatCount(counts.all)}</span>
         </div>

@@ -83,7 +83,7 @@ export function Background({ context, top = 0 }: { readonly context: ChartContex
         const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
         return [column("change", atMs - lengthMs, atMs + lengthMs), line("seam", scale.x(atMs))];
       })}
-      {view.off
+      {view.downtimes
         .filter(({ fromMs, toMs }) => scale.isVisible(fromMs, toMs))
         .map(({ fromMs, toMs }) => column("off", fromMs, toMs))}
       {axisTicks(context).map(({ x, atMs }) =>
@@ -189,9 +189,9 @@ function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
     const count = formatCount(peak.count);
     candidates.push({ ...peak, texts: [`${count} due at ${times.clock(peak.fromMs)}`, count] });
   }
-  for (const off of view.off) candidates.push({ ...off, texts: ["Kron was down", "down"] });
+  for (const downtime of view.downtimes) candidates.push({ ...downtime, texts: ["Kron was down", "down"] });
   for (const start of view.starts) {
-    if (!view.off.some(({ toMs }) => Math.abs(toMs - start.atMs) < view.stepMs)) {
+    if (!view.downtimes.some(({ toMs }) => Math.abs(toMs - start.atMs) < view.stepMs)) {
       candidates.push({ fromMs: start.atMs, toMs: start.atMs, texts: [describeStart(start), "start"] });
     }
   }

@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import type { Mark, TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
-import { runHref, searchHref, subjectSearchTerm } from "../route.ts";
+import { runHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { clockChangesFor, describeSchedule } from "../schedule-text.ts";
 import {
   capitalize,
@@ -144,7 +144,7 @@ function drawMissed(drawing: Drawing): void {
     const { count, fromMs, toMs } = missed;
     const { left, right } = widen(missed, 14, drawing);
     shapes.push(bar("missed", left, right - left));
-    const wasDown = view.off.some((off) => off.fromMs <= fromMs && toMs <= off.toMs);
+    const wasDown = view.downtimes.some((downtime) => downtime.fromMs <= fromMs && toMs <= downtime.toMs);
     const title =
       count === 1 && missed.mark
         ? `${capitalize(formatInstant(drawing, fromMs))}, missed`
@@ -156,7 +156,7 @@ function drawMissed(drawing: Drawing): void {
       title,
       text,
       tone: "warn",
-      href: searchHref(subjectSearchTerm(drawing.row), "is:missed"),
+      href: searchHref(timerGroupSearchTerm(drawing.row), "is:missed"),
     });
   }
 }
@@ -339,7 +339,7 @@ function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
     title: waitingLabel,
     text: `Since ${times.when(waitingSinceMs)}.`,
     tone: "warn",
-    href: searchHref(subjectSearchTerm(row), "is:waiting"),
+    href: searchHref(timerGroupSearchTerm(row), "is:waiting"),
   });
 }
 
@@ -418,7 +418,7 @@ function formatSpan({ fromMs, toMs }: Span, times: TimeFormatter): string {
 function spanSearchHref({ row, view }: Drawing, { fromMs, toMs }: Span, term = ""): string {
   const instant = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`;
   return searchHref(
-    subjectSearchTerm(row),
+    timerGroupSearchTerm(row),
     term,
     `since:${instant(fromMs)}`,
     `until:${instant(toMs + view.stepMs + (row.typicalMs ?? 0))}`,

@@ -8,15 +8,15 @@ import { formatCount } from "../../src/text/format.ts";
 import { Filter, type ScreenView, SegmentedControl, StableList, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { useLive, usePageState, useWidth } from "../live.ts";
-import { type Route, subjectHref } from "../route.ts";
+import { type Route, timerGroupHref } from "../route.ts";
 import {
   bidiIsolate,
   capitalize,
   pluralize,
   sentence,
   sentences,
-  subjectName,
   type TimeFormatter,
+  timerGroupName,
   zoneCity,
 } from "../text.ts";
 import { Axis, Background, NowLine, zoneChangesInView } from "./axis.tsx";
@@ -216,12 +216,12 @@ function Row(props: {
       <div class="name">
         <a
           class="truncate"
-          href={subjectHref(row)}
+          href={timerGroupHref(row)}
           title={row.id}
           onKeyDown={onKeyDown}
           onBlur={() => onSelect(undefined)}
         >
-          {subjectName(row)}
+          {timerGroupName(row)}
         </a>
         {row.kind !== "timer" && count > 0 && <small>{formatCount(count)}</small>}
       </div>
@@ -237,7 +237,7 @@ function Row(props: {
               : { right: `${Math.max(0, Math.min(width - 300, width - spot.right - 16))}px` }
           }
         >
-          <p class="faint truncate">{subjectName(row)}</p>
+          <p class="faint truncate">{timerGroupName(row)}</p>
           <strong class={spot.tone}>{spot.title}</strong>
           <p class="soft clamped">{sentences(spot.text, error)}</p>
         </div>

@@ -184,9 +184,9 @@ async function write(
   const addHistory = async (batch: SnapshotBatch): Promise<void> => {
     isHistoryDamaged = !(await putHistory(history, batch, progress));
   };
-  const store = createBackupBackend(path, { disk: nodeDisk, clock, source: file?.backend, progress, addHistory });
+  const backend = createBackupBackend(path, { disk: nodeDisk, clock, source: file?.backend, progress, addHistory });
   await writeCheckpoint(
-    { state, store, clock, uuid, synced: () => Promise.resolve(), progress },
+    { state, backend, clock, uuid, synced: () => Promise.resolve(), progress },
     file?.meta.serial ?? 0,
   );
   return { digest: digest(state), snapshotCause: snapshot.cause, isHistoryDamaged, skipped: reading.skipped };
@@ -197,7 +197,7 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   const { archive, recent, count } = history;
   assert(archive !== undefined, "file-based history has an archive");
   const put = ({ header, bytes }: Block): void => {
-    batch.put(blockKeyOf(seriesNames.indexOf(header.series), header.lastN), bytes);
+    batch.put(blockKeyOf(seriesNames.indexOf(header.series), header.lastSeq), bytes);
     progress.add(bytes.length, "bytes");
   };
   progress.begin("copying history", "bytes");
@@ -211,8 +211,8 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   const pruneRecord = await readDropNote(archive);
   // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will reuse the numbers.
   const ranges = pruneRecord.ranges
-    .filter(({ firstN }) => firstN <= count)
-    .map((range) => ({ ...range, lastN: Math.min(range.lastN, count) }));
+    .filter(({ firstSeq }) => firstSeq <= count)
+    .map((range) => ({ ...range, lastSeq: Math.min(range.lastSeq, count) }));
   if (removedRowsOf(pruneRecord) > 0) batch.put(droppedKey, Buffer.from(JSON.stringify({ ...pruneRecord, ranges })));
   await history.verify();
   return isComplete && !history.isDamaged;

@@ -61,7 +61,7 @@ export class ImportParser {
   /** Timers that had already finished, which are skipped. */
   finishedTimers = 0;
   /** Timers whose next due time differs under this machine's time zone rules. */
-  moved = 0;
+  rescheduled = 0;
   /** The time of the last log entry that the export reflects, if known. */
   #asOfMs: number | undefined;
   readonly #recurrences: Recurrences;
@@ -158,7 +158,7 @@ export class ImportParser {
     // A `@reboot` timer has no next due time.
     if (computedMs === undefined) return undefined;
     // The time zone rules differ here, so resume after the last occurrence that the export accounts for.
-    this.moved += 1;
+    this.rescheduled += 1;
     return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
   }
 }

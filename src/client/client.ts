@@ -303,7 +303,7 @@ export class Client implements Disposable {
 
   /** Searches runs and jobs like `kron.search()`, with the same tenant scope as `list()`. */
   async search(query: string | (SearchQuery & TenantsFilter) = {}): Promise<SearchPage> {
-    const { allTenants: allTenantsOption = false, ...rest } = typeof query === "string" ? { words: query } : query;
+    const { allTenants: allTenantsOption = false, ...rest } = typeof query === "string" ? { query } : query;
     const allTenants = parseBoolean(allTenantsOption, "allTenants");
     const fetchPage = async (input: InputOf<"search">): Promise<SearchPage> => {
       const { items, ...page } = await this.#call("search", { ...input, allTenants });

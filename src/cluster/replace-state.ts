@@ -4,7 +4,7 @@
  *
  *     kron.fetched      the downloaded snapshot, possibly partial (an interrupted transfer resumes)
  *     history/….fetched the downloaded history, up to the snapshot or beyond
- *     kron.behind       marks a node that needs the state. Empty until the download completes, then holds the backend kind,
+ *     kron.needs-snapshot       marks a node that needs the state. Empty until the download completes, then holds the backend kind,
  *                       at which point the old files can be deleted. After a crash, the same steps are repeated.
  *
  * **Why this is safe.** A damaged node must not vote until it has regained every entry it acknowledged. So it first requests the leader's
@@ -54,17 +54,17 @@ export interface ReplaceContext {
 
 type BackendKind = SnapshotBackend["kind"];
 
-const behindName = "kron.behind";
+const needsSnapshotName = "kron.needs-snapshot";
 const fetchedName = "kron.fetched";
 
 /** Marks the node as needing the leader's state before it's next opened. Pass `kind` once the snapshot has been downloaded. */
 export function markBehind(directory: string, disk: Disk, kind: BackendKind | "" = ""): void {
-  replaceFile(disk, join(directory, behindName), Buffer.from(kind));
+  replaceFile(disk, join(directory, needsSnapshotName), Buffer.from(kind));
 }
 
 /** Whether the node is marked as needing the leader's state. */
 export function isBehind(directory: string, disk: Disk): boolean {
-  return disk.exists(join(directory, behindName));
+  return disk.exists(join(directory, needsSnapshotName));
 }
 
 /**
@@ -78,7 +78,7 @@ export async function replaceState(
   identity: NodeIdentity,
 ): Promise<void> {
   const { disk } = context;
-  const behindPath = join(directory, behindName);
+  const behindPath = join(directory, needsSnapshotName);
   let kind = backendKinds.find((candidate) => candidate === readSmallFile(disk, behindPath)?.toString());
   if (kind === undefined) {
     try {

@@ -105,7 +105,7 @@ function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
   for (const step of steps) {
     const mark = before.get(step.id);
     if ("declared" in step) marks.set(step.id, { settled: fingerprint(step.declared.definition, step.declared.atMs) });
-    else if (step.kind === "keep" && step.why === "prune-disabled" && mark !== undefined) marks.set(step.id, mark);
+    else if (step.kind === "keep" && step.reason === "prune-disabled" && mark !== undefined) marks.set(step.id, mark);
   }
   return marks;
 }

@@ -6,7 +6,7 @@ import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames
 
 /** A range of rows that a search has scanned past. If they might match, `bytes` is their block, not yet verified. */
 export interface ScannedBlock {
-  readonly firstN: number;
+  readonly firstSeq: number;
   readonly minMs: number;
   readonly bytes?: Buffer;
 }
@@ -37,14 +37,14 @@ export interface Archive {
 /** An unreadable block. */
 export interface DamagedBlock {
   readonly series: Series;
-  readonly firstN: number;
+  readonly firstSeq: number;
 }
 
 /** Yields the blocks that start within the first `count` rows, newest first within each series. Propagates the archive's errors. */
 export async function* blocksOf(archive: Archive, count: number): AsyncGenerator<Block | DamagedBlock, void> {
   for (const series of seriesNames) {
-    for await (const { firstN, bytes } of archive.find(series, blockFilterOf({ below: count + 1 }))) {
-      if (bytes !== undefined) yield verifyBlock(bytes) ?? { series, firstN };
+    for await (const { firstSeq, bytes } of archive.find(series, blockFilterOf({ below: count + 1 }))) {
+      if (bytes !== undefined) yield verifyBlock(bytes) ?? { series, firstSeq };
     }
   }
 }
@@ -61,7 +61,7 @@ export interface RetainedRows {
 /** Accounts for each of the first `count` rows. */
 export interface HistoryInspection extends DropNote {
   readonly count: number;
-  readonly kept: readonly RetainedRows[];
+  readonly retained: readonly RetainedRows[];
   readonly damaged: readonly DamagedBlock[];
   /** Rows that are neither stored nor pruned, including those in damaged blocks. */
   readonly missingRows: number;
@@ -79,22 +79,22 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
       damaged.push(block);
       continue;
     }
-    const { series, rows, bytes, minMs, firstN, lastN } = block.header;
+    const { series, rows, bytes, minMs, firstSeq, lastSeq } = block.header;
     if (retained.at(-1)?.series !== series) {
       retained.push({ series, rows: 0, bytes: 0, sinceMs: minMs });
       below = count + 1;
     }
     const sum = retained.at(-1) as RetainedRows;
     sum.rows +=
-      lastN < below && !isDropped(initialNote, series, firstN, lastN)
+      lastSeq < below && !isDropped(initialNote, series, firstSeq, lastSeq)
         ? rows
-        : find(rowsOf(block), below).filter(({ n: seq }) => !isDropped(initialNote, series, seq)).length;
+        : find(rowsOf(block), below).filter(({ seq }) => !isDropped(initialNote, series, seq)).length;
     sum.bytes += bytes;
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
-    below = Math.min(below, firstN);
+    below = Math.min(below, firstSeq);
   }
   // Read again, in case a runtime has dropped segments in the meantime.
   const note = await readDropNote(archive);
   const accountedRows = retained.reduce((sum, { rows }) => sum + rows, removedRowsOf(note));
-  return { count, kept: retained, ...note, damaged, missingRows: Math.max(0, count - accountedRows) };
+  return { count, retained, ...note, damaged, missingRows: Math.max(0, count - accountedRows) };
 }

@@ -49,7 +49,7 @@ const minDeflateBytes = 512;
 
 /** Each column's offset in a block's number array. The last eight hold `BytePool` item numbers, with 0 meaning none. */
 const column = {
-  n: 0,
+  seq: 0,
   run: stride,
   flags: 2 * stride,
   attempts: 3 * stride,
@@ -225,7 +225,7 @@ export class OpenBlock {
     const isOneTime = isOneShot(definition);
     const numbers = this.#numbers;
     const at = this.#count++;
-    numbers[column.n + at] = state.historyCount;
+    numbers[column.seq + at] = state.historyCount;
     numbers[column.run + at] = row.run;
     numbers[column.flags + at] =
       outcomeCode(row.outcome) |
@@ -294,9 +294,9 @@ export class OpenBlock {
       maxRun = Math.max(maxRun, run);
       ageMs = Math.max(ageMs, numbers[column.ageMs + at] as number);
     }
-    const firstN = numbers[column.n] as number;
-    const lastN = numbers[column.n + rows - 1] as number;
-    return { series: this.#series, rows, outcomes, firstN, lastN, minMs, maxMs, minRun, maxRun, ageMs, bytes: 0 };
+    const firstSeq = numbers[column.seq] as number;
+    const lastSeq = numbers[column.seq + rows - 1] as number;
+    return { series: this.#series, rows, outcomes, firstSeq, lastSeq, minMs, maxMs, minRun, maxRun, ageMs, bytes: 0 };
   }
 
   #addId({ timers }: State, timerIndex: number): number {
@@ -517,7 +517,7 @@ export function createRowFinder(
     const { count, numbers, texts } = rows;
     const found: FinishedRun[] = [];
     for (let at = 0; at < count; at++) {
-      const seq = numbers[column.n + at] as number;
+      const seq = numbers[column.seq + at] as number;
       const finishedAtMs = numbers[column.finishedAtMs + at] as number;
       if (seq <= above || seq >= below || finishedAtMs < sinceMs || finishedAtMs >= beforeMs) continue;
       if (finishedAtMs < nowMs - ((numbers[column.ageMs + at] as number) || ageMs)) continue;
@@ -537,7 +537,7 @@ export function createRowFinder(
 
 /** A row in a block. Its strings and values are decoded lazily. */
 class Row implements FinishedRun {
-  readonly n: number;
+  readonly seq: number;
   readonly outcome: RunOutcome;
   readonly run: number;
   readonly isManual: boolean;
@@ -569,7 +569,7 @@ class Row implements FinishedRun {
   constructor(rows: BlockRows, at: number) {
     const get = (from: number): number => rows.numbers[from + at] as number;
     const flags = get(column.flags);
-    this.n = get(column.n);
+    this.seq = get(column.seq);
     this.outcome = outcomeOf(flags & outcomeBits) as RunOutcome;
     this.run = get(column.run);
     this.isManual = (flags & flag.isManual) !== 0;

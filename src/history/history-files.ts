@@ -20,9 +20,9 @@ export function historyPath(directory: string, name = ""): string {
   return join(directory, "history", name);
 }
 
-/** Returns the file name for a segment that starts at row `firstN`. */
-export function segmentName(series: string, firstN: number): string {
-  return `${series}-${String(firstN).padStart(16, "0")}.seg`;
+/** Returns the file name for a segment that starts at row `firstSeq`. */
+export function segmentName(series: string, firstSeq: number): string {
+  return `${series}-${String(firstSeq).padStart(16, "0")}.seg`;
 }
 
 /** Whether `name` is a segment or `droppedFileName`. */

@@ -45,7 +45,7 @@ export class HistoryWriter implements CheckpointedHistory {
 
   async flush(count: number): Promise<void> {
     try {
-      while (this.#history.recent.waiting.some(({ header }) => header.firstN <= count)) await this.#writeBatch();
+      while (this.#history.recent.waiting.some(({ header }) => header.firstSeq <= count)) await this.#writeBatch();
       await this.#archive.sync();
     } catch (error) {
       throw writeError("the history", error);
@@ -71,7 +71,7 @@ export class HistoryWriter implements CheckpointedHistory {
     for (const [segment] of chosen) await this.#archive.drop(segment);
     await this.#saveNote();
     const through = (series: Series): number =>
-      history.dropNote.ranges.find((range) => range.series === series && range.firstN === 1)?.lastN ?? 0;
+      history.dropNote.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
     history.droppedThrough = { jobs: through("jobs"), dead: through("dead") };
     history.prunedAtMs = nowMs;
     return Math.min(...retained.map((segment) => expiryOf(segment, history.retention)));
@@ -86,7 +86,8 @@ export class HistoryWriter implements CheckpointedHistory {
     for (const [segment, reason] of chosen) {
       remaining = remaining.filter((candidate) => candidate !== segment);
       const above =
-        remaining.findLast(({ series, lastN }) => series === segment.series && lastN < segment.lastN)?.lastN ?? 0;
+        remaining.findLast(({ series, lastSeq }) => series === segment.series && lastSeq < segment.lastSeq)?.lastSeq ??
+        0;
       const rows = await history.countRowsOf(segment, history.dropNote, above);
       history.dropNote = withDropped(history.dropNote, segment, { reason, rows, above });
       this.#isNoteSaved = false;

@@ -117,7 +117,7 @@ export class History implements HistorySource {
       let above = 0;
       for (const segment of segments.filter((summary) => summary.series === series)) {
         rows += await this.countRowsOf(segment, note, above, count);
-        above = segment.lastN;
+        above = segment.lastSeq;
       }
       rows += await this.#countRows(series, note, above, count);
     }
@@ -129,11 +129,11 @@ export class History implements HistorySource {
   }
 
   /** Counts a segment's distinct rows with sequence numbers in (above, through], except those that `note` has already counted. */
-  async countRowsOf(segment: Summary, note: DropNote, above: number, through = segment.lastN): Promise<number> {
-    const { series, firstN, lastN, outcomes, rows } = segment;
-    const isInRange = firstN > above && lastN <= through;
-    if (isInRange && (outcomes & overlapBit) === 0 && !isDropped(note, series, firstN, lastN)) return rows;
-    return this.#countRows(series, note, Math.max(above, firstN - 1), Math.min(through, lastN));
+  async countRowsOf(segment: Summary, note: DropNote, above: number, through = segment.lastSeq): Promise<number> {
+    const { series, firstSeq, lastSeq, outcomes, rows } = segment;
+    const isInRange = firstSeq > above && lastSeq <= through;
+    if (isInRange && (outcomes & overlapBit) === 0 && !isDropped(note, series, firstSeq, lastSeq)) return rows;
+    return this.#countRows(series, note, Math.max(above, firstSeq - 1), Math.min(through, lastSeq));
   }
 
   async #countRows(series: Series, note: DropNote, above: number, through: number): Promise<number> {
@@ -145,7 +145,7 @@ export class History implements HistorySource {
       filter,
       createRowFinder({}, filter, { nowMs: 0, ageMs: 0 }),
     )) {
-      count += rows.filter(({ n: seq }) => !isDropped(note, series, seq)).length;
+      count += rows.filter(({ seq }) => !isDropped(note, series, seq)).length;
       if (below <= above + 1) break;
       if (timeSlice.isOver) await timeSlice.next();
     }
@@ -204,27 +204,27 @@ export class History implements HistorySource {
     const open = recent.openOf(series);
     let below = Math.min(filter.below, recent.closedCountOf(series) + 1);
     yield { rows: open === undefined ? [] : find(open.rows, filter.below), below };
-    const pass = (firstN: number, reachedMs: number, rows: BlockRows | undefined): Step => {
+    const pass = (firstSeq: number, reachedMs: number, rows: BlockRows | undefined): Step => {
       const found = rows === undefined ? [] : find(rows, below);
-      below = Math.min(below, firstN);
+      below = Math.min(below, firstSeq);
       return { rows: found, below, reachedMs };
     };
     for (const block of waiting.toReversed()) {
       const { header } = block;
-      if (header.series !== series || header.firstN >= below) continue;
+      if (header.series !== series || header.firstSeq >= below) continue;
       const terms = filter.terms.length > 0 ? termsOf(block.bytes, header) : undefined;
       const isCandidate = mayMatch(header, filter) && filter.terms.every((term) => terms?.includes(term));
-      yield pass(header.firstN, header.minMs, isCandidate ? rowsOf(block) : undefined);
+      yield pass(header.firstSeq, header.minMs, isCandidate ? rowsOf(block) : undefined);
     }
-    for await (const { firstN, minMs, bytes } of archive?.find(series, { ...filter, below }) ?? []) {
+    for await (const { firstSeq, minMs, bytes } of archive?.find(series, { ...filter, below }) ?? []) {
       const block = bytes && verifyBlock(bytes);
-      if (bytes !== undefined && block === undefined) this.#onDamagedBlock(series, firstN);
-      yield pass(firstN, minMs, block && rowsOf(block));
+      if (bytes !== undefined && block === undefined) this.#onDamagedBlock(series, firstSeq);
+      yield pass(firstSeq, minMs, block && rowsOf(block));
     }
   }
 
-  #onDamagedBlock(series: Series, firstN: number): void {
-    if (!this.#hasDamagedBlock) this.#deps.report?.({ kind: "history-damaged", series, firstN });
+  #onDamagedBlock(series: Series, firstSeq: number): void {
+    if (!this.#hasDamagedBlock) this.#deps.report?.({ kind: "history-damaged", series, firstSeq });
     this.#hasDamagedBlock = true;
   }
 }
@@ -239,9 +239,9 @@ function takeFrom(cursors: readonly Cursor[], seq: number): FinishedRun[] {
   const taken: FinishedRun[] = [];
   let isMixed = false;
   for (const { rows } of cursors) {
-    const splitAt = rows.findLastIndex((row) => row.n < seq) + 1;
+    const splitAt = rows.findLastIndex((row) => row.seq < seq) + 1;
     isMixed ||= taken.length > 0 && splitAt < rows.length;
     while (rows.length > splitAt) taken.push(rows.pop() as FinishedRun);
   }
-  return isMixed ? taken.sort((a, b) => b.n - a.n) : taken;
+  return isMixed ? taken.sort((a, b) => b.seq - a.seq) : taken;
 }

@@ -25,8 +25,8 @@ export interface Dropped {
   readonly untilMs: number;
 }
 
-/** Every row of the series from `firstN` through `lastN` has been counted as dropped. */
-export type DroppedRange = Pick<Summary, "series" | "firstN" | "lastN">;
+/** Every row of the series from `firstSeq` through `lastSeq` has been counted as dropped. */
+export type DroppedRange = Pick<Summary, "series" | "firstSeq" | "lastSeq">;
 
 /** Accounts for the rows that an archive no longer has. */
 export interface DropNote {
@@ -82,16 +82,16 @@ export function bytesOf(segments: readonly Summary[]): number {
  */
 export function withDropped(
   note: DropNote,
-  { series, bytes, maxMs, lastN }: Summary,
+  { series, bytes, maxMs, lastSeq }: Summary,
   { reason, rows, above }: { readonly reason: DropReason; readonly rows: number; readonly above: number },
 ): DropNote {
   const touching = note.ranges.filter(
-    (existing) => existing.series === series && existing.lastN >= above && existing.firstN <= lastN + 1,
+    (existing) => existing.series === series && existing.lastSeq >= above && existing.firstSeq <= lastSeq + 1,
   );
   const range: DroppedRange = {
     series,
-    firstN: Math.min(above + 1, ...touching.map((existing) => existing.firstN)),
-    lastN: Math.max(lastN, ...touching.map((existing) => existing.lastN)),
+    firstSeq: Math.min(above + 1, ...touching.map((existing) => existing.firstSeq)),
+    lastSeq: Math.max(lastSeq, ...touching.map((existing) => existing.lastSeq)),
   };
   const ranges = [...note.ranges.filter((existing) => !touching.includes(existing)), range];
   if (rows === 0) return { ...note, ranges };
@@ -106,9 +106,11 @@ export function withDropped(
   return { ...note, ranges, dropped: [...note.dropped.filter((totals) => totals !== before), sum] };
 }
 
-/** Whether the note has counted any row of the series from `firstN` through `lastN`. */
-export function isDropped({ ranges }: DropNote, series: Series, firstN: number, lastN = firstN): boolean {
-  return ranges.some((existing) => existing.series === series && existing.firstN <= lastN && firstN <= existing.lastN);
+/** Whether the note has counted any row of the series from `firstSeq` through `lastSeq`. */
+export function isDropped({ ranges }: DropNote, series: Series, firstSeq: number, lastSeq = firstSeq): boolean {
+  return ranges.some(
+    (existing) => existing.series === series && existing.firstSeq <= lastSeq && firstSeq <= existing.lastSeq,
+  );
 }
 
 /** Returns the number of rows that were dropped or written off. */
@@ -129,7 +131,7 @@ export async function readDropNote(archive: Archive): Promise<DropNote> {
         ({ series, reason, rows, bytes, untilMs }) =>
           (reason === "age" || reason === "size") && isValid(series, rows, bytes, untilMs),
       ),
-      ranges: ranges.filter(({ series, firstN, lastN }) => isValid(series, firstN, lastN)),
+      ranges: ranges.filter(({ series, firstSeq, lastSeq }) => isValid(series, firstSeq, lastSeq)),
       lostRows: Number.isSafeInteger(lostRows) ? lostRows : 0,
     };
   } catch {

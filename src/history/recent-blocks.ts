@@ -86,7 +86,7 @@ export class RecentBlocks implements HistorySink {
     if (bytes === undefined) return;
     const block =
       this.#waitingBytes > maxUncompressedBytes ? deflateBlockSync(trustedBlock(bytes)) : trustedBlock(bytes);
-    this.#closedCounts[series] = block.header.lastN;
+    this.#closedCounts[series] = block.header.lastSeq;
     this.#waiting = [...this.#waiting, block];
     this.#waitingBytes += block.bytes.length;
     this.onClosed();

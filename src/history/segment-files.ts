@@ -78,19 +78,19 @@ export class SegmentFiles implements Archive {
     await this.#ensureLoaded();
     for (const segment of this.#segments.toReversed()) {
       const { path, summary, index } = segment;
-      if (summary.series !== series || summary.firstN >= filter.below) continue;
+      if (summary.series !== series || summary.firstSeq >= filter.below) continue;
       const choose = (reader: SegmentReader) =>
         Array.isArray(index) ? reader.choose(index, filter) : reader.find(index, filter);
       const blocks = mayMatch(summary, filter) ? this.#read(path, choose) : [];
       // Only the lock holder drops files, so for it a missing file is damage. An empty block reports that.
       if (blocks === undefined && this.#isWriter && this.#segments.includes(segment)) {
-        yield { firstN: summary.firstN, minMs: summary.minMs, bytes: Buffer.alloc(0) };
+        yield { firstSeq: summary.firstSeq, minMs: summary.minMs, bytes: Buffer.alloc(0) };
       }
       for (const { header, at } of blocks?.reverse() ?? []) {
         const bytes = this.#read(path, (reader) => reader.read(at, header.bytes));
-        if (bytes !== undefined) yield { firstN: header.firstN, minMs: header.minMs, bytes };
+        if (bytes !== undefined) yield { firstSeq: header.firstSeq, minMs: header.minMs, bytes };
       }
-      yield { firstN: summary.firstN, minMs: summary.minMs };
+      yield { firstSeq: summary.firstSeq, minMs: summary.minMs };
     }
   }
 
@@ -98,7 +98,7 @@ export class SegmentFiles implements Archive {
     await this.#ensureLoaded();
     const { header, bytes } = block;
     const last = this.#segments.findLast(({ summary }) => summary.series === header.series);
-    if (last !== undefined && last.summary.lastN >= header.lastN) return;
+    if (last !== undefined && last.summary.lastSeq >= header.lastSeq) return;
     if (last !== undefined && Array.isArray(last.index) && !this.#fits(last.summary, last.index, header)) {
       this.#seal(last, last.index);
     }
@@ -180,8 +180,8 @@ export class SegmentFiles implements Archive {
     const { disk, count } = this.#deps;
     const contents = this.#read(path, (reader) => {
       const trailer = reader.trailer();
-      if (trailer !== undefined && trailer.lastN <= count) return { index: trailer, size: reader.size };
-      return { index: reader.scan().filter(({ header }) => header.firstN <= count), size: reader.size };
+      if (trailer !== undefined && trailer.lastSeq <= count) return { index: trailer, size: reader.size };
+      return { index: reader.scan().filter(({ header }) => header.firstSeq <= count), size: reader.size };
     });
     if (contents === undefined) return undefined;
     const { index, size } = contents;
@@ -230,7 +230,7 @@ export class SegmentFiles implements Archive {
 
   #createSegment({ header, bytes }: Block, terms: Int32Array): void {
     const { directory, disk } = this.#deps;
-    const path = historyPath(directory, segmentName(header.series, header.firstN));
+    const path = historyPath(directory, segmentName(header.series, header.firstSeq));
     const segment: Segment = { path, summary: header, index: [{ header, at: 0, terms }] };
     disk.createDirectory(historyPath(directory));
     this.#isDirectoryDirty = true;

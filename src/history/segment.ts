@@ -81,7 +81,7 @@ export class SegmentReader {
     for (let at = 0; at >= 0 && at < size; ) {
       const header = contents === undefined ? readHeader(this.read(at, headerBytes)) : readHeader(contents, at);
       // The index table repeats the headers, but those never come after the last block in row order.
-      const isNext = header !== undefined && header.lastN > (blocks.at(-1)?.header.lastN ?? 0);
+      const isNext = header !== undefined && header.lastSeq > (blocks.at(-1)?.header.lastSeq ?? 0);
       if (isNext && header.kind !== "segment" && at + header.bytes <= size) {
         blocks.push({ header, at });
         at += header.bytes;

@@ -22,8 +22,8 @@ export interface Summary {
   readonly rows: number;
   /** A bit for each outcome code that's present, plus `overlapBit`. */
   readonly outcomes: number;
-  readonly firstN: number;
-  readonly lastN: number;
+  readonly firstSeq: number;
+  readonly lastSeq: number;
   /** The minimum and maximum `finishedAtMs`. These aren't necessarily the first and last rows, since the clock can be set back. */
   readonly minMs: number;
   readonly maxMs: number;
@@ -43,9 +43,9 @@ export function mergeSummaries(older: Summary, newer: Summary): Summary {
   return {
     series: older.series,
     rows: older.rows + newer.rows,
-    outcomes: older.outcomes | newer.outcomes | (newer.firstN <= older.lastN ? overlapBit : 0),
-    firstN: older.firstN,
-    lastN: newer.lastN,
+    outcomes: older.outcomes | newer.outcomes | (newer.firstSeq <= older.lastSeq ? overlapBit : 0),
+    firstSeq: older.firstSeq,
+    lastSeq: newer.lastSeq,
     minMs: Math.min(older.minMs, newer.minMs),
     maxMs: Math.max(older.maxMs, newer.maxMs),
     minRun: Math.min(older.minRun, newer.minRun),
@@ -71,7 +71,7 @@ const kinds = new Map(Object.entries(magics).map(([kind, magic]) => [magic as st
 /** The magic bytes that every block header starts with. */
 export const blockMagic = "KHB";
 const words = ["checksum", "count", "offset", "bytes", "rows"] as const;
-const floats = ["firstN", "lastN", "minMs", "maxMs", "minRun", "maxRun", "ageMs"] as const;
+const floats = ["firstSeq", "lastSeq", "minMs", "maxMs", "minRun", "maxRun", "ageMs"] as const;
 const wordsAt = 8;
 const floatsAt = wordsAt + 4 * words.length;
 
@@ -107,8 +107,8 @@ export function readHeader(bytes: Buffer, at = 0): Header | undefined {
     offset: word(2),
     bytes: word(3),
     rows: word(4),
-    firstN: float(0),
-    lastN: float(1),
+    firstSeq: float(0),
+    lastSeq: float(1),
     minMs: float(2),
     maxMs: float(3),
     minRun: float(4),
@@ -161,8 +161,8 @@ export function blockFilterOf(filter: HistoryFilter): BlockFilter {
 export function mayMatch(summary: Summary, filter: BlockFilter): boolean {
   const { run } = filter;
   return (
-    summary.firstN < filter.below &&
-    summary.lastN > filter.above &&
+    summary.firstSeq < filter.below &&
+    summary.lastSeq > filter.above &&
     summary.maxMs >= filter.sinceMs &&
     summary.minMs < filter.beforeMs &&
     (summary.outcomes & filter.outcomes) !== 0 &&

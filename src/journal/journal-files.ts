@@ -324,18 +324,18 @@ class JournalScan {
       syncMarker?.durable === reachedIndex && !((endsBeforeSnapshot || tailDamage !== undefined) && this.#isReplica());
     const decision = decide(endTable, {
       synced: knownIndex > reachedIndex || lostWrites !== undefined ? "more" : matchesMarker ? "same" : "unknown",
-      reach: endsBeforeSnapshot ? "short" : "snapshot",
-      rest: tailDamage !== undefined ? "sealed" : hasBadTail ? "active" : "zeros",
+      coverage: endsBeforeSnapshot ? "short" : "snapshot",
+      tail: tailDamage !== undefined ? "sealed" : hasBadTail ? "active" : "zeros",
     });
     const firstIndex = chain.index + 1;
     const fault = knownIndex > chain.index || lostWrites === undefined ? endFault(active) : lostWrites;
     const position = tailDamage ?? { segment: activeName, offset: active?.end.offset ?? 0, firstIndex, fault };
     const damage =
-      decision === "refuse"
+      decision === "fail"
         ? { ...position, lastIndex: Math.max(firstIndex, knownIndex) }
         : this.#checkJournalId(chain, active, firstIndex);
     if (damage !== undefined) return { chain, active, damage, isTorn: false };
-    if (decision !== "skip") return { chain, active, damage, isTorn: decision === "cut" };
+    if (decision !== "skip") return { chain, active, damage, isTorn: decision === "truncate" };
     this.#recordSkipped(position);
     if (!endsBeforeSnapshot) return { chain, active, damage, isTorn: hasBadTail };
     // The next entry will follow the snapshot, in a new segment.

@@ -38,20 +38,20 @@ function table<const TableFacts extends Facts, const Decision extends string>(
  */
 export const sourceTable = table(
   {
-    newest: ["whole", "damaged", "foreign", "missing"],
+    newest: ["intact", "damaged", "foreign", "missing"],
     older: ["all", "part", "none"],
     journal: ["all", "part", "none"],
   },
   [
-    [{ newest: "whole", older: "any", journal: "any" }, "newest"],
+    [{ newest: "intact", older: "any", journal: "any" }, "newest"],
     [{ newest: "damaged", older: "all", journal: "any" }, "older"],
     [{ newest: "damaged", older: "part", journal: "any" }, "older"],
     [{ newest: "damaged", older: "none", journal: "all" }, "journal"],
     [{ newest: "damaged", older: "none", journal: "part" }, "journal"],
-    [{ newest: "damaged", older: "none", journal: "none" }, "refuse"],
+    [{ newest: "damaged", older: "none", journal: "none" }, "fail"],
     [{ newest: "foreign", older: "any", journal: "all" }, "journal"],
     [{ newest: "foreign", older: "any", journal: "part" }, "journal"],
-    [{ newest: "foreign", older: "any", journal: "none" }, "refuse"],
+    [{ newest: "foreign", older: "any", journal: "none" }, "fail"],
     [{ newest: "missing", older: "all", journal: "any" }, "older"],
     [{ newest: "missing", older: "part", journal: "any" }, "older"],
     [{ newest: "missing", older: "none", journal: "any" }, "journal"],
@@ -59,12 +59,12 @@ export const sourceTable = table(
 );
 
 /**
- * Chooses how to handle a fault within a segment. `bad` is what's wrong: the segment header (`head`), the `body` of an entry with a valid
+ * Chooses how to handle a fault within a segment. `bad` is what's wrong: the segment header (`header`), the `body` of an entry with a valid
  * header, any other `bytes` of a frame, a `gap` before the first frame, or a valid frame that's out of `order`. `next` is whether the next
  * entry is covered by the `snapshot` or still `needed`.
  */
-export const frameTable = table({ bad: ["head", "body", "bytes", "gap", "order"], next: ["snapshot", "needed"] }, [
-  [{ bad: "head", next: "any" }, "find-salt"],
+export const frameTable = table({ bad: ["header", "body", "bytes", "gap", "order"], next: ["snapshot", "needed"] }, [
+  [{ bad: "header", next: "any" }, "find-salt"],
   [{ bad: "body", next: "snapshot" }, "skip-frame"],
   [{ bad: "body", next: "needed" }, "stop"],
   [{ bad: "bytes", next: "snapshot" }, "find-frame"],
@@ -79,21 +79,21 @@ export const frameTable = table({ bad: ["head", "body", "bytes", "gap", "order"]
  *
  * - `synced` compares what's known to have been synced with what the scan and the snapshot cover: `more`, the `same` according to the sync
  *   marker, or `unknown`.
- * - `reach` is whether the valid entries reach the `snapshot` or fall `short` of it.
- * - `rest` is what follows them: `zeros`, or invalid bytes in the `active` segment or a `sealed` one.
+ * - `coverage` is whether the valid entries reach the `snapshot` or fall `short` of it.
+ * - `tail` is what follows them: `zeros`, or invalid bytes in the `active` segment or a `sealed` one.
  */
 export const endTable = table(
-  { synced: ["more", "same", "unknown"], reach: ["snapshot", "short"], rest: ["zeros", "active", "sealed"] },
+  { synced: ["more", "same", "unknown"], coverage: ["snapshot", "short"], tail: ["zeros", "active", "sealed"] },
   [
-    [{ synced: "more", reach: "any", rest: "any" }, "refuse"],
-    [{ synced: "same", reach: "snapshot", rest: "zeros" }, "continue"],
-    [{ synced: "same", reach: "snapshot", rest: "active" }, "cut"],
-    [{ synced: "same", reach: "snapshot", rest: "sealed" }, "skip"],
-    [{ synced: "same", reach: "short", rest: "any" }, "skip"],
-    [{ synced: "unknown", reach: "snapshot", rest: "zeros" }, "continue"],
-    [{ synced: "unknown", reach: "snapshot", rest: "active" }, "cut"],
-    [{ synced: "unknown", reach: "snapshot", rest: "sealed" }, "refuse"],
-    [{ synced: "unknown", reach: "short", rest: "any" }, "refuse"],
+    [{ synced: "more", coverage: "any", tail: "any" }, "fail"],
+    [{ synced: "same", coverage: "snapshot", tail: "zeros" }, "continue"],
+    [{ synced: "same", coverage: "snapshot", tail: "active" }, "truncate"],
+    [{ synced: "same", coverage: "snapshot", tail: "sealed" }, "skip"],
+    [{ synced: "same", coverage: "short", tail: "any" }, "skip"],
+    [{ synced: "unknown", coverage: "snapshot", tail: "zeros" }, "continue"],
+    [{ synced: "unknown", coverage: "snapshot", tail: "active" }, "truncate"],
+    [{ synced: "unknown", coverage: "snapshot", tail: "sealed" }, "fail"],
+    [{ synced: "unknown", coverage: "short", tail: "any" }, "fail"],
   ],
 );
 

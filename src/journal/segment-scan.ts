@@ -150,7 +150,7 @@ export class SegmentScan {
       const [bad, description] = fault;
       if (!this.#skip(bad)) return { kind: "bad", offset, fault: description };
       this.hasSkipped = true;
-      this.#options.onSkipped(offset, description, bad !== "head");
+      this.#options.onSkipped(offset, description, bad !== "header");
     }
   }
 
@@ -219,10 +219,10 @@ export class SegmentScan {
   /** Reads the segment header and returns its fault, if any. */
   #readSegmentHeader(): Fault | undefined {
     const at = this.#window.ensure(0, segmentHeaderBytes);
-    if (at < 0) return ["head", "truncated segment header"];
+    if (at < 0) return ["header", "truncated segment header"];
     const segmentHeader = unpackSegmentHeader(this.#window.bytes, at);
     if (segmentHeader === "version") throw versionError(this.#options.path, 0);
-    if (typeof segmentHeader === "string") return ["head", `invalid segment header: ${segmentHeader}`];
+    if (typeof segmentHeader === "string") return ["header", `invalid segment header: ${segmentHeader}`];
     const expectedUuid = this.#chain.uuid;
     if (expectedUuid !== undefined && Buffer.compare(expectedUuid, segmentHeader.uuid) !== 0)
       return ["order", foreignSegment];

@@ -5,7 +5,7 @@
  * ```
  * 0x1E {"attempt":1,"at":1774746000000} LF      precedes an attempt's first output
  * …                                             the output
- * 0x1E {"cut":1048576} LF                       the file reached its size limit, and nothing follows
+ * 0x1E {"truncated":1048576} LF                       the file reached its size limit, and nothing follows
  * 0x1E {"lost":4096} LF                         4,096 bytes of output couldn't be written
  * ```
  *
@@ -35,15 +35,15 @@ export function encodeMarker(mark: RunLogMarker): Uint8Array {
 export function decodeMarker(text: string): RunLogMarker | undefined {
   const fields = parseJsonObject(text);
   if (fields === undefined) return undefined;
-  const { attempt, at, cut, lost } = fields;
+  const { attempt, at, truncated, lost } = fields;
   if (isNonNegativeInteger(attempt) && isNonNegativeInteger(at)) return { kind: "attempt", attempt, atMs: at };
-  if (isNonNegativeInteger(cut)) return { kind: "truncated", maxBytes: cut };
+  if (isNonNegativeInteger(truncated)) return { kind: "truncated", maxBytes: truncated };
   return isNonNegativeInteger(lost) ? { kind: "lost", bytes: lost } : undefined;
 }
 
 function fieldsOf(mark: RunLogMarker): object {
   if (mark.kind === "attempt") return { attempt: mark.attempt, at: mark.atMs };
-  return mark.kind === "truncated" ? { cut: mark.maxBytes } : { lost: mark.bytes };
+  return mark.kind === "truncated" ? { truncated: mark.maxBytes } : { lost: mark.bytes };
 }
 
 function parseJsonObject(text: string): Readonly<Record<string, unknown>> | undefined {

@@ -3,7 +3,7 @@
  * It therefore requests a standby: one follower that loads the snapshot and applies entries as they arrive. The other followers give the
  * standby a head start in a failover. The standby discards its state after the next snapshot, so an idle store has none.
  *
- *   head.reader    null ──leader requests──▶ '' ──a follower volunteers──▶ its ID ──leader uploads a snapshot──▶ null
+ *   head.standby    null ──leader requests──▶ '' ──a follower volunteers──▶ its ID ──leader uploads a snapshot──▶ null
  */
 
 import { join } from "node:path";
@@ -54,7 +54,7 @@ const resignTimeoutMs = 1_000;
 
 /** Requests a standby, or withdraws the request. Either way, the current standby stops. Rejects with the driver's error. */
 export async function requestStandby({ database, schema }: LogTable, epoch: number, isNeeded: boolean): Promise<void> {
-  const text = `update "${schema}".head set reader = $2 where epoch = $1 and reader is distinct from $2`;
+  const text = `update "${schema}".head set standby = $2 where epoch = $1 and standby is distinct from $2`;
   await database.query(text, [epoch, isNeeded ? "" : null]);
 }
 
@@ -69,10 +69,10 @@ export class Standby {
     this.#deps = deps;
   }
 
-  /** Call with the current `head.reader` while another process is the leader. */
-  onHeadPolled(reader: string | null): void {
-    this.#hasOtherStandby = reader !== null && reader !== "" && reader !== this.#deps.id;
-    if (reader !== "" || this.#following !== undefined || this.#isClosed) return;
+  /** Call with the current `head.standby` while another process is the leader. */
+  onHeadPolled(standby: string | null): void {
+    this.#hasOtherStandby = standby !== null && standby !== "" && standby !== this.#deps.id;
+    if (standby !== "" || this.#following !== undefined || this.#isClosed) return;
     const abort = new AbortController();
     const result = this.#follow(abort.signal).catch((err: unknown) => {
       this.#deps.logger.debug({ err }, "Cannot follow the log as a standby, so failover will be slower");
@@ -110,18 +110,18 @@ export class Standby {
   }
 
   get #path(): string {
-    return join(this.#deps.directory, "kron.ahead");
+    return join(this.#deps.directory, "kron.standby");
   }
 
   async #replaceStandby(expected: string, replacement: string): Promise<boolean> {
     const { database, schema } = this.#deps.table;
-    const text = `update "${schema}".head set reader = $2 where reader = $1`;
+    const text = `update "${schema}".head set standby = $2 where standby = $1`;
     return (await database.query(text, [expected, replacement])).rowCount === 1;
   }
 
   async #isStandby(): Promise<boolean> {
     const { database, schema } = this.#deps.table;
-    const text = `select from "${schema}".head where reader = $1`;
+    const text = `select from "${schema}".head where standby = $1`;
     return (await database.query(text, [this.#deps.id])).rowCount === 1;
   }
 
@@ -147,7 +147,7 @@ export class Standby {
       if (recent.waiting.length === 0) continue;
       // If this process becomes the leader, it should only write history that the current leader hasn't.
       const lastSeqs = await readLastSeqs(table);
-      recent.remove(({ header }) => header.lastN <= (lastSeqs.get(header.series) ?? 0));
+      recent.remove(({ header }) => header.lastSeq <= (lastSeqs.get(header.series) ?? 0));
     }
   }
 

@@ -294,7 +294,7 @@ export class StoreNode {
       const head = await this.table.head().catch(() => undefined);
       if (head !== undefined && (head.epoch !== epoch || !head.hasLeader)) socket.destroy();
       if (socket.destroyed) return;
-      if (head !== undefined) this.#standby?.onHeadPolled(head.reader);
+      if (head !== undefined) this.#standby?.onHeadPolled(head.standby);
       this.#watchLeader(epoch, socket);
     };
     this.#deps.clock.wakeAfter(Math.ceil(this.table.leaseMs / 4), () => void check(), false);

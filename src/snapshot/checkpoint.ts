@@ -45,7 +45,7 @@ export interface CheckpointedHistory {
 /** Dependencies of `writeCheckpoint`. */
 export interface CheckpointContext {
   readonly state: State;
-  readonly store: SnapshotBackend;
+  readonly backend: SnapshotBackend;
   readonly clock: Clock;
   readonly uuid: Uint8Array;
   readonly history?: Pick<CheckpointedHistory, "cut" | "flush"> | undefined;
@@ -71,7 +71,7 @@ interface FrozenState {
  * the journal, or the history, in which case the changes stay dirty for the next attempt.
  */
 export async function writeCheckpoint(context: CheckpointContext, serial: number): Promise<SnapshotMeta> {
-  const { state, store: backend, clock } = context;
+  const { state, backend, clock } = context;
   const slice = new TimeSlice(clock);
   let frozen: FrozenState | undefined;
   try {

@@ -271,7 +271,7 @@ export class Checkpointer {
     const bytes = journal.writtenBytes;
     const context = {
       state,
-      store: backend,
+      backend,
       clock,
       history,
       uuid: journal.uuid,

@@ -104,7 +104,7 @@ async function tryOpenNewest<Newest>(
 ): Promise<{ readonly fact: SourceFacts["newest"]; readonly newest?: Generation<Newest>; readonly cause?: unknown }> {
   try {
     const newest = await generations.newest();
-    return { fact: newest.base === undefined ? "missing" : "whole", newest };
+    return { fact: newest.base === undefined ? "missing" : "intact", newest };
   } catch (cause) {
     if (isKronError(cause, "KRON_SNAPSHOT_FOREIGN")) return { fact: "foreign", cause };
     if (!isUnusable(cause)) throw cause;

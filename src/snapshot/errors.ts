@@ -21,7 +21,7 @@ export type SnapshotNotice =
       readonly rebuiltFrom: "older-snapshot" | "journal";
     }
   /** A history block is damaged, so its rows are omitted. Reported once. */
-  | { readonly kind: "history-damaged"; readonly series: string; readonly firstN: number }
+  | { readonly kind: "history-damaged"; readonly series: string; readonly firstSeq: number }
   /** History rows were discarded because they couldn't be written for so long that they used too much memory. */
   | { readonly kind: "history-lost"; readonly cause: unknown }
   /** Rows are neither stored nor recorded as dropped, because files were truncated or deleted. Reported at startup. */

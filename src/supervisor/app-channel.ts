@@ -23,7 +23,8 @@ export const channelVariable = "KRON_APP_CHANNEL";
  * Whether the channel can only carry messages. Sharing sockets and delaying SIGTERM rely on Node's internals on Unix, so on Windows, Bun
  * and Deno each app process binds its own sockets.
  */
-export const isPlain = process.platform === "win32" || "bun" in process.versions || "deno" in process.versions;
+export const lacksSocketPassing =
+  process.platform === "win32" || "bun" in process.versions || "deno" in process.versions;
 
 /** When a process automatically counts as ready. `kron.start()` and `process.send("ready")` always count. */
 export interface ReadyRule {
@@ -43,7 +44,7 @@ export interface ChannelSettings extends ReadyRule {
   readonly parentPid: number | null;
   /** The parent PID of a package manager that launches the app. That process goes idle long before the app does, so it must not report. */
   readonly managerParentPid: number | null;
-  readonly isPlain: boolean;
+  readonly lacksSocketPassing: boolean;
 }
 
 /** A server's bind address, as Node normalizes it from the `listen` arguments. For a Unix socket, it's the path and port -1. */
@@ -54,13 +55,13 @@ export type AppMessage =
   /** The app is loading, and will send `up` once it's nearly idle. */
   | { readonly kron: "loading" }
   | { readonly kron: "up" }
-  /** This is the main process. From now on it holds back SIGTERM until it receives `end`. */
+  /** This is the main process. From now on it holds back SIGTERM until it receives `terminate`. */
   | { readonly kron: "main"; readonly pid: number }
   /** The process received a SIGTERM. */
   | { readonly kron: "signalled" }
   | { readonly kron: "bind"; readonly binding: Binding }
   /** The app has finished its blocking read of `bound`, and is ready to receive the socket. */
-  | { readonly kron: "take" }
+  | { readonly kron: "socket-request" }
   | { readonly kron: "listening"; readonly isReady: boolean }
   /** The app has closed its server. */
   | { readonly kron: "closed" };
@@ -73,9 +74,9 @@ export type SupervisorMessage =
   | { readonly kron: "bound"; readonly address: Partial<AddressInfo> }
   | { readonly kron: "socket" }
   /** Stop accepting connections, close each existing one after its response, and then disconnect. */
-  | { readonly kron: "leave" }
+  | { readonly kron: "drain" }
   /** Proceed as if SIGTERM had just arrived. */
-  | { readonly kron: "end" };
+  | { readonly kron: "terminate" };
 
 /** One connection from an app. */
 export interface AppPeer {
@@ -129,7 +130,7 @@ export class AppChannel {
   }
 
   #onConnection(accepted: Socket): void {
-    const { socket, sendWith } = isPlain ? { socket: accepted.resume() } : enableSocketPassing(accepted);
+    const { socket, sendWith } = lacksSocketPassing ? { socket: accepted.resume() } : enableSocketPassing(accepted);
     const peer: AppPeer = {
       send: (message, handle) => {
         if (socket.destroyed) return;
@@ -166,7 +167,7 @@ export class AppChannel {
 function channelPath(name: string): string {
   if (process.platform === "win32") return `\\\\.\\pipe\\${name}`;
   // Node versions differ in how they pad a shorter abstract name.
-  return process.platform === "linux" && !isPlain ? `\0${name}`.padEnd(108, "-") : join(tmpdir(), name);
+  return process.platform === "linux" && !lacksSocketPassing ? `\0${name}`.padEnd(108, "-") : join(tmpdir(), name);
 }
 
 function parseLine(line: string): (AppMessage & { readonly key?: unknown }) | undefined {

@@ -139,7 +139,7 @@ export class AppInstances {
 
   async #restartInstead(driver: ChildDriver): Promise<void> {
     if (this.#isStopping || driver.state !== "ready") return;
-    this.#options.report(this.#drivers.indexOf(driver), { what: "restart-instead" }, driver.current?.pid);
+    this.#options.report(this.#drivers.indexOf(driver), { kind: "restart-fallback" }, driver.current?.pid);
     await driver.restart();
   }
 
@@ -166,7 +166,7 @@ export class AppInstances {
   }
 
   #onReport(instance: number, report: ChildReport, pid: number | undefined): void {
-    if (report.what === "failed") this.#hasFailed = true;
+    if (report.kind === "failed") this.#hasFailed = true;
     this.#options.report(instance, report, pid);
     const driver = this.#drivers[instance];
     // Deferred, because the driver is in the middle of a step.

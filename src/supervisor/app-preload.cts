@@ -72,7 +72,7 @@ class Connection {
 
   /** A connection can only receive sockets if it's given an IPC-mode `pipe`. */
   constructor(pipe?: Pipe) {
-    this.socket = new net.Socket(settings.isPlain ? {} : ({ handle: pipe, manualStart: true } as object));
+    this.socket = new net.Socket(settings.lacksSocketPassing ? {} : ({ handle: pipe, manualStart: true } as object));
     // Connecting to a Unix socket completes synchronously.
     Reflect.apply(connect, this.socket, [settings.path]);
     this.#pipe = (this.socket as unknown as { _handle: Pipe })._handle;
@@ -98,7 +98,7 @@ class Connection {
     if (this.socket.destroyed) return;
     const line = `${JSON.stringify({ ...message, key: settings.key })}\n`;
     try {
-      if (settings.isPlain) this.socket.write(line);
+      if (settings.lacksSocketPassing) this.socket.write(line);
       else writeSync(this.#pipe.fd, line);
     } catch {
       // The supervisor has exited, and the connection is about to close.
@@ -114,7 +114,7 @@ class Connection {
       try {
         const { address } = JSON.parse(bytes.toString("utf8", 0, readSync(this.#pipe.fd, bytes)));
         this.socket.ref();
-        this.send({ kron: "take" });
+        this.send({ kron: "socket-request" });
         return address;
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== "EAGAIN") break;
@@ -136,7 +136,7 @@ const settings = JSON.parse(process.env[channelVariable] ?? "{}") as ChannelSett
 const mayBeMain = isMainThread && (settings.parentPid === null || settings.parentPid === process.ppid);
 let stateConnection: Connection | undefined;
 let sigterm: DelayedSigterm | undefined;
-if (settings.isPlain) {
+if (settings.lacksSocketPassing) {
   watchServers();
 } else if (settings.key !== undefined) {
   if (typeof (net.Server.prototype as Partial<Server>)._listen2 === "function") shareServers();
@@ -267,13 +267,13 @@ function delaySigterm(): DelayedSigterm {
   const hold = (): void => {
     if (phase !== "before") return;
     phase = "holding";
-    if (!settings.isPlain) process.on("SIGTERM", noop);
+    if (!settings.lacksSocketPassing) process.on("SIGTERM", noop);
     // Make sure that none of our children claims to be the main process.
     process.env[channelVariable] = JSON.stringify({ ...settings, parentPid: -1 });
     getStateConnection().send({ kron: "main", pid: process.pid });
     getStateConnection().onMessage = (message) => {
       getStateConnection().socket.unref();
-      if (phase === "signalled" || (phase === "holding" && message?.kron === "end")) deliver();
+      if (phase === "signalled" || (phase === "holding" && message?.kron === "terminate")) deliver();
     };
   };
   (process as NodeJS.EventEmitter).once(loadedEvent, hold);
@@ -347,7 +347,7 @@ function listenOnShared(
   const releaseConnects = holdConnects();
   connection.onMessage = (message, handle) => {
     queueMicrotask(releaseConnects);
-    if (message?.kron === "leave") {
+    if (message?.kron === "drain") {
       isDraining = true;
       sigterm?.expect();
       // A `node:cluster` primary has detached the socket from its server.

@@ -23,7 +23,7 @@ import {
   type Binding,
   type ChannelSettings,
   channelVariable,
-  isPlain,
+  lacksSocketPassing,
 } from "./app-channel.ts";
 import type { AppSockets, BoundSocket } from "./app-sockets.ts";
 import type { ExitInfo } from "./child/child.ts";
@@ -231,7 +231,7 @@ export class AppProcess implements ChildProcessHandle {
   drainConnections(): Promise<void> {
     this.#drained ??= new Promise((resolve) => {
       this.#resolveDrained = resolve;
-      for (const { connection } of this.#listening()) connection.send({ kron: "leave" });
+      for (const { connection } of this.#listening()) connection.send({ kron: "drain" });
       if (this.#listening().length === 0) resolve();
     });
     return this.#drained;
@@ -241,11 +241,11 @@ export class AppProcess implements ChildProcessHandle {
    * Asks the main process to exit, or kills it. Its descendants get their own timeout afterward, except that a kill includes them if the
    * app is a command or the platform has no process groups.
    */
-  signal(how: "term" | "kill"): void {
+  signal(signal: "term" | "kill"): void {
     const mains = this.#mains();
-    if (how === "term") {
+    if (signal === "term") {
       this.#isStopRequested = true;
-      for (const { connection } of mains) connection.send({ kron: "end" });
+      for (const { connection } of mains) connection.send({ kron: "terminate" });
       if (mains.length === 0) this.#child.kill("SIGTERM");
     } else if (this.#options.app.isCommand || !ownGroup.detached) this.killAll();
     else this.#child.kill("SIGKILL");
@@ -298,12 +298,12 @@ export class AppProcess implements ChildProcessHandle {
       case "bind":
         this.#bind(peer, message.binding);
         break;
-      case "take":
+      case "socket-request":
         peer.connection.send({ kron: "socket" }, peer.shared?.socket);
         break;
       case "listening":
         peer.isListening = peer.shared !== undefined;
-        if (peer.isListening && this.#drained !== undefined) peer.connection.send({ kron: "leave" });
+        if (peer.isListening && this.#drained !== undefined) peer.connection.send({ kron: "drain" });
         if (message.isReady) this.ready();
         else this.checkReady();
         break;
@@ -316,7 +316,7 @@ export class AppProcess implements ChildProcessHandle {
   #onSigterm({ connection }: Peer): void {
     const { clock, isStopping } = this.#options;
     const deliver = (): void => {
-      if (this.#isStopRequested || !isStopping()) connection.send({ kron: "end" });
+      if (this.#isStopRequested || !isStopping()) connection.send({ kron: "terminate" });
     };
     if (this.#isStopRequested) deliver();
     else clock.wakeAfter(signalGraceMs, deliver, false);
@@ -397,7 +397,7 @@ export class AppProcess implements ChildProcessHandle {
       key,
       parentPid,
       managerParentPid,
-      isPlain,
+      lacksSocketPassing,
     };
     // Only `NODE_OPTIONS` reaches the Node processes that a command starts. Node interprets double quotes and backslashes in it.
     const nodeOptions = [

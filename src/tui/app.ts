@@ -96,7 +96,7 @@ export class Tui {
         void this.#suspend();
         break;
       default:
-        void this.#poller.act(effect.action);
+        void this.#poller.execute(effect.action);
     }
   }
 

@@ -66,12 +66,12 @@ export class Poller {
   }
 
   /** Runs an action, dispatches its result, and refreshes the affected lists. */
-  async act(action: Action): Promise<void> {
+  async execute(action: Action): Promise<void> {
     const { dispatch } = this.#options;
     try {
       if (this.#source === undefined) throw new Error("Kron isn't running");
-      const result = await this.#source.act(action);
-      dispatch(typeof result === "string" ? { kind: "done", text: result } : { kind: "question", ...result });
+      const result = await this.#source.execute(action);
+      dispatch(typeof result === "string" ? { kind: "done", text: result } : { kind: "confirm", ...result });
     } catch (error) {
       dispatch({ kind: "failed", text: messageOf(error) });
     }

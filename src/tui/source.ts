@@ -16,7 +16,7 @@ export type Action =
 
 /** An action awaiting confirmation, and its prompt. */
 export interface Confirmation {
-  readonly question: string;
+  readonly prompt: string;
   readonly action: Action;
 }
 
@@ -59,7 +59,7 @@ export interface Source {
   events(query: EventsQuery, signal: AbortSignal): AsyncIterable<EventInfo>;
   query<Name extends QueryName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<QueryResult<Name>>;
   /** Runs an action. Resolves to a one-line result, or to a confirmation prompt after a dry run. Rejects if the action fails. */
-  act(action: Action): Promise<string | Confirmation>;
+  execute(action: Action): Promise<string | Confirmation>;
   /** Registers a listener that's called once when the connection closes. */
   onClose(listener: (reason: string) => void): void;
   close(): Promise<void>;

@@ -72,7 +72,7 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
       const action = routes[name as HttpName]?.action ?? name;
       const kind = operations[name].audit;
       if (error !== undefined) auditRejection(action, identity, toHttpError(error), target);
-      else if (kind !== "refusals")
+      else if (kind !== "rejections")
         audit.record({ ...identity, action, status: 200, outcome: "ok", reason: null, target });
       if (kind === "change") await audit.flushed();
     },

@@ -49,10 +49,10 @@ test("doctor and timer status report the live runtime's state", () => {
   const { runtime: runtimeInfo, pending } = kronJson(["doctor", "--data-dir", dataDir]);
   const { state, pid } = runtimeInfo as { state: string; pid: number };
   assert.equal([state, pid], ["running", runtime?.pid]);
-  const endless = (pending as { runs: { timerId: string; why: string }[] }).runs.find(
+  const endless = (pending as { runs: { timerId: string; reason: string }[] }).runs.find(
     ({ timerId }) => timerId === "endless",
   );
-  assert.is(endless?.why, "attempt 1 is running");
+  assert.is(endless?.reason, "attempt 1 is running");
   assert.match(
     kron(["timer", "status", "endless", "--data-dir", dataDir]).stdout,
     /\nstate: {8}running\n.*(\n.*)*attempt 1 running\n/,
@@ -99,8 +99,8 @@ test("doctor detects that the runtime was killed", async () => {
   const report = kronJson(["doctor", "--data-dir", dataDir]);
   assert.is((report.runtime as { state: string }).state, "crashed");
   assert.ok((report.notes as { code: string }[]).some(({ code }) => code === "unclean-shutdown"));
-  const runs = (report.pending as { runs: { timerId: string; why: string }[] }).runs;
-  assert.match(runs.find(({ timerId }) => timerId === "endless")?.why ?? "", /was running when the process exited/);
+  const runs = (report.pending as { runs: { timerId: string; reason: string }[] }).runs;
+  assert.match(runs.find(({ timerId }) => timerId === "endless")?.reason ?? "", /was running when the process exited/);
   assert.equal(report.problems, []);
 });
 

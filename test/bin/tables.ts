@@ -162,14 +162,14 @@ const steps: readonly SyncStep[] = [
       { option: "schedule", before: { kind: "every", everyMs: 60_000 }, after: { kind: "every", everyMs: hour } },
     ],
   },
-  { kind: "keep", id: "old", why: "changed-since" },
-  { kind: "reject", id: "app", why: "callback", source: "" },
+  { kind: "keep", id: "old", reason: "changed-since" },
+  { kind: "reject", id: "app", reason: "callback", source: "" },
 ];
 
 const resolvedOptions: Readonly<Record<string, ResolvedOption>> = {
-  concurrency: { value: 64, origin: "default", place: "" },
-  dataDir: { value: "/var/lib/kron/a-directory-with-a-rather-long-name", origin: "flag", place: "--data-dir" },
-  timezone: { value: "Europe/Berlin", origin: "environment", place: "KRON_TZ" },
+  concurrency: { value: 64, origin: "default", location: "" },
+  dataDir: { value: "/var/lib/kron/a-directory-with-a-rather-long-name", origin: "flag", location: "--data-dir" },
+  timezone: { value: "Europe/Berlin", origin: "environment", location: "KRON_TZ" },
 };
 
 const due = {

@@ -110,7 +110,7 @@ class Node {
 
   /** Returns the sequence number and timer ID of each history row. */
   async rows(): Promise<string[]> {
-    return (await readAll(this.host.history)).map(({ n, timerId }) => `${n} ${timerId}`);
+    return (await readAll(this.host.history)).map(({ seq, timerId }) => `${seq} ${timerId}`);
   }
 
   get isLeading(): boolean {

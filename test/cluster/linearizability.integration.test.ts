@@ -21,21 +21,21 @@ function isLinearizable(...calls: readonly RegisterCall[]): boolean {
 }
 
 test("sequential calls take effect in order", () => {
-  const created = call(1, 2, first, "was not there");
+  const created = call(1, 2, first, "created");
   is(isLinearizable(created, call(3, 4, get, "read 1/1")), true);
-  is(isLinearizable(created, call(3, 4, get, "read nothing")), false, "a stale read");
-  is(isLinearizable(created, call(3, 4, second, "was there"), call(5, 6, get, "read 1/1")), false, "a lost change");
-  is(isLinearizable(created, call(3, 4, { kind: "DELETE" }, "was not there")), false, "a stale not-found response");
+  is(isLinearizable(created, call(3, 4, get, "not found")), false, "a stale read");
+  is(isLinearizable(created, call(3, 4, second, "updated"), call(5, 6, get, "read 1/1")), false, "a lost change");
+  is(isLinearizable(created, call(3, 4, { kind: "DELETE" }, "created")), false, "a stale not-found response");
   is(
-    isLinearizable(created, call(3, 4, second, "was there"), call(5, 6, first, "was so")),
+    isLinearizable(created, call(3, 4, second, "updated"), call(5, 6, first, "unchanged")),
     false,
     "a stale unchanged response",
   );
-  is(isLinearizable(call(1, 2, get, "read 1/1"), call(3, 4, first, "was not there")), false, "a read before the write");
+  is(isLinearizable(call(1, 2, get, "read 1/1"), call(3, 4, first, "created")), false, "a read before the write");
 });
 
 test("concurrent calls may take effect in any order, but all readers see the same one", () => {
-  const both = [call(1, 10, first, "was not there"), call(2, 9, second, "was there")];
+  const both = [call(1, 10, first, "created"), call(2, 9, second, "updated")];
   is(isLinearizable(...both, call(11, 12, get, "read 2/2")), true);
   is(isLinearizable(...both, call(11, 12, get, "read 1/1")), false, "the second write saw the first");
   is(
@@ -47,17 +47,17 @@ test("concurrent calls may take effect in any order, but all readers see the sam
 
 test("updating one field preserves the other", () => {
   const patch = { kind: "PATCH", timeout: 7 } as const;
-  const calls = [call(1, 2, first, "was not there"), call(3, 10, second, "was there"), call(4, 9, patch, "was there")];
+  const calls = [call(1, 2, first, "created"), call(3, 10, second, "updated"), call(4, 9, patch, "updated")];
   is(isLinearizable(...calls, call(11, 12, get, "read 2/7")), true);
   is(isLinearizable(...calls, call(11, 12, get, "read 2/2")), true);
   is(isLinearizable(...calls, call(11, 12, get, "read 1/7")), false, "the patch reverted the other write");
 });
 
 test("a write with no response takes effect at any later time or never, but not twice", () => {
-  const lost = [call(1, 2, first, "was not there"), call(3, never, second)];
+  const lost = [call(1, 2, first, "created"), call(3, never, second)];
   is(isLinearizable(...lost, call(5, 6, get, "read 1/1")), true);
   is(isLinearizable(...lost, call(5, 6, get, "read 1/1"), call(7, 8, get, "read 2/2")), true);
-  const third = call(7, 8, { kind: "PUT", payload: 3, timeout: 3 }, "was there");
+  const third = call(7, 8, { kind: "PUT", payload: 3, timeout: 3 }, "updated");
   is(isLinearizable(...lost, call(5, 6, get, "read 2/2"), third, call(9, 10, get, "read 2/2")), false);
 });
 

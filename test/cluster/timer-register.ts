@@ -21,8 +21,8 @@ export type RegisterInput =
   | { readonly kind: "DELETE" }
   | { readonly kind: "GET" };
 
-/** For a write, whether the timer existed (`was so` means it already had these values). For a read, the `payload/timeout` it saw. */
-export type RegisterOutput = "was there" | "was so" | "was not there" | "read nothing" | `read ${number}/${number}`;
+/** For a write, whether the timer existed (`unchanged` means it already had these values). For a read, the `payload/timeout` it saw. */
+export type RegisterOutput = "updated" | "unchanged" | "created" | "not found" | `read ${number}/${number}`;
 export type RegisterCall = Call<RegisterInput, RegisterOutput>;
 
 const nothing = "nothing";
@@ -31,9 +31,9 @@ const nothing = "nothing";
 export function stepRegister(state: string, { input, output }: RegisterCall): string | undefined {
   const exists = state !== nothing;
   if (input.kind === "GET") return output === undefined || output === `read ${state}` ? state : undefined;
-  if (output === "was so")
+  if (output === "unchanged")
     return input.kind === "PUT" && state === `${input.payload}/${input.timeout}` ? state : undefined;
-  if (output !== undefined && output !== (exists ? "was there" : "was not there")) return undefined;
+  if (output !== undefined && output !== (exists ? "updated" : "created")) return undefined;
   if (input.kind === "PUT") return `${input.payload}/${input.timeout}`;
   if (input.kind === "DELETE" || !exists) return nothing;
   return `${state.split("/")[0]}/${input.timeout}`;
@@ -140,7 +140,7 @@ async function send(link: HttpLink, request: ApiRequest): Promise<RegisterOutput
   try {
     return outputOf(request.method, await link.request(request));
   } catch (error) {
-    if (isKronError(error, "KRON_TIMER_NOT_FOUND") || isKronError(error, "KRON_TIMER_STATE")) return "was not there";
+    if (isKronError(error, "KRON_TIMER_NOT_FOUND") || isKronError(error, "KRON_TIMER_STATE")) return "created";
     if (!isKronError(error)) throw error;
     if (definiteErrors.includes(error.code)) return "rejected";
     if (indefiniteErrors.includes(error.code)) return request.method === "GET" ? "rejected" : "unknown";
@@ -149,13 +149,11 @@ async function send(link: HttpLink, request: ApiRequest): Promise<RegisterOutput
 }
 
 function outputOf(method: ApiRequest["method"], response: unknown): RegisterOutput {
-  if (method === "PATCH") return "was there";
+  if (method === "PATCH") return "updated";
   const { action, changed } = (response ?? {}) as { readonly action?: string; readonly changed?: boolean };
-  if (method === "PUT") return action === "created" ? "was not there" : action === "updated" ? "was there" : "was so";
-  if (method === "DELETE") return changed === true ? "was there" : "was not there";
-  if (response === null || response === undefined) return "read nothing";
+  if (method === "PUT") return action === "created" ? "created" : action === "updated" ? "updated" : "unchanged";
+  if (method === "DELETE") return changed === true ? "updated" : "created";
+  if (response === null || response === undefined) return "not found";
   const { state, payload, options } = response as TimerView;
-  return state === "cancelled"
-    ? "read nothing"
-    : `read ${Number(payload)}/${parseDuration(options.timeout, "timeout")}`;
+  return state === "cancelled" ? "not found" : `read ${Number(payload)}/${parseDuration(options.timeout, "timeout")}`;
 }

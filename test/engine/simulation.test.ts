@@ -286,7 +286,7 @@ class Simulation implements WorkersHost {
       };
       this.#recordStart(id, hosted);
       this.#hosted.add(hosted);
-      const error = new Error("no luck");
+      const error = new Error("boom");
       const finishAfter = (ms: number, end: AttemptResult): void => void rig.clock.wakeAfter(ms, () => hosted.end(end));
       if (random.chance(0.1)) return hosted.end({ kind: "succeeded", result: 1 });
       if (this.#isCalm || random.chance(0.8)) {
@@ -323,7 +323,7 @@ class Simulation implements WorkersHost {
           if (!random.chance(0.05)) this.rig.clock.wakeAfter(random.int(0, 6_000), resolve);
           if (honorsAbort) context.signal.addEventListener("abort", () => reject(context.signal.reason));
         });
-        if (random.chance(0.3)) throw new Error("no luck");
+        if (random.chance(0.3)) throw new Error("boom");
         return { life: generation };
       } finally {
         if (generation === this.#generation) this.#executing.get(id)?.delete(executing);

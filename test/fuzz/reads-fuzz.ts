@@ -203,7 +203,7 @@ function randomString(name: string, random: Seeded, maxLength = 1_000): string {
   const [, plausible] = hints.find(([pattern]) => pattern.test(name)) ?? [];
   if (plausible !== undefined && random.chance(0.8)) return String(random.pick(plausible));
   if (random.chance(0.2)) return "".padEnd(maxLength, random.pick([...oddStrings, "a", "1"]));
-  if (name !== "words") return random.pick([...oddStrings, ...ids]);
+  if (name !== "query") return random.pick([...oddStrings, ...ids]);
   const word = (): string => {
     const head = random.pick(searchWords);
     return head.endsWith(":") ? head + random.pick([...instants, ...durations, ...oddStrings]) : head;

@@ -16,7 +16,7 @@ const test = suite("history accounting");
 interface Report {
   readonly problems: readonly { readonly code: string }[];
   readonly history: Record<"rows" | "inJournal" | "missing" | "lost", number> &
-    Record<"kept" | "dropped", readonly { readonly rows: number }[]>;
+    Record<"retained" | "dropped", readonly { readonly rows: number }[]>;
 }
 
 /** Starts Kron with a `work` task that succeeds and a `fail` task that dies. `notices` collects the kinds of its warnings. */
@@ -94,8 +94,8 @@ test("rows recreated by a replay after pruning are counted once, and don't mask 
   // A copy of a running directory is what a crash would leave.
   cpSync(dataDir, crashed, { recursive: true });
   await kron.shutdown();
-  const totalOf = ({ history: { kept, dropped, inJournal } }: Report): number =>
-    [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, inJournal);
+  const totalOf = ({ history: { retained, dropped, inJournal } }: Report): number =>
+    [...retained, ...dropped].reduce((sum, { rows }) => sum + rows, inJournal);
   assert.is(totalOf(doctor(crashed)), 600);
   await (await start(crashed, options)).kron.shutdown();
   const report = doctor(crashed);

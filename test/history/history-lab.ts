@@ -19,7 +19,7 @@ export interface JobOptions {
 }
 
 /** The row fields that tests compare. */
-export type ExpectedRow = Pick<FinishedRun, "n" | "timerId" | "outcome" | "run" | "task" | "tags" | "finishedAtMs">;
+export type ExpectedRow = Pick<FinishedRun, "seq" | "timerId" | "outcome" | "run" | "task" | "tags" | "finishedAtMs">;
 
 /** A state and the history rows it has produced. */
 export class HistoryLab {
@@ -67,7 +67,15 @@ export class HistoryLab {
     if (isDead) this.#apply([Kind.RUN_FAILED, run.id, run.token, 500, 0, 0, boom]);
     else this.#apply([Kind.RUN_SUCCEEDED, run.id, run.token, 500, 0, null, null]);
     const outcome = isDead ? "DEAD" : "SUCCEEDED";
-    this.rows.push({ n: this.state.historyCount, timerId, outcome, run: run.id, task, tags, finishedAtMs: this.atMs });
+    this.rows.push({
+      seq: this.state.historyCount,
+      timerId,
+      outcome,
+      run: run.id,
+      task,
+      tags,
+      finishedAtMs: this.atMs,
+    });
     return timer;
   }
 
@@ -90,8 +98,8 @@ export async function readAll(
 
 /** Reduces rows to the fields that `HistoryLab` tracks, and reverses them to oldest first. */
 export function toExpectedRows(rows: readonly ExpectedRow[]): ExpectedRow[] {
-  const pick = ({ n, timerId, outcome, run, task, tags, finishedAtMs }: ExpectedRow): ExpectedRow => {
-    return { n, timerId, outcome, run, task, tags, finishedAtMs };
+  const pick = ({ seq, timerId, outcome, run, task, tags, finishedAtMs }: ExpectedRow): ExpectedRow => {
+    return { seq, timerId, outcome, run, task, tags, finishedAtMs };
   };
   return rows.map(pick).reverse();
 }

@@ -116,7 +116,7 @@ function matches(
     outcomes?.includes(row.outcome) !== false &&
     row.finishedAtMs >= sinceMs &&
     row.finishedAtMs < beforeMs &&
-    row.n > above
+    row.seq > above
   );
 }
 
@@ -176,13 +176,13 @@ test("a query by ID reads only a fraction of the segments", async () => {
 test("startup truncates rows newer than the snapshot, even in sealed segments, but a reader doesn't", async () => {
   const lab = new FilesLab();
   await lab.fill(3);
-  const kept = [...lab.rows];
+  const retained = [...lab.rows];
   const before = lab.sim.paths().map((path) => lab.sim.contents(path));
   await lab.fill(12);
   const { length } = lab.sim.paths();
-  assert.equal(toExpectedRows(await readAll(lab.reopened(kept.length))), kept);
+  assert.equal(toExpectedRows(await readAll(lab.reopened(retained.length))), retained);
   assert.is(lab.sim.paths().length, length);
-  assert.equal(toExpectedRows(await readAll(lab.reopened(kept.length, lab.sim, small))), kept);
+  assert.equal(toExpectedRows(await readAll(lab.reopened(retained.length, lab.sim, small))), retained);
   assert.equal(
     lab.sim.paths().map((path) => lab.sim.contents(path)),
     before,
@@ -198,11 +198,11 @@ test("a corrupt byte loses at most one block, and any loss is reported", async (
     for (let at = 0; at < original.length; at += 173) {
       lab.sim.put(path, Buffer.from(original).fill((original[at] as number) ^ 4, at, at + 1));
       const rows = toExpectedRows(await readAll(lab.reopened(), { tags: ["mail"] }));
-      const found = new Set(rows.map(({ n }) => n));
-      const lost = lab.rows.filter(({ n, tags }) => tags.length > 0 && !found.has(n)).length;
+      const found = new Set(rows.map(({ seq }) => seq));
+      const lost = lab.rows.filter(({ seq, tags }) => tags.length > 0 && !found.has(seq)).length;
       assert.equal(
         rows,
-        lab.rows.filter(({ n }) => found.has(n)),
+        lab.rows.filter(({ seq }) => found.has(seq)),
       );
       assert.ok(lost <= 30, `${path}:${at}`);
       assert.is((await lab.inspect()).missingRows, lost, `${path}:${at}`);
@@ -250,12 +250,12 @@ test("hides and prunes expired rows, unless their timer has a longer retention",
   lab.atMs += 10 * dayMs;
   assert.equal(await currentIds(), ["long"]);
   await lab.checkpoint();
-  const { kept, dropped, missingRows } = await lab.inspect();
+  const { retained, dropped, missingRows } = await lab.inspect();
   assert.equal(
     dropped.map(({ series, reason, rows }) => `${series} ${reason} ${rows}`),
     ["dead age 1", "jobs age 1"],
   );
-  assert.equal([kept.length, missingRows, lab.history.droppedThrough], [1, 0, { jobs: 2, dead: 1 }]);
+  assert.equal([retained.length, missingRows, lab.history.droppedThrough], [1, 0, { jobs: 2, dead: 1 }]);
 });
 
 test("prunes the oldest jobs when over the size limit, but keeps dead runs and a nightly timer's rows", async () => {
@@ -266,13 +266,13 @@ test("prunes the oldest jobs when over the size limit, but keeps dead runs and a
     for (let i = 0; i < 100; i++) lab.job(`mail-${round}-${i}`);
     await lab.checkpoint();
   }
-  const { kept, dropped, missingRows } = await lab.inspect();
-  assert.ok(kept.reduce((sum, { bytes }) => sum + bytes, 0) <= 32 << 10);
+  const { retained, dropped, missingRows } = await lab.inspect();
+  assert.ok(retained.reduce((sum, { bytes }) => sum + bytes, 0) <= 32 << 10);
   assert.equal([dropped.map(({ series, reason }) => `${series} ${reason}`), missingRows], [["jobs size"], 0]);
   const { jobs } = lab.history.droppedThrough;
   assert.equal(
     toExpectedRows(await readAll(lab.history)),
-    lab.rows.filter(({ n }) => n <= 2 || n > jobs),
+    lab.rows.filter(({ seq }) => seq <= 2 || seq > jobs),
   );
 });
 
@@ -297,13 +297,13 @@ test("prunes dead runs last when over the size limit", async () => {
     lab.job(`mail-${round}`);
     await lab.checkpoint();
   }
-  const { kept, dropped, missingRows } = await lab.inspect();
-  assert.ok(kept.reduce((sum, { bytes }) => sum + bytes, 0) <= 8 << 10);
+  const { retained, dropped, missingRows } = await lab.inspect();
+  assert.ok(retained.reduce((sum, { bytes }) => sum + bytes, 0) <= 8 << 10);
   assert.equal([dropped.map(({ series }) => series).sort(), missingRows], [["dead", "jobs"], 0]);
   const { dead } = lab.history.droppedThrough;
   assert.equal(
     toExpectedRows(await readAll(lab.history)),
-    lab.rows.filter(({ n, outcome, timerId }) => (outcome === "DEAD" ? n > dead : timerId === "mail-9")),
+    lab.rows.filter(({ seq, outcome, timerId }) => (outcome === "DEAD" ? seq > dead : timerId === "mail-9")),
   );
 });
 

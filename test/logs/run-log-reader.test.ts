@@ -54,7 +54,7 @@ test("round-trips markers within the size limit and rejects malformed ones", () 
     assert.ok(line.length <= maxMarkerBytes);
     assert.equal(decodeMarker(Buffer.from(line.subarray(1, -1)).toString()), mark);
   }
-  for (const text of ["", "{", "null", "[]", "{}", '{"attempt":1}', '{"cut":-1}', '{"lost":"x"}']) {
+  for (const text of ["", "{", "null", "[]", "{}", '{"attempt":1}', '{"truncated":-1}', '{"lost":"x"}']) {
     assert.is(decodeMarker(text), undefined);
   }
 });

@@ -90,7 +90,7 @@ test("truncates output at the limit and writes one marker, even across attempts"
   write("yz");
   write("more");
   log.close();
-  const expected = `${header}${"x".repeat(remainingBytes - 1)}y\n\u001e{"cut":100}\n`;
+  const expected = `${header}${"x".repeat(remainingBytes - 1)}y\n\u001e{"truncated":100}\n`;
   assert.is(readFileSync(path, "latin1"), expected);
   const second = createWriter(path, 100, { attempt: 2 });
   second.write("nothing");

@@ -255,12 +255,12 @@ test("doctor queries the running app for the reason a job is waiting", async () 
   const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]).timer as TimerView;
   is(delayedBy, 'no process handles task "greet"');
   const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
-    pending: { due: { timerId: string; why: string }[] };
+    pending: { due: { timerId: string; reason: string }[] };
     runtime: { live: { reachable: boolean } };
   };
   // On a busy machine, the app's own timer may be due too.
   const hello = pending.due.filter(({ timerId }) => timerId === "hello");
-  equal([runtime.live.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
+  equal([runtime.live.reachable, hello.map(({ reason }) => reason)], [true, [delayedBy]]);
   await killApplication(application);
 });
 

@@ -199,7 +199,7 @@ test("a job runs no matter how late it's picked up, unless it has a misfire cuto
     { id: "limit", after: "1h", misfire: { within: "1d" } },
   ].map((job) => JSON.stringify({ ...job, task: "note" }));
   await pool.query(
-    `insert into ${schema}.outbox (job, made) select job::json, now() - interval '3 days' from unnest($1::text[]) job`,
+    `insert into ${schema}.outbox (job, created_at) select job::json, now() - interval '3 days' from unnest($1::text[]) job`,
     [jobs],
   );
   await untilEmpty(schema);
@@ -489,7 +489,7 @@ test("a payload can contain any character, and a row with invalid bytes doesn't 
   await pool.query("create database windows template template0 encoding 'WIN1252' lc_collate 'C' lc_ctype 'C'");
   const windows = new Pool({ connectionString: server.url.replace(/[^/]*$/, "windows") });
   const { kron, payloads } = await start({ outbox: { pool: windows } });
-  await windows.query(`insert into kron.outbox (job, made) values
+  await windows.query(`insert into kron.outbox (job, created_at) values
       (('{"task":"note","payload":"' || chr(129) || '"}')::json, now()), ('{"task":"note","id":"a","after":0}', '-infinity')`);
   await kron.within(windows).enqueue("note", "東 😀");
   match((await insertAndGetErrors(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*before 1970$/);

@@ -44,7 +44,7 @@ test("storing the idempotency key in the same transaction keeps a retry from rep
   const { defineCredit } = await import(writeSample("defineCredit"));
   const credit = defineCredit(kron, async (work: (query: Query) => Promise<void>) => {
     await pool.transaction(work);
-    if (++attempts === 1) throw new Error("The answer to the commit is lost");
+    if (++attempts === 1) throw new Error("Connection lost after commit");
   });
   await kron.start();
   for (const _ of [1, 2]) await (await credit.enqueue({ customer: 7, cents: 5 }, { retry: { base: 1 } })).finished();

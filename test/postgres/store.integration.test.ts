@@ -251,13 +251,13 @@ test("while a snapshot is overdue, a standby tails the log and uses that state w
     // Snapshots can still be read, but not written.
     await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
     await fill(leader, 5);
-    await until(() => hasRow("head where reader <> ''"), "there is a standby");
+    await until(() => hasRow("head where standby <> ''"), "there is a standby");
     await add("late");
     await leader.shutdown();
     await until(() => starts.length === 2, "the standby is the leader");
   });
   await standby.checkpoint();
-  is(await hasRow("head where reader is not null"), false);
+  is(await hasRow("head where standby is not null"), false);
   await standby.shutdown();
   await last.start();
   for (const id of ["copied", "logged", "late"])

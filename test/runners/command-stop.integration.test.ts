@@ -136,7 +136,7 @@ test("truncates 1 GiB of output with a marker, without buffering it in memory", 
   assert.ok(peak - before < 2 ** 28, `grew by ${peak - before} bytes`);
   const log = readFileSync(join(rig.directory, `logs/runs/t/${runId}.log`), "latin1");
   assert.ok(log.length < maxBytes + 128);
-  assert.is(log.split(`\u001e{"cut":${maxBytes}}\n`).length, 2, "the marker appears once");
+  assert.is(log.split(`\u001e{"truncated":${maxBytes}}\n`).length, 2, "the marker appears once");
 });
 
 test("only the owner can access log files", () => {

@@ -11,7 +11,7 @@ import { createKron, freshDirectory, nextRun, removeDirectories } from "../suppo
 import { suite } from "../support/suite.ts";
 
 const test = suite("child processes of a killed leader");
-const leaderPath = fileURLToPath(new URL("./command-owner.js", import.meta.url));
+const leaderPath = fileURLToPath(new URL("./command-leader.js", import.meta.url));
 
 test.after(removeDirectories);
 
@@ -69,7 +69,7 @@ test("killing the leader kills its module hosts, even if a module never returns"
        for (;;);
      };`,
   );
-  const moduleLeaderPath = fileURLToPath(new URL("./module-owner.js", import.meta.url));
+  const moduleLeaderPath = fileURLToPath(new URL("./module-leader.js", import.meta.url));
   const leader = spawn(process.execPath, [moduleLeaderPath, dataDir, baseDir], {
     stdio: ["ignore", "inherit", "inherit"],
   });

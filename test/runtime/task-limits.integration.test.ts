@@ -15,7 +15,7 @@ test.after(removeDirectories);
 
 test("a rate limit survives a crash and restart", async () => {
   const dataDir = freshDirectory();
-  const childPath = fileURLToPath(new URL("./limits-owner.js", import.meta.url));
+  const childPath = fileURLToPath(new URL("./limits-leader.js", import.meta.url));
   const child = spawn(process.execPath, [childPath, dataDir], { stdio: ["ignore", "pipe", "inherit"] });
   const closed = once(child, "close");
   let output = "";

@@ -45,7 +45,7 @@ test("an explicit ID still deduplicates after its job is evicted, even in a batc
 
 test("a killed process's jobs run with the next process's handler", async () => {
   const dataDir = freshDirectory();
-  const childPath = fileURLToPath(new URL("./job-owner.js", import.meta.url));
+  const childPath = fileURLToPath(new URL("./job-leader.js", import.meta.url));
   const child = spawn(process.execPath, [childPath, dataDir], { stdio: ["ignore", "pipe", "inherit"], cwd: "/" });
   const closed = once(child, "close");
   await once(child.stdout, "data");
@@ -352,7 +352,7 @@ test("each attempt uses its task's current options unless the job overrides them
 
 test("a job with retry: false doesn't run again after its process is killed", async () => {
   const dataDir = freshDirectory();
-  const path = fileURLToPath(new URL("./job-owner.js", import.meta.url));
+  const path = fileURLToPath(new URL("./job-leader.js", import.meta.url));
   const child = spawn(process.execPath, [path, dataDir, "once"], { stdio: ["ignore", "pipe", "inherit"] });
   const closed = once(child, "close");
   await once(child.stdout, "data");

@@ -66,7 +66,7 @@ class Fixture {
   async checkpoint(between: () => void): Promise<boolean> {
     const context: CheckpointContext = {
       state: this.state,
-      store: this.store,
+      backend: this.store,
       clock: fastClock(),
       uuid,
       synced: async () => undefined,

@@ -76,7 +76,7 @@ async function checkRecovery(disk: SimDisk, expectedLog: ExpectedLog, what: stri
   const expected = stateOf(entries);
   assert.is(machine.digest, digest(expected), what);
   assert.equal(checkState(machine.state), [], what);
-  const numbers = (await readAll(machine.history)).map(({ n }) => n).reverse();
+  const numbers = (await readAll(machine.history)).map(({ seq }) => seq).reverse();
   assert.equal(
     numbers,
     Array.from({ length: expected.historyCount }, (_, index) => index + 1),

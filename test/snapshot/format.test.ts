@@ -36,7 +36,7 @@ test("writes the documented example page", async () => {
   await writeCheckpoint(
     {
       state: lab.state,
-      store,
+      backend: store,
       clock,
       uuid: new Uint8Array(16),
       synced: async () => undefined,

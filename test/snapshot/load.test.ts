@@ -51,7 +51,7 @@ function createBusyLab(): StateLab {
 }
 
 function contextOf(state: State, store: MemorySnapshots): CheckpointContext {
-  return { state, store, clock: systemClock(), uuid, synced: async () => undefined };
+  return { state, backend: store, clock: systemClock(), uuid, synced: async () => undefined };
 }
 
 async function storeOf(state: State): Promise<MemorySnapshots> {

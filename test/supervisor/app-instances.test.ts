@@ -147,16 +147,16 @@ test("a reload falls back to a restart only if that's allowed and the old proces
 test("formats each kind of report", () => {
   const exit = { code: undefined, signal: "SIGSEGV", isFailure: true } as const;
   const lines = [
-    formatReport(0, { what: "restarting", delayMs: 0, failures: 1 }, undefined),
-    formatReport(0, { what: "restarting", delayMs: 2_000, failures: 3 }, undefined),
-    formatReport(1, { what: "reload-failed", reason: { kind: "exited", exit } }, 5),
-    formatReport(1, { what: "reload-failed", reason: { kind: "not-ready", timeoutMs: 5_000 } }, 5),
-    formatReport(1, { what: "reload-failed", reason: { kind: "not-running" } }, undefined),
-    formatReport(0, { what: "failed", reason: "too-often" }, undefined),
-    formatReport(0, { what: "failed", reason: "restarts-disabled" }, undefined),
+    formatReport(0, { kind: "restarting", delayMs: 0, failures: 1 }, undefined),
+    formatReport(0, { kind: "restarting", delayMs: 2_000, failures: 3 }, undefined),
+    formatReport(1, { kind: "reload-failed", reason: { kind: "exited", exit } }, 5),
+    formatReport(1, { kind: "reload-failed", reason: { kind: "not-ready", timeoutMs: 5_000 } }, 5),
+    formatReport(1, { kind: "reload-failed", reason: { kind: "not-running" } }, undefined),
+    formatReport(0, { kind: "failed", reason: "crash-loop" }, undefined),
+    formatReport(0, { kind: "failed", reason: "restarts-disabled" }, undefined),
     formatReport(
       0,
-      { what: "exited", exit: { code: undefined, signal: undefined, error: new Error("none"), isFailure: true } },
+      { kind: "exited", exit: { code: undefined, signal: undefined, error: new Error("none"), isFailure: true } },
       5,
     ),
   ];

@@ -14,5 +14,5 @@ export function recentRows(state: State, filter: HistoryFilter = {}): FinishedRu
     rows === undefined ? [] : finder(rows, Number.POSITIVE_INFINITY);
   const closed = recent.waiting.flatMap((block) => find(rowsOf(block)));
   const open = seriesNames.flatMap((series) => find(recent.openOf(series)?.rows));
-  return [...closed, ...open].sort((a, b) => b.n - a.n);
+  return [...closed, ...open].sort((a, b) => b.seq - a.seq);
 }

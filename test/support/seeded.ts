@@ -47,7 +47,7 @@ export function freshSeed(): number {
 }
 
 /** Whether to run every case, as in `npm run coverage` and `npm run test:all`. */
-const isFullRun = process.env.TEST_WHOLE !== undefined;
+const isFullRun = process.env.TEST_FULL !== undefined;
 /** Coprime with field and frame sizes, so that a sample hits every byte position within them. */
 const sampleStep = 5;
 

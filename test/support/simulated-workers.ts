@@ -98,7 +98,7 @@ export class SimulatedWorkers {
 
   #reportOn(claim: Claim): Report {
     const { random } = this.#host;
-    const error = { name: "Error", message: "no luck" };
+    const error = { name: "Error", message: "boom" };
     const name = attemptRefOf(claim);
     return random.pick<Report>([
       { ...name, outcome: "succeeded", result: { n: 1 } },

@@ -113,7 +113,7 @@ test("counts each failed test, plus one for each file that failed some other way
 
 test("kills a stalled file and names the test that hung", () => {
   const hangs = `const test = suite("s", 100); test("hangs", () => { ${hang} }); test.run();`;
-  const run = runFixtures({ "hang.test.js": hangs }, ["--silence-ms", "300", "--all"]);
+  const run = runFixtures({ "hang.test.js": hangs }, ["--idle-timeout-ms", "300", "--all"]);
   assert.match(run.output, /FAIL hang\.test\.js: no progress for 0\.4 s in s: hangs; killed/);
   assert.match(run.output, /rerun: KRON_BASE_SEED=\d+ npm test -- --all hang\.test$/m);
   assert.is(run.lastLine, "0 passed, 1 failed, 0 skipped");
@@ -126,7 +126,7 @@ test("reruns a file that hangs on exit, as Node.js 20 occasionally does", () => 
     const marker = ${JSON.stringify(marker)};
     process.once("beforeExit", () => { if (!existsSync(marker)) { writeFileSync(marker, ""); ${hang} } });
     ${good}`;
-  const run = runFixtures({ "hangs.test.js": hangs }, ["--silence-ms", "300"]);
+  const run = runFixtures({ "hangs.test.js": hangs }, ["--idle-timeout-ms", "300"]);
   assert.equal([run.lastLine, existsSync(marker)], ["1 passed, 0 failed, 0 skipped", true]);
 });
 

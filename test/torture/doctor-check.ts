@@ -12,7 +12,7 @@ interface DoctorReport {
   readonly problems: readonly { readonly code: string; readonly message: string }[];
   readonly runs: { readonly unfinished: number };
   readonly history: Record<"rows" | "inJournal" | "missing", number> &
-    Record<"kept" | "dropped", readonly { readonly rows: number }[]>;
+    Record<"retained" | "dropped", readonly { readonly rows: number }[]>;
 }
 
 const program = fileURLToPath(new URL("../../lib/kron.js", import.meta.url));
@@ -49,8 +49,8 @@ export async function checkWithDoctor(
     .filter((problem) => !(expected.mayHaveFailedSync && problem.code === "sync-failed"))
     .filter((problem) => !(expected.mayMissHistory && problem.code === "history-missing"))
     .map((problem) => `kron doctor: ${problem.code}: ${problem.message}`);
-  const { rows, inJournal, missing, kept, dropped } = report.history;
-  const accountedRows = [...kept, ...dropped].reduce((sum, part) => sum + part.rows, inJournal + missing);
+  const { rows, inJournal, missing, retained, dropped } = report.history;
+  const accountedRows = [...retained, ...dropped].reduce((sum, part) => sum + part.rows, inJournal + missing);
   if (accountedRows !== rows) problems.push(`kron doctor accounts for ${accountedRows} of ${rows} history rows`);
   if (problems.length === 0 && report.problems.length === 0 && (code !== 0 || report.verdict !== "ok"))
     problems.push(`kron doctor found no problem, but exited with ${code}: ${report.verdict}`);

@@ -107,7 +107,7 @@ export type Fact =
   /** A request succeeded. `changed` is false if it was a no-op. */
   | { readonly kind: "done"; readonly ask: number; readonly changed: boolean; readonly runId?: string }
   /** A request was rejected without changing anything. */
-  | { readonly kind: "refused"; readonly ask: number; readonly code: string }
+  | { readonly kind: "rejected"; readonly ask: number; readonly code: string }
   /** The disk injected a fault: `full` for rejected writes, or `sync` for a failed sync. */
   | { readonly kind: "disk"; readonly trouble: "full" | "sync" }
   /** Something that must never happen. */

@@ -65,7 +65,7 @@ export class Recorder {
       case "done":
         this.#onAcknowledged(fact);
         break;
-      case "refused":
+      case "rejected":
         this.#requests.settle(fact.ask);
         break;
       case "timer":

@@ -17,7 +17,7 @@ const row = (run: string | undefined, firstMs = 0): ReplicaFact => ({
   firstMs,
   lastMs: firstMs,
 });
-const change = (fate: "asked" | "made" | "unchanged" | "refused", what: "paused" | { mark: string }): ReplicaFact => ({
+const change = (fate: "asked" | "made" | "unchanged" | "rejected", what: "paused" | { mark: string }): ReplicaFact => ({
   kind: "change",
   id: "t",
   what,
@@ -113,7 +113,7 @@ test("detects a missing timer, and one that differs from its acknowledged state"
   match(findProblems(...created, timer("paused")), "should be active with definition m1");
   match(findProblems(...created, timer("scheduled", "m0")), "should be active with definition m1");
   match(
-    findProblems(...created, change("asked", "paused"), change("refused", "paused"), timer("paused")),
+    findProblems(...created, change("asked", "paused"), change("rejected", "paused"), timer("paused")),
     "should be active",
   );
 });

@@ -14,7 +14,7 @@ export type Change = "active" | "paused" | "cancelled" | { readonly mark: string
  * `undone` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the requested
  * state, for example because the same call succeeded before its connection was lost.
  */
-type RequestStatus = "asked" | "made" | "unchanged" | "refused" | "undone";
+type RequestStatus = "asked" | "made" | "unchanged" | "rejected" | "undone";
 
 /** An enqueued job (with its timer ID, once known), or a change to a timer. */
 export type RequestFact =

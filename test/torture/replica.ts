@@ -202,7 +202,7 @@ async function request(requestFact: RequestFact | undefined, work: () => Promise
     reportStatus(changed === false ? "unchanged" : "made");
   } catch (error) {
     if (!isKronError(error)) return reportError(error);
-    if (rejectionCodes.includes(error.code)) return reportStatus("refused");
+    if (rejectionCodes.includes(error.code)) return reportStatus("rejected");
     if (!unknownOutcomeCodes.includes(error.code)) return reportError(error);
     // The change may still take effect, so switch to a new timer.
     if (requestFact?.kind === "change") ownTimerIds[ownTimerIds.indexOf(requestFact.id)] = nextMark();
@@ -235,7 +235,7 @@ async function work({
   // Make some runs long enough to be in progress when a fault hits.
   const workMs = random.int(0, random.chance(0.3) ? 1_000 : 60);
   await Promise.race([sleep(workMs), new Promise((resolve) => signal.addEventListener("abort", resolve))]);
-  if (random.chance(0.2)) throw new Error("no luck");
+  if (random.chance(0.2)) throw new Error("boom");
   return finish();
 }
 

@@ -100,7 +100,7 @@ export class Requester {
       if (!isKronError(error)) {
         reportFact({ kind: "trouble", message: `${what} ${id}: ${error instanceof Error ? error.stack : error}` });
       } else if (rejectionCodes.has(error.code)) {
-        reportFact({ kind: "refused", ask, code: error.code });
+        reportFact({ kind: "rejected", ask, code: error.code });
       } else if (!unknownOutcomeCodes.has(error.code) && what !== "checkpoint") {
         reportFact({ kind: "trouble", message: `${what} ${id}: ${error.code} ${error.stack}` });
       }

@@ -95,7 +95,7 @@ async function callback(context: RunContext<Mark>): Promise<unknown> {
       if (!ignoresAbort) signal.addEventListener("abort", () => reject(signal.reason));
     }),
   ]);
-  if (random.chance(0.25)) throw new Error("no luck");
+  if (random.chance(0.25)) throw new Error("boom");
   return { token, fill: randomPadding(random) };
 }
 

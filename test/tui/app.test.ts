@@ -15,7 +15,7 @@ const emptySource: Source = {
   stats: () => Readable.from([]),
   events: () => Readable.from([]),
   query: () => Promise.reject(new Error("No data")),
-  act: () => Promise.resolve("done"),
+  execute: () => Promise.resolve("done"),
   onClose: () => undefined,
   close: () => Promise.resolve(),
 };

@@ -195,27 +195,27 @@ test("cycles through sort orders and state filters", () => {
 });
 
 test("risky actions need confirmation, and only y confirms", () => {
-  const trigger = { kind: "act", action: { kind: "timer.trigger", timerId: "backup-database" } };
+  const trigger = { kind: "execute", action: { kind: "timer.trigger", timerId: "backup-database" } };
   equal(effectsOf(timerListModel(), "t"), []);
   equal(effectsOf(timerListModel(), "t", "y"), [trigger]);
   equal(effectsOf(timerListModel(), "t", "enter"), []);
   equal(effectsOf(timerListModel(), "t", "n", "y"), []);
   equal(effectsOf(timerListModel(), "X", "y"), [
-    { kind: "act", action: { kind: "timer.cancel", timerId: "backup-database" } },
+    { kind: "execute", action: { kind: "timer.cancel", timerId: "backup-database" } },
   ]);
   equal(effectsOf(timerListModel(), "R", "y"), [
-    { kind: "act", action: { kind: "timer.retry", timerId: "backup-database" } },
+    { kind: "execute", action: { kind: "timer.retry", timerId: "backup-database" } },
   ]);
-  equal(effectsOf(timerListModel(), "C", "y"), [{ kind: "act", action: { kind: "journal.compact" } }]);
-  equal(effectsOf(timerListModel(), "L", "y"), [{ kind: "act", action: { kind: "supervisor.reload" } }]);
+  equal(effectsOf(timerListModel(), "C", "y"), [{ kind: "execute", action: { kind: "journal.compact" } }]);
+  equal(effectsOf(timerListModel(), "L", "y"), [{ kind: "execute", action: { kind: "supervisor.reload" } }]);
 });
 
 test("p toggles a timer's pause without confirmation", () => {
   equal(effectsOf(timerListModel(), "p"), [
-    { kind: "act", action: { kind: "timer.pause", timerId: "backup-database" } },
+    { kind: "execute", action: { kind: "timer.pause", timerId: "backup-database" } },
   ]);
   const paused = after(timerListModel(), ...keys("down", "down", "down", "down", "down"));
-  equal(effectsOf(paused, "p"), [{ kind: "act", action: { kind: "timer.resume", timerId: "reindex-search" } }]);
+  equal(effectsOf(paused, "p"), [{ kind: "execute", action: { kind: "timer.resume", timerId: "reindex-search" } }]);
 });
 
 test("cancel applies to the selected run, even after it moves", () => {
@@ -227,7 +227,7 @@ test("cancel applies to the selected run, even after it moves", () => {
   );
   model = after(model, { kind: "runs", query: true, response: { runs: runs.slice(1), isPartial: false } });
   equal(effectsOf(model, "x", "y"), [
-    { kind: "act", action: { kind: "run.cancel", timerId: "import-inventory", runId: "run_00000a1b3f" } },
+    { kind: "execute", action: { kind: "run.cancel", timerId: "import-inventory", runId: "run_00000a1b3f" } },
   ]);
 });
 
@@ -247,8 +247,8 @@ test("the palette matches commands and timers by partial name", () => {
 test("the palette pauses and resumes everything, starting with a dry run", () => {
   const typed = [":", ..."pause a", "enter", ...'for:2h reason:"a move"', "enter", ":", ..."resume a", "enter"];
   equal(JSON.parse(JSON.stringify(effectsOf(timerListModel(), ...typed))), [
-    { kind: "act", action: { kind: "all.pause", input: { for: "2h", reason: "a move", dryRun: true } } },
-    { kind: "act", action: { kind: "all.resume", input: { dryRun: true } } },
+    { kind: "execute", action: { kind: "all.pause", input: { for: "2h", reason: "a move", dryRun: true } } },
+    { kind: "execute", action: { kind: "all.resume", input: { dryRun: true } } },
   ]);
 });
 
@@ -256,13 +256,13 @@ test("the palette changes a selection after a dry run and a confirmation", () =>
   const typed = [":", ..."retry m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
   const input = { action: "retry", task: "mail", state: ["dead"], error: "no route", dryRun: true };
   equal(JSON.parse(JSON.stringify(effectsOf(timerListModel(), ...typed))), [
-    { kind: "act", action: { kind: "selection.change", input } },
+    { kind: "execute", action: { kind: "selection.change", input } },
   ]);
   match(after(timerListModel(), ...keys(":", ..."pause many tsak:mail", "enter")).notice?.text ?? "", "got tsak:mail");
   const action = { kind: "selection.change", input: { action: "retry", ids: ["a"] } } as const;
-  const question = { kind: "question", question: "Retry 1 timer (a)?", action } as const;
-  equal(effectsOf(after(timerListModel(), question), "y"), [{ kind: "act", action }]);
-  equal(effectsOf(after(timerListModel(), ...keys("/"), question), "y"), []);
+  const prompt = { kind: "confirm", prompt: "Retry 1 timer (a)?", action } as const;
+  equal(effectsOf(after(timerListModel(), prompt), "y"), [{ kind: "execute", action }]);
+  equal(effectsOf(after(timerListModel(), ...keys("/"), prompt), "y"), []);
 });
 
 test("computes rates from totals, even if some samples are missing", () => {

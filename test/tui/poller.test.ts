@@ -67,7 +67,7 @@ class FakeSource implements Source {
     return { scanMs: this.scanMs } as never;
   }
 
-  async act(): Promise<string> {
+  async execute(): Promise<string> {
     return "done";
   }
 

@@ -217,7 +217,7 @@ test("a tenant can access only its own timers", async () => {
     assert.is(await acme.rejection(query), "403 KRON_FORBIDDEN");
   }
   assert.not.match(JSON.stringify(await acme.call("search", { tenant: "other" })), /foreign|report/);
-  assert.not.match((await acme.post("call=search", { words: "id:other\u241fforeign" })).text, '"timerId"');
+  assert.not.match((await acme.post("call=search", { query: "id:other\u241fforeign" })).text, '"timerId"');
   const all = { action: "pause", state: ["scheduled"], dryRun: true, tenant: "other" };
   assert.equal((await acme.call<{ timers: unknown }>("selection.change", all)).timers, [
     { timerId: "own", changed: true },

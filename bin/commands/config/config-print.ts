@@ -17,7 +17,7 @@ import { type Cell, type Column, printTable, type Table } from "../../format/tab
 export interface ResolvedOption {
   readonly value: unknown;
   readonly origin: string;
-  readonly place: string;
+  readonly location: string;
 }
 
 /** The defaults that are known without starting a runtime. */
@@ -64,8 +64,8 @@ function redactedOptions({ options, definition }: ConfiguredTimer): unknown {
 
 /** Builds a table with one row per setting. */
 export function optionsTable(resolved: Readonly<Record<string, ResolvedOption>>): Table {
-  const rows = Object.entries(resolved).map(([name, { value, origin, place }]): Cell[] => {
-    const source = origin === "flag" || origin === "environment" ? place : origin;
+  const rows = Object.entries(resolved).map(([name, { value, origin, location }]): Cell[] => {
+    const source = origin === "flag" || origin === "environment" ? location : origin;
     return [
       name,
       typeof value === "string" ? value : formatJson(value),
@@ -82,7 +82,7 @@ function resolveOptions({ layers, dataDir, baseDir, drainMs }: Config): Record<s
     names.map((name) => {
       const layer = layers.get(name);
       const value = redactValue(computed[name] ?? layer?.value ?? defaults[name], name);
-      return [name, { value, origin: layer?.origin ?? "default", place: layer?.location ?? "" }];
+      return [name, { value, origin: layer?.origin ?? "default", location: layer?.location ?? "" }];
     }),
   );
 }

@@ -145,11 +145,11 @@ function describeStep(step: SyncStep, zone: DisplayZone): string {
     case "finished":
       return "already ran, so it won't be recreated";
     case "keep":
-      return step.why === "prune-disabled"
+      return step.reason === "prune-disabled"
         ? "no longer declared; use --prune to cancel it"
         : "no longer declared, but has since been modified elsewhere";
     case "reject":
-      return step.why === "callback"
+      return step.reason === "callback"
         ? "an app already uses this ID for a callback; choose another ID"
         : printable(`already declared by ${step.source}; use --adopt to move it to this file`);
     default:

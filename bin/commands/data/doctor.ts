@@ -150,13 +150,16 @@ const seriesLabels: Readonly<Record<Series, string>> = {
 
 /** Counts the history rows that exist only in the journal, excluding pruned ones. */
 function countJournalOnlyRows({ history, state: { historyCount } }: Diagnosis): number {
-  const accounted = history.kept.reduce((sum, { rows }) => sum + rows, removedRowsOf(history) + history.missingRows);
+  const accounted = history.retained.reduce(
+    (sum, { rows }) => sum + rows,
+    removedRowsOf(history) + history.missingRows,
+  );
   return Math.max(0, historyCount - Math.max(history.count, accounted));
 }
 
 function formatHistory(diagnosis: Diagnosis, nowMs: number): string {
   const { history, zone } = diagnosis;
-  const parts = history.kept.map(
+  const parts = history.retained.map(
     ({ series, rows, bytes, sinceMs }) =>
       `${pluralize(rows, "row")} for ${seriesLabels[series]} (${formatBytes(bytes)}), since ${formatTimeInline(sinceMs, zone, nowMs)}`,
   );
@@ -171,7 +174,7 @@ function formatPruned({ series, reason, rows, untilMs }: Dropped, zone: DisplayZ
 }
 
 function formatNextStart(start: StartupPrediction): string {
-  if (!start.isPossible) return `WILL FAIL: ${printable(start.why)}`;
+  if (!start.isPossible) return `WILL FAIL: ${printable(start.reason)}`;
   if (start.from === "journal") return "OK, from the journal";
   const snapshot = start.from === "snapshot" ? "the latest snapshot" : "the previous snapshot";
   return `OK, from ${snapshot} and the journal after entry ${start.baseIndex}`;
@@ -230,7 +233,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
     history: {
       rows: state.historyCount,
       inJournal: countJournalOnlyRows(diagnosis),
-      kept: diagnosis.history.kept,
+      retained: diagnosis.history.retained,
       dropped: diagnosis.history.dropped,
       lost: diagnosis.history.lostRows,
       missing: diagnosis.history.missingRows,
@@ -257,8 +260,8 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
 }
 
 function startJson(start: StartupPrediction): object {
-  if (!start.isPossible) return { possible: false, from: null, afterEntry: null, why: start.why };
-  return { possible: true, from: start.from, afterEntry: start.baseIndex, why: null };
+  if (!start.isPossible) return { possible: false, from: null, afterEntry: null, reason: start.reason };
+  return { possible: true, from: start.from, afterEntry: start.baseIndex, reason: null };
 }
 
 /** The runtime's live status, or the reason it's unreachable. */
@@ -269,7 +272,7 @@ type RuntimeProbe =
       readonly status: RuntimeConnection["status"];
       readonly tasks: readonly TaskView[] | undefined;
     }
-  | { readonly isReachable: false; readonly why: string };
+  | { readonly isReachable: false; readonly reason: string };
 
 /** Queries the runtime's status. Resolves to undefined with `--offline`, or if no runtime is running, even if one left a socket behind. */
 async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | undefined> {
@@ -295,7 +298,7 @@ async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | und
   } catch (error) {
     if (!isKronError(error)) throw error;
     if (store === undefined && findLockHolder(dataDir) === undefined) return undefined;
-    return { isReachable: false, why: error.message };
+    return { isReachable: false, reason: error.message };
   }
 }
 
@@ -304,13 +307,13 @@ function reportUnresponsive(probe: RuntimeProbe | undefined, runtime: RuntimePre
   if (probe === undefined || probe.isReachable || runtime.state !== "running") return;
   report.note(
     "runtime-unresponsive",
-    `Kron${runtime.pid === undefined ? "" : ` (process ${runtime.pid})`} isn't responding: ${probe.why}`,
+    `Kron${runtime.pid === undefined ? "" : ` (process ${runtime.pid})`} isn't responding: ${probe.reason}`,
   );
 }
 
 function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
   if (probe === undefined) return undefined;
-  if (!probe.isReachable) return `not responding: ${printable(probe.why)}`;
+  if (!probe.isReachable) return `not responding: ${printable(probe.reason)}`;
   const { state, running, concurrency, waiting, due } = probe.status;
   const runs = `${running} running (limit: ${concurrency}), ${waiting} waiting, ${pluralize(due, "timer")} due`;
   return `${state} (responded in ${formatElapsed(probe.responseTimeMs)}): ${runs}`;
@@ -318,7 +321,7 @@ function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
 
 function probeJson(probe: RuntimeProbe | undefined): object | null {
   if (probe === undefined) return null;
-  if (!probe.isReachable) return { reachable: false, why: probe.why };
+  if (!probe.isReachable) return { reachable: false, reason: probe.reason };
   const { state, mode, version, timers, running, concurrency, waiting, due, isWritable, lastIndex } = probe.status;
   return {
     reachable: true,
@@ -403,7 +406,7 @@ function pendingJson(pending: Pending, pendingContext: PendingContext, nowMs: nu
         scheduledAtMs,
         dueAtMs,
         retryAtMs: retryAtMs || null,
-        why: explainRun(run, pendingContext, nowMs),
+        reason: explainRun(run, pendingContext, nowMs),
       };
     }),
     dueTimerCount: pending.dueTimerCount,
@@ -416,7 +419,7 @@ function pendingJson(pending: Pending, pendingContext: PendingContext, nowMs: nu
         count,
         lateMs: nowMs - firstAtMs,
         isPaused,
-        why: explainDue(due, pendingContext),
+        reason: explainDue(due, pendingContext),
       };
     }),
   };

@@ -115,20 +115,20 @@ function reportProblems(context: CommandContext, parser: ImportParser): ExitCode
 
 function printSummary(context: CommandContext, parser: ImportParser, counts: ImportCounts, isDryRun: boolean): void {
   const { output } = context;
-  const { historyLines, finishedTimers, moved } = parser;
+  const { historyLines, finishedTimers, rescheduled } = parser;
   const outcome = isDryRun ? "would be imported" : "imported";
   const notes = [
     [finishedTimers, "timer", " that had already finished (completed, dead, missed, or cancelled)"],
     [historyLines, "line", " of history; to restore history too, use `kron backup` and `kron restore`"],
   ] as const;
-  printResult(context, { outcome, ...counts, moved, finishedTimers, historyLines }, () => {
+  printResult(context, { outcome, ...counts, rescheduled, finishedTimers, historyLines }, () => {
     output.line(`${outcome}: ${counts.created} created, ${counts.replaced} replaced, ${counts.skipped} skipped`);
     for (const [count, noun, reason] of notes) {
       if (count > 0) output.message(`note: ignored ${pluralize(count, noun)}${reason}`);
     }
-    if (moved > 0)
+    if (rescheduled > 0)
       output.message(
-        `note: ${pluralize(moved, "due time")} changed, because this machine has different time zone rules`,
+        `note: ${pluralize(rescheduled, "due time")} changed, because this machine has different time zone rules`,
       );
   });
 }

@@ -47,7 +47,7 @@ export async function journalVerify(context: CommandContext): Promise<ExitCodeVa
       ["verdict:", formatVerdict(reading)],
       ...(reading.skipped === undefined ? [] : [["skipped:", formatSkipped(reading.skipped)] as const]),
       ...(isDamaged && start.isPossible ? [["start:", "OK, no data was lost"] as const] : []),
-      ...(hasSnapshotMismatch ? [["start:", `WILL FAIL: ${printable(start.why)}`] as const] : []),
+      ...(hasSnapshotMismatch ? [["start:", `WILL FAIL: ${printable(start.reason)}`] as const] : []),
     ]);
   });
   const hasProblem = snapshots.some(({ error }) => error !== undefined);

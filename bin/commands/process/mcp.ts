@@ -152,7 +152,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
     inputSchema: { ...json, properties } as unknown as Tool["inputSchema"],
     annotations: { readOnlyHint: kind !== "change" || isDryRun },
   };
-  const fixedValues = { targets, by: `agent of ${userName()}`.slice(0, 100), ...(isDryRun && { dryRun: true }) };
+  const fixedValues = { targets, by: `${userName()} via MCP`.slice(0, 100), ...(isDryRun && { dryRun: true }) };
   return {
     name,
     tool,

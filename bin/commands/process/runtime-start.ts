@@ -206,7 +206,7 @@ class RuntimeService {
     for (const step of result.steps) {
       if (step.kind === "reject")
         logger.error(
-          { timerId: step.id, why: step.why },
+          { timerId: step.id, reason: step.reason },
           "Cannot create a declared timer, because its ID is already in use",
         );
       if (step.kind === "keep")

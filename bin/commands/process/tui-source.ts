@@ -86,7 +86,7 @@ export class LiveSource implements Source {
     return this.#fetchers[name](query, signal);
   }
 
-  async act(action: Action): Promise<string | Confirmation> {
+  async execute(action: Action): Promise<string | Confirmation> {
     const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
@@ -190,7 +190,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
     },
     async search({ words }, signal) {
       try {
-        const input = { words, timezone: zone.name, limit: maxSearchResults };
+        const input = { query: words, timezone: zone.name, limit: maxSearchResults };
         const page = await fillPage((part) => callOperation(client, "search", part, { signal }), input);
         const items = page.items.map((item) => toSearchResult(item, zone));
         const gap = page.isDamaged ? "damaged" : page.prunedUntilMs !== undefined && "pruned";
@@ -249,7 +249,7 @@ function selectionOutcome(
   const verb = result.action.charAt(0).toUpperCase() + result.action.slice(1);
   const first = `${truncateText(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
   const action = { kind: "selection.change", input: { ...input, ids, dryRun: false } } as const;
-  return { question: `${verb} ${formatTimerCount(ids.length)} (${first})?`, action };
+  return { prompt: `${verb} ${formatTimerCount(ids.length)} (${first})?`, action };
 }
 
 /** After a dry run, returns a confirmation prompt with its counts. Otherwise, describes the result. */
@@ -261,8 +261,8 @@ function pauseOutcome(
   if (!isPause && !changed) return "No global pause is in effect";
   const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
   if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
-  const question = `${isPause ? "Pause" : "Resume"} ${formatTimerCount(timerCount)}? ${due}.`;
-  return { question, action: { kind, input: { ...input, dryRun: false } } };
+  const prompt = `${isPause ? "Pause" : "Resume"} ${formatTimerCount(timerCount)}? ${due}.`;
+  return { prompt, action: { kind, input: { ...input, dryRun: false } } };
 }
 
 function formatCompaction({ before, after }: OutputOf<"journal.compact">): string {

@@ -30,13 +30,13 @@ export async function auditVerify(context: CommandContext, options: Options<"kno
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
   const known = options.known === undefined ? undefined : parseKnownRecord(options.known);
-  const { records, firstSeq, expiredSeq, end, unfinishedBytes, gaps, isBehind } = retryOnRotation(() => {
+  const { records, firstSeq, expiredSeq, end, tornBytes, gaps, isBehind } = retryOnRotation(() => {
     progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
     return verifyAudit(nodeDisk, dataDir, { known, progress });
   });
   if (records === 0) throw missingAuditLogError(dataDir);
   const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null };
-  printResult(context, { records, firstSeq, expiredSeq, ...last, unfinishedBytes, gaps, isBehind }, () => {
+  printResult(context, { records, firstSeq, expiredSeq, ...last, tornBytes, gaps, isBehind }, () => {
     output.line(`Audit chain verified: ${pluralize(records, "record")} OK`);
     for (const { seq, ts, reason } of gaps) output.line(printable(`gap: record ${seq} at ${ts}: ${reason}`));
     if (isBehind) output.line(`gap: the records after ${last.lastSeq} couldn't be written to disk`);
@@ -45,8 +45,8 @@ export async function auditVerify(context: CommandContext, options: Options<"kno
       ? "older records were removed to stay within --audit-size"
       : "the earlier files are missing";
     if (firstSeq > 1) output.message(`note: the log starts at record ${firstSeq}; ${cause}`);
-    if (unfinishedBytes > 0) {
-      const tornSize = pluralize(unfinishedBytes, "byte");
+    if (tornBytes > 0) {
+      const tornSize = pluralize(tornBytes, "byte");
       output.message(
         `note: the log ends with a torn write (${tornSize}), which the next start will move to a separate file`,
       );

@@ -87,7 +87,7 @@ export async function tokenList(context: CommandContext): Promise<void> {
   const tokens = entries.map((entry) => {
     const { name, role, tenant, isPlaintext } = entry;
     const [notBefore, expiresAt] = [entry.notBeforeMs, entry.expiresAtMs].map(instantJson);
-    return { name, role, tenant, state: stateOf(entry, nowMs()), notBefore, expiresAt, isPlain: isPlaintext };
+    return { name, role, tenant, state: stateOf(entry, nowMs()), notBefore, expiresAt, isPlaintext };
   });
   printList(context, {}, ["tokens", tokens], "(no tokens)", () => {
     const zone = displayZone(context);

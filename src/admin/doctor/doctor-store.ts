@@ -50,7 +50,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   if (failedAt === 0) {
     verifier.finish();
     for (const problem of checkState(state)) report.problem("state-invariant", problem);
-  } else start = { isPossible: false, why: `entry ${failedAt} cannot be replayed`, isStale: false };
+  } else start = { isPossible: false, reason: `entry ${failedAt} cannot be replayed`, isStale: false };
   const runtime = presenceOf(state, hasLeader);
   reportJournal(reading, runtime, baseIndex, report);
   const clock = systemClock();
@@ -61,7 +61,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   const count = snapshot.file?.meta.historyCount ?? 0;
   let history = await inspectHistory(new HistoryTable(node.table, 0), count);
   // Rows pruned since the snapshot could mask missing ones, so get the exact count from a replay.
-  if (start.isPossible && history.ranges.some(({ lastN }) => lastN > count)) {
+  if (start.isPossible && history.ranges.some(({ lastSeq }) => lastSeq > count)) {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingRows(node)) };
   }
   reportHistory(history, report);

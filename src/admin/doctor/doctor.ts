@@ -123,7 +123,7 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   const count = (newest?.digest === undefined ? origin : newest).meta?.historyCount ?? 0;
   let history = await inspectHistory(new SegmentFiles({ directory, disk, count }), count);
   // Rows pruned since the snapshot could mask missing ones, and only a replay gives the exact count.
-  if (start.isPossible && history.ranges.some(({ lastN }) => lastN > count)) {
+  if (start.isPossible && history.ranges.some(({ lastSeq }) => lastSeq > count)) {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingByReplay(directory, disk)) };
   }
   reportHistory(history, report);
@@ -283,7 +283,7 @@ export function reportHistory({ damaged, missingRows }: HistoryInspection, repor
   const [first] = damaged;
   const remedy = "stop Kron and run `kron journal compact`, which rebuilds what it can from the journal";
   if (first !== undefined) {
-    const where = `Cannot read ${pluralize(damaged.length, "block")} of history (first: series "${first.series}", row ${first.firstN})`;
+    const where = `Cannot read ${pluralize(damaged.length, "block")} of history (first: series "${first.series}", row ${first.firstSeq})`;
     report.problem(
       "history-damaged",
       `${where}; ${pluralize(missingRows, "row")} missing. No timers were lost. Check the disk, then ${remedy}`,

@@ -13,7 +13,7 @@ export type StartupPrediction =
   | { readonly isPossible: true; readonly from: "snapshot" | "older-snapshot" | "journal"; readonly baseIndex: number }
   | {
       readonly isPossible: false;
-      readonly why: string;
+      readonly reason: string;
       /** A concurrent writer pruned files before we read them, so the check must be repeated. */
       readonly isStale: boolean;
     };
@@ -56,16 +56,16 @@ export async function predictStartup(
     const { kind } = reading.verdict;
     // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in between.
     const isStale = kind === "dropped" || reading.firstIndex > baseIndex + 1;
-    if (isStale || kind === "corrupt") return { isPossible: false, why: formatVerdict(reading), isStale };
+    if (isStale || kind === "corrupt") return { isPossible: false, reason: formatVerdict(reading), isStale };
     if (replayed.failedAt > baseIndex) {
-      return { isPossible: false, why: `entry ${replayed.failedAt} cannot be replayed`, isStale };
+      return { isPossible: false, reason: `entry ${replayed.failedAt} cannot be replayed`, isStale };
     }
     const generation = snapshot.file?.generation;
     const from = generation === undefined ? "journal" : generation === "newest" ? "snapshot" : "older-snapshot";
     return { isPossible: true, from, baseIndex };
   } catch (error) {
     if (!isKronError(error) || error.code === "KRON_DATA_VERSION") throw error;
-    return { isPossible: false, why: error.message, isStale: false };
+    return { isPossible: false, reason: error.message, isStale: false };
   }
 }
 

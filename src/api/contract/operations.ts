@@ -80,7 +80,7 @@ export interface Operation {
   /** Whether it can be served offline, from stored data. */
   readonly worksOffline: boolean;
   /** What the audit log records: every request, changes (before responding), polls that returned work, or only rejections. */
-  readonly audit: "all" | "change" | "work" | "refusals";
+  readonly audit: "all" | "change" | "work" | "rejections";
   /** The input schema on the socket. Operations without one are HTTP-only. */
   readonly input?: ObjectSchema<object>;
   readonly output?: Schema<unknown>;
@@ -481,7 +481,7 @@ export const operations = {
   },
   pulse: {
     ...read,
-    audit: "refusals",
+    audit: "rejections",
     summary: "Get the current time and a revision number that changes with every write",
     input: object({ tenant: singleTenant }),
     output: typed<Pulse>("`{ nowMs, revision, isLive, lastAtMs, lacksLeader, pause }`"),
@@ -543,7 +543,7 @@ export const operations = {
     ...read,
     summary: "Search runs and jobs across all timers. Unfinished ones come first, then finished ones, newest first",
     input: object({
-      words: optional(
+      query: optional(
         string(
           "A query such as `dead mail since:yesterday`. Also supports `task:`, `tag:`, `id:`, `error:`, `until:` and `late`",
           {
@@ -642,7 +642,7 @@ export const operations = {
   "worker.register": { ...work, summary: "Register a worker", http: "POST /v1/workers/register" },
   "worker.heartbeat": {
     ...work,
-    audit: "refusals",
+    audit: "rejections",
     summary: "Renew a worker's leases. The response lists the attempts that it must stop",
     http: "POST /v1/workers/heartbeat",
   },
@@ -666,7 +666,7 @@ export const operations = {
   },
   "run.progress": {
     ...work,
-    audit: "refusals",
+    audit: "rejections",
     summary: "Report a run's progress and renew its worker's leases",
     http: "POST /v1/runs/:run_id/progress",
   },
@@ -703,7 +703,7 @@ export const operations = {
   "runtime.metrics": {
     ...read,
     ...localOnly,
-    audit: "refusals",
+    audit: "rejections",
     summary: "Get metrics for the scheduler, its recurring timers and its tasks",
     input: object({ tenant, maxTimers }),
     output: typed<readonly Metric[]>("`[{ kind, name, help, samples }]`, see docs/operations/metrics.md"),
@@ -801,7 +801,7 @@ export const operations = {
     ...localOnly,
     role: "anyone",
     scope: "any",
-    audit: "refusals",
+    audit: "rejections",
     summary: "Liveness check",
     http: "GET /healthz",
   },
@@ -810,14 +810,14 @@ export const operations = {
     ...localOnly,
     role: "anyone",
     scope: "any",
-    audit: "refusals",
+    audit: "rejections",
     summary: "Readiness check: 200 if the server can accept requests, otherwise 503",
     http: "GET /readyz",
   },
   "server.metrics": {
     ...read,
     ...localOnly,
-    audit: "refusals",
+    audit: "rejections",
     summary: "Get Prometheus metrics. A tenant-scoped token sees only its own tenant's",
     http: "GET /metrics",
   },
@@ -825,7 +825,7 @@ export const operations = {
     ...read,
     ...localOnly,
     scope: "any",
-    audit: "refusals",
+    audit: "rejections",
     summary: "Get this OpenAPI document",
     http: "GET /v1/openapi.json",
   },

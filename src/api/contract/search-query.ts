@@ -12,7 +12,7 @@ import { formatTimeParam, parseInput } from "./params.ts";
 /** A search query. Every property you set must match, except that `outcome` and `state` are combined with OR. */
 export interface SearchQuery {
   /** A query in `kron search` syntax, such as `"dead mail since:yesterday"`. */
-  readonly words?: string | undefined;
+  readonly query?: string | undefined;
   /** A timer or job ID. */
   readonly id?: string | undefined;
   /** Matches IDs that start with this prefix. */
@@ -47,14 +47,13 @@ export interface SearchQuery {
 }
 
 const names: ReadonlySet<string> = new Set([
-  ...["words", "id", "prefix", "runId", "task", "tags", "outcome", "state", "text", "error"],
+  ...["query", "id", "prefix", "runId", "task", "tags", "outcome", "state", "text", "error"],
   ...["since", "until", "late", "timezone", "limit", "cursor"],
 ]);
 
 /** Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws `KRON_OPTION_INVALID`. */
 export function parseSearchQuery(query: string | SearchQuery, timezone?: string): InputOf<"search"> {
-  const fields: SearchQuery =
-    typeof query === "string" ? { words: query } : validateOptions(query, "the query", "", names);
+  const fields: SearchQuery = typeof query === "string" ? { query } : validateOptions(query, "the query", "", names);
   const { outcome, state, text, since, until, late = false, ...rest } = fields;
   if (typeof text === "number")
     throw optionError("text", `Expected text to be a string, got ${describe(text)}`, `Write "${text}"`);

@@ -40,13 +40,13 @@ export async function explainRun(
   // Capture the live run first, because the state can change while we read the history.
   const liveDetails = live && {
     run: viewRun(engine, live),
-    subject: grouping.ofTimerIndex(live.timerIndex),
+    timerGroup: grouping.ofTimerIndex(live.timerIndex),
     payload: fromLoggedPayload(live.payload ?? data.timers.payload(live.timerIndex)),
   };
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
   const details =
     liveDetails ??
-    (row && { entry: viewRow(id, row), subject: grouping.ofRow(row), payload: fromLoggedPayload(row.payload) });
+    (row && { entry: viewRow(id, row), timerGroup: grouping.ofRow(row), payload: fromLoggedPayload(row.payload) });
   if (details === undefined) {
     const message = `${runId === undefined ? "No runs" : `Run ${quote(runId)} not`} found for ${quote(timerId)}`;
     throw new KronError("KRON_RUN_NOT_FOUND", message, {
@@ -55,7 +55,7 @@ export async function explainRun(
   }
   const run = live?.id ?? row?.run ?? 0;
   const scheduledAtMs = live?.scheduledAtMs ?? row?.scheduledAtMs ?? 0;
-  const latest = row && (await newestRun(history, { timerId: id, above: row.n }));
+  const latest = row && (await newestRun(history, { timerId: id, above: row.seq }));
   const failures = row?.outcome === "DEAD" ? await similarFailures(context, grouping, row, deadline) : undefined;
   const isComplete = failures?.isComplete ?? true;
   return {
@@ -69,9 +69,9 @@ export async function explainRun(
         ? []
         : readLastLines(runLogPath(context.dataDir, id, formatRunId(run)), maxOutputLines),
     group: isComplete ? failures?.groups[0] : undefined,
-    succeededBefore: details.subject.kind === "task" ? 0 : await countSuccessesBefore(context, id, row?.n),
+    succeededBefore: details.timerGroup.kind === "task" ? 0 : await countSuccessesBefore(context, id, row?.seq),
     latest: latest && viewRow(id, latest),
-    off: downtimes(context).find(({ fromMs, toMs }) => fromMs <= scheduledAtMs && scheduledAtMs < toMs),
+    downtime: downtimes(context).find(({ fromMs, toMs }) => fromMs <= scheduledAtMs && scheduledAtMs < toMs),
   };
 }
 

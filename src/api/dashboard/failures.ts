@@ -35,11 +35,11 @@ const maxErrorGroups = 1_000;
 const maxTimerGroups = 200;
 /** The maximum number of timers and jobs tracked as still failing. */
 const maxUnresolvedFailures = 50_000;
-const displayLimits = { groups: 100, subjects: 10, ids: 1_000, messageChars: 300 };
+const displayLimits = { groups: 100, timerGroups: 10, ids: 1_000, messageChars: 300 };
 
 /** One timer group's failures with one error. */
 interface GroupFailures {
-  readonly subject: GroupKey;
+  readonly timerGroup: GroupKey;
   readonly byMinute: Map<number, { count: number; firstAtMs: number }>;
   last: DeadRun;
   /** The cached result of `findRecovery`, valid while the timer's dead count is unchanged. */
@@ -62,7 +62,7 @@ interface ErrorGroup {
 
 /** A timer's or job's most recent failure. */
 interface UnresolvedFailure {
-  readonly n: number;
+  readonly seq: number;
   readonly group: ErrorGroup;
   readonly failures: GroupFailures;
   readonly run: DeadRun;
@@ -87,7 +87,7 @@ class FailureAggregate implements Aggregate {
   }
 
   add(row: FinishedRun): void {
-    const { n: seq, timerId, finishedAtMs: atMs, attempts } = row;
+    const { seq, timerId, finishedAtMs: atMs, attempts } = row;
     const error = errorOf(row);
     const hasRoom = this.groups.size < maxErrorGroups || this.groups.has(error.key);
     const {
@@ -120,20 +120,20 @@ class FailureAggregate implements Aggregate {
       attempts,
       message: truncateWithEllipsis(message, displayLimits.messageChars),
     };
-    const timerGroup = this.#grouping.ofRow(row);
-    const subject =
-      group.byTimerGroup.size < maxTimerGroups || group.byTimerGroup.has(formatGroupKey(timerGroup))
-        ? timerGroup
+    const groupKey = this.#grouping.ofRow(row);
+    const timerGroup =
+      group.byTimerGroup.size < maxTimerGroups || group.byTimerGroup.has(formatGroupKey(groupKey))
+        ? groupKey
         : overflowGroup;
-    const failures = getOrCreate(group.byTimerGroup, formatGroupKey(subject), () => ({
-      subject,
+    const failures = getOrCreate(group.byTimerGroup, formatGroupKey(timerGroup), () => ({
+      timerGroup,
       byMinute: new Map(),
       last: run,
     }));
     if (atMs > failures.last.atMs) Object.assign(failures, { last: run, recovery: undefined });
     const previous = this.unresolved.get(timerId);
-    if (previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.n < seq)
-      this.unresolved.set(timerId, { n: seq, group, failures, run });
+    if (previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.seq < seq)
+      this.unresolved.set(timerId, { seq, group, failures, run });
     if (!isRecent) return;
     const minute = getOrCreate(failures.byMinute, floorToMultiple(atMs, minuteMs), () => ({
       count: 0,
@@ -194,14 +194,14 @@ export async function listFailures(
   const groups: FailureGroup[] = [];
   for (const [group, view] of matches.slice(0, displayLimits.groups)) {
     const withCauses: FailedTimerGroup[] = [];
-    for (const subject of view.subjects) {
-      const failures = group.byTimerGroup.get(formatGroupKey(subject)) as GroupFailures;
+    for (const timerGroup of view.timerGroups) {
+      const failures = group.byTimerGroup.get(formatGroupKey(timerGroup)) as GroupFailures;
       const recoveredAtMs = isComplete ? await findRecovery(context, tenant, failures) : undefined;
-      withCauses.push({ ...subject, recoveredAtMs });
+      withCauses.push({ ...timerGroup, recoveredAtMs });
     }
     groups.push({
       ...view,
-      subjects: withCauses,
+      timerGroups: withCauses,
       afterStart: await findPrecedingStart(context, grouping, group, view, starts),
     });
   }
@@ -218,7 +218,7 @@ async function findUnresolved(
 ): Promise<Map<GroupFailures, DeadRun[]>> {
   const { data } = engine;
   const unresolved = new Map<GroupFailures, DeadRun[]>();
-  for (const [id, { n: seq, failures, run }] of aggregate.unresolved) {
+  for (const [id, { seq, failures, run }] of aggregate.unresolved) {
     const timerIndex = data.timers.indexOf(id);
     const tombstone = timerIndex === undefined ? data.tombstones.get(id) : undefined;
     const isUnresolved =
@@ -245,7 +245,7 @@ function toFailureGroup(
   const { fromMs, toMs } = period;
   const counts = Array.from({ length: chartBuckets }, () => 0);
   let lastDayCount = 0;
-  const subjects = [...group.byTimerGroup.values()].flatMap((failures): FailedTimerGroup[] => {
+  const timerGroups = [...group.byTimerGroup.values()].flatMap((failures): FailedTimerGroup[] => {
     const openRuns = unresolved.get(failures) ?? [];
     const earlier = openRuns.filter(({ atMs }) => atMs < fromMs);
     let count = earlier.length;
@@ -260,29 +260,29 @@ function toFailureGroup(
     }
     if (count === 0) return [];
     const lastOpen = openRuns.reduce((a, b) => (a === undefined || b.atMs > a.atMs ? b : a), openRuns[0]);
-    return [{ ...failures.subject, count, firstAtMs, last: failures.last, openCount: openRuns.length, lastOpen }];
+    return [{ ...failures.timerGroup, count, firstAtMs, last: failures.last, openCount: openRuns.length, lastOpen }];
   });
-  if (subjects.length === 0) return undefined;
-  const latest = subjects.reduce((a, b) => (b.last.atMs > a.last.atMs ? b : a)).last;
+  if (timerGroups.length === 0) return undefined;
+  const latest = timerGroups.reduce((a, b) => (b.last.atMs > a.last.atMs ? b : a)).last;
   const openIds = [...group.byTimerGroup.values()]
     .flatMap((failures) => unresolved.get(failures) ?? [])
     .map(({ timerId }) => timerId);
   const isBaseline = isComplete && matchesBaseline(group, lastDayCount, toMs);
-  subjects.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
+  timerGroups.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
   return {
     key: group.key,
     parts: differingParts(latest.message, [...group.messages]),
     errorName: group.errorName,
-    count: subjects.reduce((total, { count }) => total + count, 0),
-    firstAtMs: Math.min(...subjects.map(({ firstAtMs }) => firstAtMs)),
+    count: timerGroups.reduce((total, { count }) => total + count, 0),
+    firstAtMs: Math.min(...timerGroups.map(({ firstAtMs }) => firstAtMs)),
     lastAtMs: latest.atMs,
     counts,
-    subjects: subjects.slice(0, displayLimits.subjects),
-    subjectCount: subjects.length,
+    timerGroups: timerGroups.slice(0, displayLimits.timerGroups),
+    timerGroupCount: timerGroups.length,
     openCount: openIds.length,
     openIds: openIds.slice(0, displayLimits.ids),
     isBaseline,
-    needsAttention: subjects.some((subject) => needsAttention(subject, isBaseline)),
+    needsAttention: timerGroups.some((timerGroup) => needsAttention(timerGroup, isBaseline)),
   };
 }
 
@@ -340,10 +340,10 @@ async function findRecovery(
   tenant: TimerGrouping["tenant"],
   failures: GroupFailures,
 ): Promise<number | undefined> {
-  const { subject, last } = failures;
+  const { timerGroup, last } = failures;
   const timerId = lookupId(tenant, last.timerId) as string;
   const timerIndex = engine.data.timers.indexOf(timerId);
-  if (subject.kind !== "timer" || timerIndex === undefined || isDead(engine.data, timerIndex)) return undefined;
+  if (timerGroup.kind !== "timer" || timerIndex === undefined || isDead(engine.data, timerIndex)) return undefined;
   const deadCount = engine.data.timers.deadCount.get(timerIndex);
   if (failures.recovery?.deadCount === deadCount) return failures.recovery.sinceMs;
   const lastMs = engine.data.timers.lastFinishedAtMs.get(timerIndex);
@@ -381,7 +381,7 @@ async function findPrecedingStart(
   const { firstAtMs } = group;
   const start = starts.find(({ atMs }) => atMs <= firstAtMs);
   if (start === undefined || firstAtMs !== view.firstAtMs || start.atMs < firstAtMs - hourMs) return undefined;
-  const first = view.subjects.find((subject) => subject.firstAtMs === firstAtMs);
+  const first = view.timerGroups.find((timerGroup) => timerGroup.firstAtMs === firstAtMs);
   if (first === undefined) return undefined;
   const filter = first.kind === "task" ? { task: first.id } : { timerId: lookupId(tenant, first.last.timerId) };
   const before = {

@@ -94,8 +94,8 @@ export class TimerGrouping implements Scope {
       const shared = prefixIndex.all
         .filter(({ count, text }) => count >= minPrefixGroupSize || text === reservedPrefix)
         .sort((a, b) => b.count - a.count);
-      for (const prefix of shared.slice(0, maxPrefixGroups)) prefix.subject = { kind: "prefix", id: prefix.text };
-      grouping.prefixes = shared.flatMap(({ subject: group }) => group?.id ?? []).sort();
+      for (const prefix of shared.slice(0, maxPrefixGroups)) prefix.timerGroup = { kind: "prefix", id: prefix.text };
+      grouping.prefixes = shared.flatMap(({ timerGroup: group }) => group?.id ?? []).sort();
       return grouping;
     });
   }
@@ -123,7 +123,7 @@ export class TimerGrouping implements Scope {
       const kind = (this.#classifications[timerIndex] ?? 0) - stampOf(state, timerIndex) * stampUnit;
       if (kind === Classification.TIMER) visit(timerIndex, undefined);
       else if (kind > Classification.TIMER && kind < stampUnit)
-        visit(timerIndex, this.#prefixIndex.all[kind - Classification.TIMER - 1]?.subject);
+        visit(timerIndex, this.#prefixIndex.all[kind - Classification.TIMER - 1]?.timerGroup);
       else if (kind !== Classification.FOREIGN && this.#prefixIndex.load(state.timers.ids, timerIndex))
         visit(timerIndex, this.#sharedGroup(taskOfJob(state, timerIndex)));
     });
@@ -146,8 +146,8 @@ export class TimerGrouping implements Scope {
   }
 
   /** Returns the task's group, or without a task, the prefix group of the most recently loaded ID. */
-  #sharedGroup(task: string | undefined): Prefix["subject"] {
-    if (task === undefined) return this.#prefixIndex.lookup()?.subject;
+  #sharedGroup(task: string | undefined): Prefix["timerGroup"] {
+    if (task === undefined) return this.#prefixIndex.lookup()?.timerGroup;
     let group = this.#byTask.get(task);
     if (group === undefined) {
       group = { kind: "task", id: task };

@@ -63,14 +63,17 @@ export async function overview(
       .sort((a, b) => a.atMs - b.atMs)
       .map((group) => waitingIssue(context, group, processes)),
     ...groups.flatMap((group) =>
-      group.subjects
-        .filter((subject) => needsAttention(subject, group.isBaseline))
-        .map((subject) => ({ kind: "dead", subject, group: { ...group, openIds: [] } }) as const),
+      group.timerGroups
+        .filter((timerGroup) => needsAttention(timerGroup, group.isBaseline))
+        .map((timerGroup) => ({ kind: "dead", timerGroup, group: { ...group, openIds: [] } }) as const),
     ),
     ...missedGroups,
   ];
   const { atMs, timerCount, jobCount } = scan;
-  const missedCount = missedGroups.reduce((sum, { subject, count }) => sum + (subject.kind === "task" ? 0 : count), 0);
+  const missedCount = missedGroups.reduce(
+    (sum, { timerGroup, count }) => sum + (timerGroup.kind === "task" ? 0 : count),
+    0,
+  );
   return {
     atMs,
     isComplete: isComplete && failures.isComplete && completedScan !== undefined,
@@ -104,7 +107,7 @@ function failingChannels({ data, clock }: Engine): Issue[] {
  * belong to the latest.
  */
 interface TimerGroup {
-  readonly subject: GroupKey;
+  readonly timerGroup: GroupKey;
   count: number;
   atMs: number;
   id: string;
@@ -177,7 +180,7 @@ class OverviewScan {
     }
   }
 
-  #recordNextDue(timerIndex: number, subject: GroupKey): void {
+  #recordNextDue(timerIndex: number, timerGroup: GroupKey): void {
     const state = this.#state;
     const dueMs = nextDueMs(state, timerIndex);
     if (dueMs === undefined) return;
@@ -195,20 +198,20 @@ class OverviewScan {
     const count = this.#minutes[minute];
     if (count === undefined) return;
     this.#minutes[minute] = count + 1;
-    this.#minuteGroups[minute] = count === 0 || subject === this.#minuteGroups[minute] ? subject : overflowGroup;
+    this.#minuteGroups[minute] = count === 0 || timerGroup === this.#minuteGroups[minute] ? timerGroup : overflowGroup;
   }
 
   #addToGroup(list: Map<string, TimerGroup>, timerIndex: number, atMs: number): void {
     const groupKey = this.#grouping.ofTimerIndex(timerIndex);
-    const subject = list.size < maxTimerGroups || list.has(formatGroupKey(groupKey)) ? groupKey : overflowGroup;
-    const timerGroup = getOrCreate(list, formatGroupKey(subject), () => ({
-      subject,
+    const timerGroup = list.size < maxTimerGroups || list.has(formatGroupKey(groupKey)) ? groupKey : overflowGroup;
+    const entry = getOrCreate(list, formatGroupKey(timerGroup), () => ({
+      timerGroup,
       count: 0,
       atMs: Number.POSITIVE_INFINITY,
       id: "",
     }));
-    timerGroup.count += 1;
-    if (atMs < timerGroup.atMs) Object.assign(timerGroup, { atMs, id: this.#state.timers.idOf(timerIndex) });
+    entry.count += 1;
+    if (atMs < entry.atMs) Object.assign(entry, { atMs, id: this.#state.timers.idOf(timerIndex) });
   }
 }
 
@@ -240,13 +243,13 @@ export function waitingSince(state: State, timerIndex: number, beforeMs: number)
 
 function waitingIssue(
   { engine }: DashboardContext,
-  { subject, count, atMs, id }: TimerGroup,
+  { timerGroup, count, atMs, id }: TimerGroup,
   processes: readonly ProcessRow[],
 ): Issue {
   const timerIndex = engine.data.timers.indexOf(id);
   const issue = {
     kind: "waiting",
-    subject,
+    timerGroup,
     count,
     sinceMs: atMs,
     isOrphaned: false,
@@ -275,9 +278,9 @@ async function missedIssues(
 ): Promise<Extract<Issue, { kind: "missed" }>[]> {
   const issues: Extract<Issue, { kind: "missed" }>[] = [];
   const latest = [...scan.missed.values()].sort((a, b) => a.atMs - b.atMs).slice(0, displayLimits.issues);
-  for (const { subject, count, atMs, id } of latest) {
+  for (const { timerGroup, count, atMs, id } of latest) {
     const row = await newestRun(history, { timerId: id, outcomes: ["MISSED"], sinceMs: -atMs });
-    if (row !== undefined && isUnexpectedMiss(row)) issues.push({ kind: "missed", subject, count, atMs: -atMs });
+    if (row !== undefined && isUnexpectedMiss(row)) issues.push({ kind: "missed", timerGroup, count, atMs: -atMs });
   }
   return issues;
 }
@@ -290,7 +293,7 @@ export function isUnexpectedMiss({ outcome, detail }: FinishedRun): boolean {
 async function runningOf(context: QueryContext, scan: OverviewScan): Promise<RunningTimerGroup[]> {
   const { engine } = context;
   const running: RunningTimerGroup[] = [];
-  for (const { subject, count, id } of [...scan.running.values()]
+  for (const { timerGroup, count, id } of [...scan.running.values()]
     .sort((a, b) => a.atMs - b.atMs)
     .slice(0, displayLimits.running)) {
     const timerIndex = engine.data.timers.indexOf(id);
@@ -300,9 +303,9 @@ async function runningOf(context: QueryContext, scan: OverviewScan): Promise<Run
         : engine.data.runs.ofTimer(timerIndex).find(({ state }) => state === "running");
     if (run === undefined) continue;
     const { timerId, fraction } = progressOf(engine, run);
-    const typicalMs = subject.kind === "timer" ? typicalDurationMs(await lastRunsOf(context, id)) : undefined;
+    const typicalMs = timerGroup.kind === "timer" ? typicalDurationMs(await lastRunsOf(context, id)) : undefined;
     running.push({
-      ...subject,
+      ...timerGroup,
       count,
       timerId,
       runId: formatRunId(run.id),

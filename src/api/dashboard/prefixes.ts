@@ -17,7 +17,7 @@ export interface Prefix {
   readonly text: string;
   readonly bytes: Uint8Array;
   count: number;
-  subject: GroupKey | undefined;
+  timerGroup: GroupKey | undefined;
 }
 
 const maxPrefixes = 10_000;
@@ -70,7 +70,7 @@ export class PrefixIndex {
   #add(): Prefix | undefined {
     if (this.#end === 0 || this.all.length >= maxPrefixes || this.#byHash.has(this.#hash)) return undefined;
     const bytes = Buffer.from(this.#bytes.subarray(this.#tenantPrefix.length, this.#end));
-    const prefix = { number: this.all.length + 1, text: bytes.toString(), bytes, count: 0, subject: undefined };
+    const prefix = { number: this.all.length + 1, text: bytes.toString(), bytes, count: 0, timerGroup: undefined };
     this.#byHash.set(this.#hash, prefix);
     this.all.push(prefix);
     return prefix;

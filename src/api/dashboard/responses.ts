@@ -90,8 +90,8 @@ export interface FailureGroup {
   /** Run counts in 28 equal buckets across the requested period, oldest first. */
   readonly counts: readonly number[];
   /** Up to 10. Groups with unresolved failures come first, then the most recent. */
-  readonly subjects: readonly FailedTimerGroup[];
-  readonly subjectCount: number;
+  readonly timerGroups: readonly FailedTimerGroup[];
+  readonly timerGroupCount: number;
   /** The unresolved failures across all timer groups, and the first 1,000 of their IDs, for retrying. */
   readonly openCount: number;
   readonly openIds: readonly string[];
@@ -121,20 +121,20 @@ export type Issue =
   | {
       /** A timer group with unresolved failures. `group` has the other affected timers and the causes, but no `openIds`. */
       readonly kind: "dead";
-      readonly subject: FailedTimerGroup;
+      readonly timerGroup: FailedTimerGroup;
       readonly group: FailureGroup;
     }
   | {
       /** These timers missed their latest occurrence, within the last 24 hours. */
       readonly kind: "missed";
-      readonly subject: GroupKey;
+      readonly timerGroup: GroupKey;
       readonly count: number;
       readonly atMs: number;
     }
   | {
       /** Runs have been overdue for more than a minute. */
       readonly kind: "waiting";
-      readonly subject: GroupKey;
+      readonly timerGroup: GroupKey;
       readonly count: number;
       readonly sinceMs: number;
       /** Why the oldest run is waiting, as in `TimerView.delayedBy`. `isOrphaned` means that no process has its callback. */
@@ -288,7 +288,7 @@ export interface TimelineView extends ScanResponse {
   /** Up to 200. Rows that need attention come first, then timers by tag and ID, then tasks and `others`. */
   readonly rows: readonly TimelineRow[];
   readonly starts: readonly ProcessStart[];
-  readonly off: readonly Downtime[];
+  readonly downtimes: readonly Downtime[];
   /** Empty unless the query covers all tenants. */
   readonly peaks: readonly Peak[];
 }
@@ -375,7 +375,7 @@ export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   readonly run?: RunView | undefined;
   /** Missing if the timer no longer exists. */
   readonly timer?: TimerView | undefined;
-  readonly subject: GroupKey;
+  readonly timerGroup: GroupKey;
   readonly payload?: unknown;
   readonly typicalMs?: number | undefined;
   /** The last 200 lines of a command's or module's output. */
@@ -389,7 +389,7 @@ export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   /** The timer's latest occurrence, if it's later than this run. */
   readonly latest?: HistoryEntry | undefined;
   /** The downtime during which the run was due, if any. */
-  readonly off?: Downtime | undefined;
+  readonly downtime?: Downtime | undefined;
 }
 
 /** The `pulse` response. */

@@ -192,9 +192,9 @@ export async function timeline(
   const failures = await listFailures(context, grouping, lastPeriod(context, dayMs), deadline.halfway().halfway());
   const usual = new Set(failures.groups.flatMap((group) => (group.isBaseline ? [group.key] : [])));
   const unhealthyRows = new Set(
-    failures.groups.flatMap(({ subjects: failed, isBaseline }) =>
+    failures.groups.flatMap(({ timerGroups: failed, isBaseline }) =>
       failed
-        .filter((subject) => needsAttention(subject, isBaseline))
+        .filter((timerGroup) => needsAttention(timerGroup, isBaseline))
         .map(({ kind, id }) => aggregate.rowOf({ kind, id }, true)),
     ),
   );
@@ -228,7 +228,7 @@ export async function timeline(
     starts: startsOf(engine.data, tenant)
       .filter((start) => start.atMs >= window.fromMs && start.atMs < toMs)
       .slice(0, maxStarts),
-    off: downtimes(context).filter((off) => off.toMs > window.fromMs && off.fromMs < toMs),
+    downtimes: downtimes(context).filter((downtime) => downtime.toMs > window.fromMs && downtime.fromMs < toMs),
     peaks: [],
   };
 }
@@ -247,7 +247,7 @@ async function forecast(
   });
   const row = { ...toTimelineRow(past, rows.get(past), window, new Set()), needsAttention: false };
   const timeline = { atMs, isComplete: true, scanMs, ...window, all: row.counts, rows: [row] };
-  return { ...timeline, starts: [], off: [], peaks: peaks.finish() };
+  return { ...timeline, starts: [], downtimes: [], peaks: peaks.finish() };
 }
 
 /** Scans the active timers. `rowOf` assigns each one to a row, or returns undefined to skip it. */

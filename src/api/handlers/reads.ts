@@ -302,9 +302,9 @@ async function* listHistory(
   for await (const { rows } of history.read(filter)) {
     const wanted = rows
       .slice(0, visibleRows)
-      .filter(({ n, finishedAtMs }) => n < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)
+      .filter(({ seq, finishedAtMs }) => seq < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)
       .slice(0, remaining);
-    yield wanted.map((row) => [viewRow(timerId, row), row.n]);
+    yield wanted.map((row) => [viewRow(timerId, row), row.seq]);
     const hidden = rows[visibleRows];
     visibleRows -= rows.length;
     remaining -= wanted.length;

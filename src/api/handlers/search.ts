@@ -82,7 +82,7 @@ export async function search(
     for (const row of chunk.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
       if (isNew && matcher.matchesRow(row) && addAndCheckFull(finishedItem(row))) {
-        return withGaps({ items, next: `f${row.n}`, searchedToMs: row.finishedAtMs });
+        return withGaps({ items, next: `f${row.seq}`, searchedToMs: row.finishedAtMs });
       }
       if (timeSlice.isOver) await yieldToEventLoop();
     }
@@ -109,7 +109,7 @@ function parseCursor(cursor: string | undefined): { readonly after?: Position; r
 }
 
 function parseFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">, nowMs: number): SearchFilter {
-  const { words = "", timezone = "UTC", since, until, late, ...fields } = query;
+  const { query: words = "", timezone = "UTC", since, until, late, ...fields } = query;
   const timeContext: TimeContext = { nowMs, zone: systemZones().get(timezone) };
   const parseTime = (time: string | number | undefined, label: string): number | undefined => {
     // `until` is inclusive in a query, but exclusive in a filter.

@@ -83,7 +83,7 @@ export function report(context: ApplyContext, alert: AlertEvent): void {
     const { 3: repeatMs } = rule;
     alerts.recordIncident(incidentKey, {
       sinceMs: previous?.sinceMs ?? atMs,
-      toldAtMs: Math.max(previous?.toldAtMs ?? 0, dueMs),
+      notifiedAtMs: Math.max(previous?.notifiedAtMs ?? 0, dueMs),
       afterToken: isFailure ? state.recordCount : (previous?.afterToken ?? 0),
       holdMs: previous?.holdMs ?? (isRelapse ? repeatMs : 0),
     });
@@ -142,17 +142,17 @@ export function markRecovering(
 ): void {
   const { state, atMs } = context;
   for (const [key, incident] of incidentsOf(state, alert.timer)) {
-    if (incident.well !== undefined || token <= incident.afterToken) continue;
+    if (incident.recovery !== undefined || token <= incident.afterToken) continue;
     const quietMs = Math.max(incident.holdMs, alert.timer.isTask ? taskRecoveryMs : 0);
-    const recoveredAtMs = Math.max(atMs + quietMs, Math.min(incident.toldAtMs + 1_000, atMs + maxRuleIntervalMs));
+    const recoveredAtMs = Math.max(atMs + quietMs, Math.min(incident.notifiedAtMs + 1_000, atMs + maxRuleIntervalMs));
     const timer = { ...alert.timer, sinceMs: incident.sinceMs };
-    state.alerts.recordIncident(key, { ...incident, well: { ...alert, timer, atMs: recoveredAtMs } });
+    state.alerts.recordIncident(key, { ...incident, recovery: { ...alert, timer, atMs: recoveredAtMs } });
   }
 }
 
 /** Stops the countdown to "recovered" after a failed attempt. */
 export function cancelRecovering({ state }: ApplyContext, timer: NotifiedTimer): void {
-  for (const [key, { well: recovery, ...incident }] of incidentsOf(state, timer)) {
+  for (const [key, { recovery, ...incident }] of incidentsOf(state, timer)) {
     if (recovery !== undefined) state.alerts.recordIncident(key, incident);
   }
 }
@@ -173,12 +173,12 @@ export function reportRecoveries(context: ApplyContext): void {
   const undelivered = undeliveredIncidents(state);
   alerts.nextRecoveryMs = Number.POSITIVE_INFINITY;
   for (const [key, incident] of alerts.incidents) {
-    const { well: recovery, toldAtMs } = incident;
+    const { recovery, notifiedAtMs } = incident;
     if (recovery === undefined) continue;
     if (recovery.atMs > atMs) alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, recovery.atMs);
     else if (undelivered.has(key)) {
-      const checkAtMs = atMs + Math.min(Math.max(1_000, atMs - toldAtMs), maxDeliveryCheckMs);
-      alerts.incidents.set(key, { ...incident, well: { ...recovery, atMs: checkAtMs } });
+      const checkAtMs = atMs + Math.min(Math.max(1_000, atMs - notifiedAtMs), maxDeliveryCheckMs);
+      alerts.incidents.set(key, { ...incident, recovery: { ...recovery, atMs: checkAtMs } });
       alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, checkAtMs);
     } else {
       alerts.incidents.delete(key);

@@ -61,7 +61,7 @@ export interface HistorySink {
  */
 export interface FinishedRun extends HistoryRow {
   /** The row's sequence number, starting at 1. It's the same on every node. */
-  readonly n: number;
+  readonly seq: number;
   /** Includes the tenant. */
   readonly timerId: string;
   readonly task: string | undefined;

@@ -77,14 +77,14 @@ export type SyncStep =
   | { readonly kind: "finished"; readonly id: string; readonly declared: DeclaredTimer }
   | { readonly kind: "prune"; readonly id: string }
   /** No longer declared, but kept because pruning wasn't requested or the timer has since changed. */
-  | { readonly kind: "keep"; readonly id: string; readonly why: "prune-disabled" | "changed-since" }
+  | { readonly kind: "keep"; readonly id: string; readonly reason: "prune-disabled" | "changed-since" }
   /** No longer declared, and already gone. */
   | { readonly kind: "untrack"; readonly id: string }
   /** Rejected, because another config declares it or an app runs it with a callback. */
   | {
       readonly kind: "reject";
       readonly id: string;
-      readonly why: "callback" | "other-source";
+      readonly reason: "callback" | "other-source";
       readonly source: string;
     };
 
@@ -126,11 +126,11 @@ export function fingerprint(definition: TimerDefinition, anchorMs: number | unde
 function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }: SyncInput): SyncStep {
   const { id } = declared;
   const source = otherMarks.get(id);
-  if (source !== undefined && !adopt) return { kind: "reject", id, why: "other-source", source };
+  if (source !== undefined && !adopt) return { kind: "reject", id, reason: "other-source", source };
   const stored = recorded.get(id);
   const mark = marks.get(id);
   if (stored === undefined) return { kind: hasFinished(declared, mark) ? "finished" : "create", id, declared };
-  if (stored.definition.target.kind === "callback") return { kind: "reject", id, why: "callback", source: "" };
+  if (stored.definition.target.kind === "callback") return { kind: "reject", id, reason: "callback", source: "" };
   const adopts = !isMarked(mark, stored);
   const isRedacted = stored.hidesSecrets === true;
   const comparable = isRedacted ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
@@ -144,8 +144,8 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
 function stepForUndeclared(id: string, { recorded, marks, prune }: SyncInput): SyncStep {
   const stored = recorded.get(id);
   if (stored === undefined) return { kind: "untrack", id };
-  if (!isMarked(marks.get(id), stored)) return { kind: "keep", id, why: "changed-since" };
-  return prune ? { kind: "prune", id } : { kind: "keep", id, why: "prune-disabled" };
+  if (!isMarked(marks.get(id), stored)) return { kind: "keep", id, reason: "changed-since" };
+  return prune ? { kind: "prune", id } : { kind: "keep", id, reason: "prune-disabled" };
 }
 
 /** Finished timers eventually get evicted, so we rely on the mark to know that this one was created. */

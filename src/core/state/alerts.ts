@@ -26,13 +26,13 @@ export interface NotificationGroup {
 export interface Incident {
   readonly sinceMs: number;
   /** When the latest notification about the problem is due. */
-  readonly toldAtMs: number;
+  readonly notifiedAtMs: number;
   /** Only an attempt with a higher fencing token, which started after the last failure, proves a recovery. */
   readonly afterToken: number;
   /** How long it must go without a failure after a success. Nonzero after a relapse, so that flapping doesn't flood the channel. */
   readonly holdMs: number;
   /** Set after a success: the subject to report as recovered, and when. */
-  readonly well?: { readonly timer: NotifiedTimer; readonly isOneOff: boolean; readonly atMs: number };
+  readonly recovery?: { readonly timer: NotifiedTimer; readonly isOneOff: boolean; readonly atMs: number };
 }
 
 /** A rule, with hashes that identify its channel and the rule itself. */
@@ -122,7 +122,7 @@ export class Alerts {
   /** Stores an incident, evicting the oldest if there are too many. */
   recordIncident(key: string, incident: Incident): void {
     setLatest(this.incidents, key, incident);
-    this.nextRecoveryMs = Math.min(this.nextRecoveryMs, incident.well?.atMs ?? Number.POSITIVE_INFINITY);
+    this.nextRecoveryMs = Math.min(this.nextRecoveryMs, incident.recovery?.atMs ?? Number.POSITIVE_INFINITY);
   }
 
   recordLongest(task: string, ms: number): void {

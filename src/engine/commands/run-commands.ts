@@ -163,7 +163,7 @@ export class RunCommands {
       return true;
     if (seq < scanned.first) {
       for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: scanned.first, above: seq - 1 })) {
-        for (const row of rows) if (row.hasOwnPayload) scanned.withOwnPayload.add(row.n);
+        for (const row of rows) if (row.hasOwnPayload) scanned.withOwnPayload.add(row.seq);
       }
       scanned.first = seq;
     }

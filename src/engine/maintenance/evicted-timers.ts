@@ -39,7 +39,7 @@ export async function readEvictedTimer(
     rows.push(...batch.rows.slice(0, rowCount - rows.length));
     if (rows.length === rowCount) break;
   }
-  if (rows[0]?.n === lastRow) return evictedTimerOf(tombstone, rows);
+  if (rows[0]?.seq === lastRow) return evictedTimerOf(tombstone, rows);
   if (!(await history.gaps()).isDamaged) return undefined;
   throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of finished timer ${quote(id)} may be damaged`, {
     hint: "Run `kron doctor`. To run the job again, use a different ID",
@@ -50,7 +50,7 @@ export async function readEvictedTimer(
 export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[]): EvictedTimer | undefined {
   const [last] = rows;
   if (last?.definition === undefined) return undefined;
-  const { timerId, definition, n: seq, createdAtMs, anchorMs } = last;
+  const { timerId, definition, seq, createdAtMs, anchorMs } = last;
   const { target } = definition;
   const lastRun = rows.find(({ run }) => run !== 0);
   const countOf = (outcome: RunOutcome): number => rows.filter((row) => row.outcome === outcome).length;
@@ -127,7 +127,7 @@ export async function* lastRowsOf(
   for await (const { rows } of history.read({ ...filter, outcomes })) {
     yield rows.flatMap((row) => {
       const tombstone = row.isOneShot ? tombstones.get(row.timerId) : undefined;
-      return tombstone?.lastRow === row.n && states.includes(stateOfTombstone(tombstone))
+      return tombstone?.lastRow === row.seq && states.includes(stateOfTombstone(tombstone))
         ? [[row, tombstone] as const]
         : [];
     });

@@ -42,9 +42,9 @@ export class HistoryTable implements Archive {
 
   async *find(series: Series, filter: BlockFilter): AsyncGenerator<ScannedBlock, void> {
     const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
-    const text = `select first_n, last_n, min_ms, block ${this.#fromSql} where series = $1 and last_n < $2 and last_n > $3
-      and first_n < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
-      ${terms.map(mayHaveTerm).join(" ")} order by last_n desc limit $9`;
+    const text = `select first_seq, last_seq, min_ms, block ${this.#fromSql} where series = $1 and last_seq < $2 and last_seq > $3
+      and first_seq < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
+      ${terms.map(mayHaveTerm).join(" ")} order by last_seq desc limit $9`;
     const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
     for (
       let [before, limit] = [Number.MAX_SAFE_INTEGER, firstPageBlocks];
@@ -53,24 +53,24 @@ export class HistoryTable implements Archive {
     ) {
       const { rows } = await this.#query(text, [series, before, ...numbers, outcomes, run, limit]);
       for (const row of rows)
-        yield { firstN: Number(row.first_n), minMs: Number(row.min_ms), bytes: row.block as Buffer };
+        yield { firstSeq: Number(row.first_seq), minMs: Number(row.min_ms), bytes: row.block as Buffer };
       if (rows.length < limit) return;
-      before = Number(rows.at(-1)?.last_n);
+      before = Number(rows.at(-1)?.last_seq);
     }
   }
 
   async append({ header, bytes }: Block): Promise<void> {
     const { schema, confirmedSeq } = this.#table;
-    const { series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
+    const { series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
     // After a database failover, the new primary may be missing the entries that these rows came from.
     const text = `insert into "${schema}".history
-        (series, first_n, last_n, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
+        (series, first_seq, last_seq, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
       select $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
-      where ${this.#isLeaderSql} and not exists (select ${this.#fromSql} where series = $1 and last_n >= $3)
+      where ${this.#isLeaderSql} and not exists (select ${this.#fromSql} where series = $1 and last_seq >= $3)
         and (select last from "${schema}".log order by position desc limit 1) >= $13
       on conflict do nothing`;
     const terms = bloomFilterOf(termsOf(bytes, header));
-    const summary = [series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
+    const summary = [series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
     await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
   }
 
@@ -80,12 +80,12 @@ export class HistoryTable implements Archive {
   }
 
   async segments(): Promise<readonly Summary[]> {
-    const text = `select series, sum(rows) as rows, bit_or(outcomes) as outcomes, min(first_n) as "firstN", max(last_n) as "lastN",
+    const text = `select series, sum(rows) as rows, bit_or(outcomes) as outcomes, min(first_seq) as "firstSeq", max(last_seq) as "lastSeq",
         min(min_ms) as "minMs", max(max_ms) as "maxMs", min(min_run) as "minRun", max(max_run) as "maxRun", max(age_ms) as "ageMs",
         sum(bytes) as bytes
-      from (select series, rows, first_n, last_n, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
-        outcomes | case when first_n <= lag(last_n) over ordered then ${overlapBit} else 0 end as outcomes,
-        ntile(${pruneGroupCount}) over ordered as part ${this.#fromSql} window ordered as (partition by series order by last_n)) blocks
+      from (select series, rows, first_seq, last_seq, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
+        outcomes | case when first_seq <= lag(last_seq) over ordered then ${overlapBit} else 0 end as outcomes,
+        ntile(${pruneGroupCount}) over ordered as part ${this.#fromSql} window ordered as (partition by series order by last_seq)) blocks
       group by series, part order by series, part`;
     return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
       const fields = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
@@ -93,9 +93,9 @@ export class HistoryTable implements Archive {
     });
   }
 
-  async drop({ series, firstN, lastN }: Summary): Promise<void> {
-    const text = `delete ${this.#fromSql} where series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isLeaderSql}`;
-    await this.#query(text, [series, firstN, lastN]);
+  async drop({ series, firstSeq, lastSeq }: Summary): Promise<void> {
+    const text = `delete ${this.#fromSql} where series = $1 and first_seq >= $2 and last_seq <= $3 and ${this.#isLeaderSql}`;
+    await this.#query(text, [series, firstSeq, lastSeq]);
   }
 
   async readDropped(): Promise<string | undefined> {
@@ -132,7 +132,7 @@ export class HistoryTable implements Archive {
 /** Returns the sequence number of the last stored row in each series. Rejects with the driver's error. */
 export async function readLastSeqs(table: LogTable): Promise<ReadonlyMap<Series, number>> {
   const counts = seriesNames.map(
-    (series) => `(select max(last_n) ${fromClause(table)} where series = '${series}') as ${series}`,
+    (series) => `(select max(last_seq) ${fromClause(table)} where series = '${series}') as ${series}`,
   );
   const [row] = (await table.database.query(`select ${counts.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));

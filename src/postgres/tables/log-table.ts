@@ -28,7 +28,7 @@ export interface Head {
   /** Whether the lease is unexpired. */
   readonly hasLeader: boolean;
   /** See `standby.ts`. */
-  readonly reader: string | null;
+  readonly standby: string | null;
 }
 
 /** This process's term as the leader. */
@@ -78,7 +78,7 @@ export class LogTable {
     this.database = database;
     this.schema = schema;
     this.leaseMs = leaseMs;
-    this.#tail = `(select position, last, epoch, made from "${schema}".log order by position desc limit 1) tail`;
+    this.#tail = `(select position, last, epoch, created_at from "${schema}".log order by position desc limit 1) tail`;
     this.#lease = `"${schema}".lease`;
     this.#isWitnessed = `exists (select from "${schema}".witness where xmin::text::bigint = xact % 4294967296)`;
     // The server's setting can change at any time.
@@ -106,15 +106,15 @@ export class LogTable {
 
   /** Reads the `head` row. Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
-    const text = `select uuid, epoch, address, reader, ${this.#hasLeader} as owned from "${this.schema}".head`;
+    const text = `select uuid, epoch, address, standby, ${this.#hasLeader} as has_leader from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
     if (row === undefined) throw missingDataError("a row in the head table", "none");
     return {
       uuid: new Uint8Array(row.uuid as Buffer),
       epoch: Number(row.epoch),
       address: typeof row.address === "string" ? row.address : undefined,
-      hasLeader: row.owned === true,
-      reader: row.reader as string | null,
+      hasLeader: row.has_leader === true,
+      standby: row.standby as string | null,
     };
   }
 
@@ -135,7 +135,7 @@ export class LogTable {
     const { schema } = this;
     // A promoted replica may not know about the last leader. Deriving the epoch from the time keeps it unique anyway.
     const text = `with before as (
-        select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as doubted from "${schema}".head, ${this.#tail}
+        select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as may_lack_entries from "${schema}".head, ${this.#tail}
         where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#hasLeader})
       ), mark as (
         insert into "${schema}".log (position, last, epoch)
@@ -143,7 +143,7 @@ export class LogTable {
         on conflict (position) do nothing returning last, epoch
       ), witnessed as (${this.#witness("mark")})
       update "${schema}".head set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before
-      returning uuid, mark.epoch, mark.last, before.epoch as earlier, doubted, ${msOf("made")} as made, ${this.#extend}`;
+      returning uuid, mark.epoch, mark.last, before.epoch as earlier, may_lack_entries, ${msOf("created_at")} as created_at, ${this.#extend}`;
     // Under `repeatable read`, the loser of a race gets a serialization error.
     const onError = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
     const [row] = (await this.database.query(text, [exitedEpoch, address]).catch(onError)).rows;
@@ -151,10 +151,10 @@ export class LogTable {
       await this.lastSeq();
       return undefined;
     }
-    const [seq, epoch, mayLackEntries] = [Number(row.last), Number(row.epoch), row.doubted === true];
+    const [seq, epoch, mayLackEntries] = [Number(row.last), Number(row.epoch), row.may_lack_entries === true];
     // If we were the previous leader, `findLoss` can tell exactly what was lost.
     const wasLeader = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
-    if (mayLackEntries && !wasLeader) this.#possibleLoss = possibleLossError(seq, Number(row.made));
+    if (mayLackEntries && !wasLeader) this.#possibleLoss = possibleLossError(seq, Number(row.created_at));
     this.#confirmed.push({ epoch, seq });
     return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
@@ -221,15 +221,20 @@ export class LogTable {
   async findTermEnd(epoch: number): Promise<TermEnd> {
     const { schema } = this;
     const markerRows = `from "${schema}".log where frames is null`;
-    const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as owner, exists (select ${markerRows} and epoch = $1) as known,
-        (select ${msOf("made")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as made
+    const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as is_leader, exists (select ${markerRows} and epoch = $1) as known,
+        (select ${msOf("created_at")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as created_at
       from ${this.#tail} left join (select position, last ${markerRows} and epoch > $1 order by epoch limit 1) next on true`;
-    const { last = 0, made, known, owner } = (await this.database.query(text, [epoch])).rows[0] ?? {};
+    const {
+      last = 0,
+      created_at: createdAt,
+      known,
+      is_leader: isLeader,
+    } = (await this.database.query(text, [epoch])).rows[0] ?? {};
     return {
       seq: Number(last),
-      writtenAtMs: made ? Number(made) : undefined,
+      writtenAtMs: createdAt ? Number(createdAt) : undefined,
       isKnown: known === true,
-      isLeader: owner === true,
+      isLeader: isLeader === true,
     };
   }
 

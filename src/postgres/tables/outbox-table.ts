@@ -1,11 +1,11 @@
 /**
  * The outbox table, which applications insert jobs into from their own transactions.
  *
- *   id       bigint, in call order
- *   made     when the row was written
- *   job      the arguments to `enqueue` or `schedule` as one JSON object, such as {"task": "receipt", "payload": 4711},
- *            plus `tenant` if there is one
- *   error    why Kron rejected the job; the row then stays until it's deleted manually
+ *   id          bigint, in call order
+ *   created_at  when the row was written
+ *   job         the arguments to `enqueue` or `schedule` as one JSON object, such as {"task": "receipt", "payload": 4711},
+ *               plus `tenant` if there is one
+ *   error       why Kron rejected the job; the row then stays until it's deleted manually
  */
 
 import type { Clock } from "../../ports.ts";
@@ -71,13 +71,13 @@ async function drainBatches(database: Database, table: string, consume: OutboxCo
     await database.transaction(async (query) => {
       const { rows } = await query(
         `select id, case when octet_length(job::text) <= ${maxJobBytes} then job::text end as text,
-             extract(epoch from made) * 1000 as made, extract(epoch from clock_timestamp()) * 1000 as now from ${table}
+             extract(epoch from created_at) * 1000 as created_at, extract(epoch from clock_timestamp()) * 1000 as now from ${table}
            where error is null order by id limit ${batchSize} for update skip locked`,
       );
-      const jobs = rows.map(({ id, text, made, now }) => ({
-        key: `${Math.round(Number(made))}-${String(id)}`,
+      const jobs = rows.map(({ id, text, created_at: createdAt, now }) => ({
+        key: `${Math.round(Number(createdAt))}-${String(id)}`,
         text: text === null ? undefined : String(text),
-        ageMs: Math.max(0, Math.floor(Number(now) - Number(made))),
+        ageMs: Math.max(0, Math.floor(Number(now) - Number(createdAt))),
       }));
       const results = await consume(jobs);
       const acceptedIds = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);

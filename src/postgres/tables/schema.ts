@@ -29,7 +29,7 @@ export const schemaVersion = 1;
 export type SchemaOptions = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
 const kronTablesPattern = "^(store|head|log|snapshot|history|witness|outbox)$";
-const outboxColumns = ["id", "made", "job", "error"];
+const outboxColumns = ["id", "created_at", "job", "error"];
 const secretBytes = 32;
 const uuidBytes = 16;
 const maxAttempts = 10;
@@ -100,7 +100,7 @@ export async function createOutbox(database: Database, options: SchemaOptions, c
   const create = async (query: Query): Promise<void> => {
     await createSchema(query, options);
     await query(`create table "${schema}".outbox (
-      id bigint generated always as identity primary key, made timestamptz not null default clock_timestamp(),
+      id bigint generated always as identity primary key, created_at timestamptz not null default clock_timestamp(),
       job json not null, error text)`);
   };
   await findOrCreate(database, schema, clock, find, create);
@@ -168,16 +168,16 @@ function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
     `create table "${schema}".store (version int not null, secret bytea not null)`,
     `create unique index on "${schema}".store ((true))`,
     `create table "${schema}".head (${singleRow}, uuid bytea not null, epoch bigint not null default 0,
-      seq bigint not null default 0, address text, reader text, dropped text, declared text)`,
+      seq bigint not null default 0, address text, standby text, dropped text, declared text)`,
     `create table "${schema}".log (position bigint not null, last bigint not null, epoch bigint not null,
-      made timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${noTruncate}`,
+      created_at timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${noTruncate}`,
     `create index on "${schema}".log (epoch) where frames is null`,
     `create table "${schema}".snapshot (epoch bigint not null, number int not null, part int not null,
       bytes bytea not null, primary key (epoch, number, part)) ${noTruncate}`,
-    `create table "${schema}".history (series text collate "C" not null, first_n bigint not null, last_n bigint not null,
+    `create table "${schema}".history (series text collate "C" not null, first_seq bigint not null, last_seq bigint not null,
       rows int not null, outcomes int not null, min_ms bigint not null, max_ms bigint not null, min_run bigint not null,
       max_run bigint not null, age_ms bigint not null, terms bytea not null, block bytea not null,
-      primary key (series, last_n)) ${noTruncate}`,
+      primary key (series, last_seq)) ${noTruncate}`,
     // The default compression costs the server more time than it saves. LZ4 pays off, but older servers don't have it.
     `alter table "${schema}".log alter column frames set storage ${hasLz4 ? "extended, alter column frames set compression lz4" : "external"}`,
     `alter table "${schema}".snapshot alter column bytes set storage external`,

@@ -65,14 +65,14 @@ export type TaskResult =
   | { readonly kind: "declined" };
 
 /**
- * `line` and `progress` come from the running attempt. `outside` is any other output, and `trouble` is an error caused by a finished
+ * `line` and `progress` come from the running attempt. `stray-output` is any other output, and `uncaught-error` is an error caused by a finished
  * attempt.
  */
 export type Output =
   | { kind: "line"; id: number; atMs: number; level: LogLevel; text: string; fields: object | undefined }
   | { kind: "progress"; id: number; atMs: number; fraction: number; note: string | undefined }
-  | { kind: "outside"; runId: string | undefined; text: string }
-  | { kind: "trouble"; runId: string | undefined; error: LoggedError };
+  | { kind: "stray-output"; runId: string | undefined; text: string }
+  | { kind: "uncaught-error"; runId: string | undefined; error: LoggedError };
 
 /** Carries a thread's output to the pool. `unread` counts the messages in flight, and the pool decrements it for each one it handles. */
 export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };

@@ -133,9 +133,9 @@ export class ModuleRunner implements TargetRunner {
 
   receive(message: PoolMessage): void {
     const { logger } = this.#deps;
-    if (message.kind === "outside") {
+    if (message.kind === "stray-output") {
       logger.info({ runId: message.runId, output: message.text }, "Module output from outside an attempt");
-    } else if (message.kind === "trouble") {
+    } else if (message.kind === "uncaught-error") {
       const fields = { runId: message.runId, error: fromLoggedError(message.error) };
       logger.warn(fields, "Replaced a thread after a finished attempt caused an uncaught error");
     } else this.#onTaskMessage(message);

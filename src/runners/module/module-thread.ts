@@ -165,7 +165,7 @@ class ThreadAttempt implements OutputSink {
   line({ runId }: ContextSpec, level: LogLevel, message: string, rawFields: object | undefined, atMs: number): void {
     const [text, fields] = [String(message), rawFields === undefined ? undefined : clonableFields(rawFields)];
     if (this === current) postOutput({ kind: "line", id: this.#id, level, text, fields, atMs });
-    else postOutput({ kind: "outside", runId, text });
+    else postOutput({ kind: "stray-output", runId, text });
   }
 
   progress(_: ContextSpec, fraction: number, rawNote: string | undefined, atMs: number): void {
@@ -206,7 +206,7 @@ function onUncaughtError(thrown: unknown, finalResult: TaskResult | undefined): 
   const error = toLoggedError(thrown);
   isHealthy = false;
   if (assignment === undefined || source !== current || finalResult !== undefined) {
-    postOutput({ kind: "trouble", runId: source?.context.runId, error });
+    postOutput({ kind: "uncaught-error", runId: source?.context.runId, error });
   } else if (source === undefined) finish(loadFailure(assignment.task, `caused an error: ${error[1]}`), false);
   else finish({ kind: "failed", error }, false);
   // An attempt that isn't to blame gets to finish.
@@ -220,7 +220,7 @@ function routeOutput(bytes: Uint8Array): void {
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, maxStrayOutputChars)).toString(
     "utf8",
   );
-  postOutput({ kind: "outside", runId: source?.context.runId, text });
+  postOutput({ kind: "stray-output", runId: source?.context.runId, text });
 }
 
 function postOutput(output: Output): void {
@@ -234,7 +234,7 @@ function postOutput(output: Output): void {
   const text = `Dropped ${droppedCount} ${droppedCount === 1 ? "line" : "lines"} of output that arrived too fast`;
   droppedCount = 0;
   Atomics.add(unread, 0, 1);
-  post({ kind: "output", output: { kind: "outside", runId: undefined, text }, unread });
+  post({ kind: "output", output: { kind: "stray-output", runId: undefined, text }, unread });
 }
 
 /** Modules may use `parentPort` too, so we wrap our messages there. */

@@ -2,7 +2,7 @@
  * What the leader can learn about an app without a connection: whether its process is alive, and any results it has spooled.
  *
  * An app may have to exit before there's a new leader, most often when its supervisor has been killed. It then spools its last messages to
- * `kron.ends`, so that the work isn't repeated. Each line holds the app's ID and one message, V8-serialized and base64-encoded. Several
+ * `kron.results`, so that the work isn't repeated. Each line holds the app's ID and one message, V8-serialized and base64-encoded. Several
  * processes may append to the file.
  */
 
@@ -17,7 +17,7 @@ import { ignoreErrors } from "../../journal/fs/files.ts";
 import { identifyProcess, isAlive, readBootId } from "../../journal/fs/lock.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 
-const spoolFileName = "kron.ends";
+const spoolFileName = "kron.results";
 /** An app ID is limited to 200 bytes, and the namespace may contain a host name. */
 const maxNamespaceChars = 110;
 

@@ -345,9 +345,9 @@ export class Supervisor {
 
   #report(instance: number, report: ChildReport, pid: number | undefined): void {
     // The process itself exited in time. Its children have their own timeout.
-    if (report.what === "killed" && this.#processes[instance]?.findByPid(pid)?.hasExited === true) return;
+    if (report.kind === "killed" && this.#processes[instance]?.findByPid(pid)?.hasExited === true) return;
     this.#deps.print(formatReport(instance, report, pid), reportLevel(report));
-    if (report.what !== "ready" || this.#wasReady) return;
+    if (report.kind !== "ready" || this.#wasReady) return;
     this.#wasReady = true;
     this.#deps.onPhase?.("ready");
   }

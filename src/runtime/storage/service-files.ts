@@ -44,7 +44,7 @@ export function checkNotReserved(directory: string): void {
     "KRON_DIR_LOCKED",
     `${directory} belongs to the service \`${command}\`, which may be restarting`,
     {
-      hint: `Start the service and attach to it with start({ attach: true }). If it's gone for good, delete ${path}`,
+      hint: `Start the service and attach to it with start({ attach: true }). If the service has been uninstalled, delete ${path}`,
       details: { directory, service: command },
     },
   );

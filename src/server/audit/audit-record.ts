@@ -206,10 +206,10 @@ export class AuditChain {
 }
 
 /** Creates the error for a log that fails verification. */
-export function tamperedError(fault: string, place: string): KronError {
+export function tamperedError(fault: string, location: string): KronError {
   return new KronError("KRON_AUDIT_TAMPERED", `TAMPERED: ${fault}`, {
     hint: "Compare the files with a backup stored elsewhere",
-    details: { place },
+    details: { location },
   });
 }
 

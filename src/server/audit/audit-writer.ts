@@ -458,6 +458,6 @@ export class ThrottledAuditLog implements AuditLog {
     this.#suppressedCount = 0;
     this.#cancelSummary = undefined;
     const who = { actor: "anonymous", role: "none", tenant: null } as const;
-    this.#log.record({ action: "audit.strangers", outcome: "unauthorized", status: 401, ...who, reason });
+    this.#log.record({ action: "audit.unauthenticated", outcome: "unauthorized", status: 401, ...who, reason });
   }
 }

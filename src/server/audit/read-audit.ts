@@ -29,7 +29,7 @@ export interface AuditSummary {
   readonly expiredSeq: number;
   readonly end: ChainEnd | undefined;
   /** The size of a torn write at the end, left by a crash. The next startup moves it to a separate file. */
-  readonly unfinishedBytes: number;
+  readonly tornBytes: number;
   /** Records in which the server reports that other records are missing. */
   readonly gaps: readonly Pick<AuditRecord, "seq" | "ts" | "reason">[];
   /** Whether some records failed to write and are still missing from the log. */
@@ -94,7 +94,7 @@ export function* readAudit(
   if (known !== undefined && known.seq > lastSeq)
     throw tamperedError(`truncated after record seq=${lastSeq}, but the log had reached seq=${known.seq}`, directory);
   const isBehind = disk.exists(join(directory, behindFileName));
-  return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, unfinishedBytes: tornBytes, gaps, isBehind };
+  return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, tornBytes, gaps, isBehind };
 }
 
 /** Like `readAudit`, but returns only the summary. */

@@ -34,7 +34,7 @@ export interface TokenEntry {
 /** A file's entries, or the reason the whole file was rejected. */
 export type TokenFileResult =
   | { readonly kind: "read"; readonly entries: readonly TokenEntry[] }
-  | { readonly kind: "refused"; readonly reason: string };
+  | { readonly kind: "rejected"; readonly reason: string };
 
 class TokenFileError extends Error {}
 
@@ -51,7 +51,7 @@ export function parseTokenEntries(text: string): TokenFileResult {
   try {
     return { kind: "read", entries: getTokenList(parseJson(text)).map(parseEntry) };
   } catch (error) {
-    if (error instanceof TokenFileError) return { kind: "refused", reason: error.message };
+    if (error instanceof TokenFileError) return { kind: "rejected", reason: error.message };
     throw error;
   }
 }
@@ -186,16 +186,16 @@ export function readTokenFile(disk: Disk, path: string): TokenFileResult | undef
   try {
     read = readTokenText(disk, path);
   } catch (error) {
-    return { kind: "refused", reason: `unable to read token file: ${(error as Error).message}` };
+    return { kind: "rejected", reason: `unable to read token file: ${(error as Error).message}` };
   }
   if (read === undefined) return undefined;
-  if ("reason" in read) return { kind: "refused", reason: `unable to read token file: ${read.reason}` };
+  if ("reason" in read) return { kind: "rejected", reason: `unable to read token file: ${read.reason}` };
   const parsed = parseTokenEntries(read.text);
   const isExposed =
     read.isReadableByOthers && parsed.kind === "read" && parsed.entries.some(({ isPlaintext }) => isPlaintext);
   return isExposed
     ? {
-        kind: "refused",
+        kind: "rejected",
         reason: "unable to read token file: it contains plaintext tokens and is readable by other users",
       }
     : parsed;
@@ -251,7 +251,7 @@ export function readEditable(disk: Disk, path: string): EditableTokens | undefin
   if (read === undefined) return undefined;
   if ("reason" in read) throw invalidFileError(path, read.reason);
   const parsed = parseTokenEntries(read.text);
-  if (parsed.kind === "refused") throw invalidFileError(path, parsed.reason);
+  if (parsed.kind === "rejected") throw invalidFileError(path, parsed.reason);
   const file: unknown = JSON.parse(read.text);
   if (!isPlainObject(file)) throw invalidFileError(path, "expected an object");
   return { file, raw: file.tokens as readonly Readonly<Record<string, unknown>>[], entries: parsed.entries };
@@ -302,7 +302,7 @@ export function writeTokens(disk: Disk, path: string, { file }: EditableTokens):
 function withEntries(file: Readonly<Record<string, unknown>>, raw: EditableTokens["raw"]): EditableTokens {
   const next = { ...file, tokens: raw };
   const parsed = parseTokenEntries(JSON.stringify(next));
-  if (parsed.kind === "refused") {
+  if (parsed.kind === "rejected") {
     throw new KronError("KRON_OPTION_INVALID", `Cannot save the token: ${parsed.reason}`);
   }
   return { file: next, raw, entries: parsed.entries };

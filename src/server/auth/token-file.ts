@@ -55,7 +55,7 @@ export class TokenFile implements Authenticator {
     this.#readAtMs = this.#checkedAtMs;
     this.#recordVersion();
     const read = readTokenFile(disk, path);
-    if (read?.kind === "refused") {
+    if (read?.kind === "rejected") {
       throw new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${read.reason}`, {
         hint: "Fix the file, or delete it to use only the cluster token",
         details: { path },
@@ -89,7 +89,7 @@ export class TokenFile implements Authenticator {
     this.#readAtMs = this.#checkedAtMs;
     const isNew = this.#recordVersion();
     const read = readTokenFile(disk, path);
-    if (read?.kind !== "refused") {
+    if (read?.kind !== "rejected") {
       this.#index = this.#buildIndex(read);
       this.#fileError = undefined;
       if (isNew) logger.info({ path, tokens: read?.entries.length ?? 0 }, "Reloaded the token file");

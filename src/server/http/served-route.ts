@@ -203,7 +203,7 @@ export class ServedRoute {
   async #audit(request: FastifyRequest, response: unknown): Promise<void> {
     const { audit } = this.#deps;
     const kind = this.#route.audit;
-    if (kind === "refusals" || (kind === "work" && isNoWork(response))) return;
+    if (kind === "rejections" || (kind === "work" && isNoWork(response))) return;
     this.#record(request, 200, { outcome: "ok", reason: null });
     if (kind === "change") await audit.flushed();
   }

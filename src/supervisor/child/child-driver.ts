@@ -24,7 +24,7 @@ import { stepChild } from "./child-table.ts";
 export interface ChildProcessHandle {
   readonly pid: number | undefined;
   /** Asks the process to exit, or kills it. Safe to call after it has exited. */
-  signal(how: "term" | "kill"): void;
+  signal(signal: "term" | "kill"): void;
 }
 
 /** Receives a process's events. Never called synchronously from `spawn`. */
@@ -62,7 +62,7 @@ export class ChildDriver {
   #current: ChildProcessHandle | undefined;
   #next: ChildProcessHandle | undefined;
   /** Replaced processes that haven't exited, each with the timeout that will kill it. */
-  readonly #retired = new Map<ChildProcessHandle, CancelWait>();
+  readonly #replaced = new Map<ChildProcessHandle, CancelWait>();
   #cancelTimer: CancelWait | undefined;
   #cancelFinish: CancelWait | undefined;
   /** Callers waiting for a new process to become ready. */
@@ -89,7 +89,7 @@ export class ChildDriver {
   /** Whether no processes are left and none will be restarted. */
   get isFinished(): boolean {
     const { state } = this;
-    return (state === "stopped" || state === "failed") && this.#retired.size === 0;
+    return (state === "stopped" || state === "failed") && this.#replaced.size === 0;
   }
 
   /** Starts a process, unless one is already running. */
@@ -149,12 +149,12 @@ export class ChildDriver {
   }
 
   #execute(action: ChildAction): void {
-    switch (action.do) {
+    switch (action.kind) {
       case "spawn":
         this.#spawn(action.role);
         break;
       case "signal":
-        this.#current?.signal(action.how);
+        this.#current?.signal(action.signal);
         break;
       case "finish":
         if (this.#current !== undefined) void this.#finish(this.#current);
@@ -168,8 +168,8 @@ export class ChildDriver {
         if (this.#next !== undefined) this.#retire(this.#next);
         this.#next = undefined;
         break;
-      case "killRetired":
-        for (const process of this.#retired.keys()) process.signal("kill");
+      case "killReplaced":
+        for (const process of this.#replaced.keys()) process.signal("kill");
         break;
       case "arm":
         this.#cancelTimer?.();
@@ -209,8 +209,8 @@ export class ChildDriver {
       this.#next = undefined;
       this.#step({ kind: "nextExited", exit });
     } else {
-      this.#retired.get(process)?.();
-      this.#retired.delete(process);
+      this.#replaced.get(process)?.();
+      this.#replaced.delete(process);
       this.#checkFinished();
     }
   }
@@ -229,12 +229,12 @@ export class ChildDriver {
   async #drainAndStop(process: ChildProcessHandle): Promise<void> {
     const { clock, policy, processes } = this.#options;
     await new Promise<void>((resolve) => {
-      this.#retired.set(process, clock.wakeAfter(policy.stopTimeoutMs, resolve));
+      this.#replaced.set(process, clock.wakeAfter(policy.stopTimeoutMs, resolve));
       void processes.drain(process).then(resolve);
     });
     // It may have exited in the meantime.
-    if (!this.#retired.has(process)) return;
-    this.#retired.get(process)?.();
+    if (!this.#replaced.has(process)) return;
+    this.#replaced.get(process)?.();
     this.#retire(process);
   }
 
@@ -246,16 +246,16 @@ export class ChildDriver {
   #killLater(process: ChildProcessHandle): void {
     const { clock, policy } = this.#options;
     const kill = (): void => {
-      this.#options.report({ what: "killed" }, process.pid);
+      this.#options.report({ kind: "killed" }, process.pid);
       process.signal("kill");
       this.#killLater(process);
     };
-    this.#retired.set(process, clock.wakeAfter(policy.stopTimeoutMs, kill));
+    this.#replaced.set(process, clock.wakeAfter(policy.stopTimeoutMs, kill));
   }
 
   #report(report: ChildReport): void {
     this.#options.report(report, this.#current?.pid);
-    switch (report.what) {
+    switch (report.kind) {
       case "ready":
       case "reloaded":
         for (const { resolve } of this.#reloads.splice(0)) resolve();
@@ -273,7 +273,7 @@ export class ChildDriver {
 
   #rejectReloads(report: ChildReport): void {
     if (this.#reloads.length === 0) return;
-    const reason = report.what === "reload-failed" ? report.reason : undefined;
+    const reason = report.kind === "reload-failed" ? report.reason : undefined;
     const isBlocked = reason?.kind === "exited" && reason.exit.isBlocked === true;
     const suggestion = isBlocked
       ? ". If two copies of the app can't run at the same time, use `kron restart`"
@@ -300,7 +300,7 @@ export function formatExit({ code, signal, error }: ExitInfo): string {
 }
 
 function formatNotReady(report: ChildReport): string {
-  switch (report.what) {
+  switch (report.kind) {
     case "reload-failed":
       return formatReloadFailure(report.reason);
     case "not-ready":
@@ -315,7 +315,7 @@ function formatNotReady(report: ChildReport): string {
 /** Formats a report as a log line. */
 export function formatReport(instance: number, report: ChildReport, pid: number | undefined): string {
   const label = pid === undefined ? `app-${instance}` : `app-${instance} (pid ${pid})`;
-  switch (report.what) {
+  switch (report.kind) {
     case "ready":
       return `${label} is ready`;
     case "exited":
@@ -332,12 +332,12 @@ export function formatReport(instance: number, report: ChildReport, pid: number 
       return `${label} is ready and has replaced the previous process`;
     case "reload-failed":
       return `app-${instance} wasn't reloaded: ${formatReloadFailure(report.reason)}`;
-    case "restart-instead":
+    case "restart-fallback":
       return `restarting ${label} instead`;
     case "killed":
       return `${label} didn't exit in time; killing it`;
     case "failed":
-      return report.reason === "too-often"
+      return report.reason === "crash-loop"
         ? `app-${instance} failed too many times and won't be restarted`
         : `app-${instance} failed and won't be restarted`;
     default:
@@ -347,7 +347,7 @@ export function formatReport(instance: number, report: ChildReport, pid: number 
 
 /** Returns a report's log level. */
 export function reportLevel(report: ChildReport): "info" | "warn" | "error" {
-  switch (report.what) {
+  switch (report.kind) {
     case "failed":
       return "error";
     case "exited":

@@ -45,25 +45,25 @@ interface StepContext {
 type Row = { readonly [Kind in ChildEvent["kind"]]: (context: StepContext, event: never) => ChildStep };
 type Exited = Extract<ChildEvent, { readonly exit: ExitInfo }>;
 
-const term: ChildAction = { do: "signal", how: "term" };
-const kill: ChildAction = { do: "signal", how: "kill" };
-const finish: ChildAction = { do: "finish" };
-const discard: ChildAction = { do: "discard" };
-const killRetired: ChildAction = { do: "killRetired" };
-const disarm: ChildAction = { do: "disarm" };
-const notRunningReport = report({ what: "reload-failed", reason: { kind: "not-running" } });
+const term: ChildAction = { kind: "signal", signal: "term" };
+const kill: ChildAction = { kind: "signal", signal: "kill" };
+const finish: ChildAction = { kind: "finish" };
+const discard: ChildAction = { kind: "discard" };
+const killReplaced: ChildAction = { kind: "killReplaced" };
+const disarm: ChildAction = { kind: "disarm" };
+const notRunningReport = report({ kind: "reload-failed", reason: { kind: "not-running" } });
 
 /** A no-op: we're already in the target state, or the event is about a process that no longer exists. */
 const ignore = ({ child }: StepContext): ChildStep => ({ child, actions: [] });
 const rejectReload = ({ child }: StepContext): ChildStep => ({ child, actions: [notRunningReport] });
 const startFresh = (context: StepContext): ChildStep => started(resetFailures(context), [disarm]);
 const stopNow = ({ child }: StepContext): ChildStep => stopped(child, [disarm]);
-const forceStopNow = ({ child }: StepContext): ChildStep => stopped(child, [disarm, killRetired]);
+const forceStopNow = ({ child }: StepContext): ChildStep => stopped(child, [disarm, killReplaced]);
 const requestStop = (context: StepContext): ChildStep => stopping(context, "stop", [term]);
-const force = (context: StepContext): ChildStep => stopping(context, "stop", [kill, killRetired]);
+const force = (context: StepContext): ChildStep => stopping(context, "stop", [kill, killReplaced]);
 const becomeReady = ({ child, nowMs }: StepContext): ChildStep => ({
   child: { ...child, state: { kind: "ready" }, readyAtMs: nowMs },
-  actions: [disarm, report({ what: "ready" })],
+  actions: [disarm, report({ kind: "ready" })],
 });
 const stopThenStart = (context: StepContext): ChildStep => stopping(context, "start", [term]);
 const finishAndReplace = (context: StepContext): ChildStep => stopping(context, "start", [finish]);
@@ -106,7 +106,7 @@ const starting: Row = {
     const { readyTimeoutMs, waitReady } = context.policy;
     // A running process counts as ready unless it's required to say so.
     if (!waitReady) return becomeReady(context);
-    return stopping(context, "fail", [report({ what: "not-ready", timeoutMs: readyTimeoutMs }), term]);
+    return stopping(context, "fail", [report({ kind: "not-ready", timeoutMs: readyTimeoutMs }), term]);
   },
   stopTimeout: ignore,
   restartDue: ignore,
@@ -119,7 +119,7 @@ const ready: Row = {
   reloadRequested: (context) => reloading(context, []),
   restartRequested: finishAndReplace,
   memoryHigh: (context, { bytes }: Extract<ChildEvent, { kind: "memoryHigh" }>) =>
-    reloading(context, [report({ what: "memory-high", bytes })]),
+    reloading(context, [report({ kind: "memory-high", bytes })]),
   ready: ignore,
   exited: onExited,
   nextReady: ignore,
@@ -132,7 +132,7 @@ const ready: Row = {
 const reloadingRow: Row = {
   startRequested: ignore,
   stopRequested: (context) => stopping(context, "stop", [discard, term]),
-  forceRequested: (context) => stopping(context, "stop", [discard, kill, killRetired]),
+  forceRequested: (context) => stopping(context, "stop", [discard, kill, killReplaced]),
   // The next process is already running outdated code.
   reloadRequested: (context) => reloading(context, [discard]),
   restartRequested: (context) => stopping(context, "start", [discard, finish]),
@@ -141,11 +141,11 @@ const reloadingRow: Row = {
   // The next process is promoted while it's still starting, and its ready timeout keeps running.
   exited: ({ child }, { exit }: Exited) => ({
     child: { ...child, state: { kind: "starting" }, readyAtMs: undefined },
-    actions: [report({ what: "exited", exit }), { do: "promote" }],
+    actions: [report({ kind: "exited", exit }), { kind: "promote" }],
   }),
   nextReady: ({ child, nowMs }) => ({
     child: { ...child, state: { kind: "ready" }, readyAtMs: nowMs },
-    actions: [disarm, { do: "promote" }, report({ what: "reloaded" })],
+    actions: [disarm, { kind: "promote" }, report({ kind: "reloaded" })],
   }),
   nextExited: (context, { exit }: Exited) => reloadFailed(context, { kind: "exited", exit }, []),
   // Unlike at startup, outlasting the timeout never counts as ready, because a hung process must not replace a working one.
@@ -171,7 +171,7 @@ const stoppingRow: Row = {
   // Re-arm, so that we try again if even SIGKILL doesn't work, as with a process stuck on a failed disk.
   stopTimeout: ({ child, policy }) => ({
     child,
-    actions: [report({ what: "killed" }), kill, { do: "arm", timer: "stopTimeout", delayMs: policy.stopTimeoutMs }],
+    actions: [report({ kind: "killed" }), kill, { kind: "arm", timer: "stopTimeout", delayMs: policy.stopTimeoutMs }],
   }),
   restartDue: ignore,
 };
@@ -199,7 +199,7 @@ const failed: Row = {
 const stoppedRow: Row = {
   startRequested: startFresh,
   stopRequested: ignore,
-  forceRequested: ({ child }) => ({ child, actions: [killRetired] }),
+  forceRequested: ({ child }) => ({ child, actions: [killReplaced] }),
   reloadRequested: rejectReload,
   restartRequested: rejectReload,
   ...noProcess,
@@ -217,7 +217,7 @@ const table: { readonly [Kind in ChildState["kind"]]: Row } = {
 };
 
 function report(event: ChildReport): ChildAction {
-  return { do: "report", report: event };
+  return { kind: "report", report: event };
 }
 
 /** Clears the failure history, because this start was explicitly requested. */
@@ -228,19 +228,19 @@ function resetFailures(context: StepContext): StepContext {
 function started({ child, policy }: StepContext, initialActions: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "starting" }, readyAtMs: undefined },
-    actions: [...initialActions, { do: "spawn", role: "current" }, armReady(policy)],
+    actions: [...initialActions, { kind: "spawn", role: "current" }, armReady(policy)],
   };
 }
 
 function reloading({ child, policy }: StepContext, initialActions: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "reloading" } },
-    actions: [...initialActions, { do: "spawn", role: "next" }, armReady(policy)],
+    actions: [...initialActions, { kind: "spawn", role: "next" }, armReady(policy)],
   };
 }
 
 function armReady(policy: ChildPolicy): ChildAction {
-  return { do: "arm", timer: "readyTimeout", delayMs: policy.readyTimeoutMs };
+  return { kind: "arm", timer: "readyTimeout", delayMs: policy.readyTimeoutMs };
 }
 
 function reloadFailed(
@@ -250,7 +250,7 @@ function reloadFailed(
 ): ChildStep {
   return {
     child: { ...child, state: { kind: "ready" } },
-    actions: [disarm, ...initialActions, report({ what: "reload-failed", reason })],
+    actions: [disarm, ...initialActions, report({ kind: "reload-failed", reason })],
   };
 }
 
@@ -263,7 +263,7 @@ function stopping(
   const delayMs = actions.includes(finish) ? 2 * policy.stopTimeoutMs : policy.stopTimeoutMs;
   return {
     child: { ...child, state: { kind: "stopping", goal }, readyAtMs: undefined },
-    actions: [...actions, { do: "arm", timer: "stopTimeout", delayMs }],
+    actions: [...actions, { kind: "arm", timer: "stopTimeout", delayMs }],
   };
 }
 
@@ -278,13 +278,13 @@ function isShuttingDown({ state }: Child): boolean {
 function stopped(child: Child, initialActions: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "stopped" }, readyAtMs: undefined },
-    actions: [...initialActions, report({ what: "stopped" })],
+    actions: [...initialActions, report({ kind: "stopped" })],
   };
 }
 
 function onStopped(context: StepContext, { exit }: Exited): ChildStep {
   const { state } = context.child;
-  const exitReport = report({ what: "exited", exit });
+  const exitReport = report({ kind: "exited", exit });
   if (state.kind !== "stopping" || state.goal === "stop") return stopped(context.child, [disarm, exitReport]);
   if (state.goal === "start") return started(context, [disarm, exitReport]);
   // We stopped it because of a failure, so even exit code 0 counts as one.
@@ -293,7 +293,7 @@ function onStopped(context: StepContext, { exit }: Exited): ChildStep {
 
 /** Handles an unrequested exit. The policy decides whether to restart now, restart later or give up. */
 function applyRestartPolicy({ child, policy, nowMs }: StepContext, exit: ExitInfo): ChildStep {
-  const actions = [disarm, report({ what: "exited", exit })];
+  const actions = [disarm, report({ kind: "exited", exit })];
   const verdict = restartVerdict(child, exit, policy, nowMs);
   switch (verdict.kind) {
     case "stop":
@@ -301,7 +301,7 @@ function applyRestartPolicy({ child, policy, nowMs }: StepContext, exit: ExitInf
     case "fail":
       return {
         child: { ...child, state: { kind: "failed" }, readyAtMs: undefined },
-        actions: [...actions, report({ what: "failed", reason: verdict.reason })],
+        actions: [...actions, report({ kind: "failed", reason: verdict.reason })],
       };
     default: {
       const { delayMs, failures } = verdict;
@@ -309,8 +309,8 @@ function applyRestartPolicy({ child, policy, nowMs }: StepContext, exit: ExitInf
         child: { ...recordRestart(child, policy, nowMs), failures, state: { kind: "backoff" }, readyAtMs: undefined },
         actions: [
           ...actions,
-          report({ what: "restarting", delayMs, failures }),
-          { do: "arm", timer: "restartDue", delayMs },
+          report({ kind: "restarting", delayMs, failures }),
+          { kind: "arm", timer: "restartDue", delayMs },
         ],
       };
     }

@@ -65,19 +65,19 @@ export type ChildTimer = "readyTimeout" | "stopTimeout" | "restartDue";
 
 /** The events that a child reports for logging. */
 export type ChildReport =
-  | { readonly what: "ready" }
-  | { readonly what: "exited"; readonly exit: ExitInfo }
-  | { readonly what: "restarting"; readonly delayMs: number; readonly failures: number }
-  | { readonly what: "not-ready"; readonly timeoutMs: number }
-  | { readonly what: "memory-high"; readonly bytes: number }
-  | { readonly what: "reloaded" }
-  | { readonly what: "reload-failed"; readonly reason: ReloadFailure }
+  | { readonly kind: "ready" }
+  | { readonly kind: "exited"; readonly exit: ExitInfo }
+  | { readonly kind: "restarting"; readonly delayMs: number; readonly failures: number }
+  | { readonly kind: "not-ready"; readonly timeoutMs: number }
+  | { readonly kind: "memory-high"; readonly bytes: number }
+  | { readonly kind: "reloaded" }
+  | { readonly kind: "reload-failed"; readonly reason: ReloadFailure }
   /** A reload failed, so we're stopping the old process first. */
-  | { readonly what: "restart-instead" }
+  | { readonly kind: "restart-fallback" }
   /** The process didn't exit within the stop timeout and is being killed. */
-  | { readonly what: "killed" }
-  | { readonly what: "failed"; readonly reason: "too-often" | "restarts-disabled" }
-  | { readonly what: "stopped" };
+  | { readonly kind: "killed" }
+  | { readonly kind: "failed"; readonly reason: "crash-loop" | "restarts-disabled" }
+  | { readonly kind: "stopped" };
 
 /** Why the next process didn't replace the current one. */
 export type ReloadFailure =
@@ -88,21 +88,21 @@ export type ReloadFailure =
 
 /** Actions for the driver to execute. */
 export type ChildAction =
-  | { readonly do: "spawn"; readonly role: "current" | "next" }
+  | { readonly kind: "spawn"; readonly role: "current" | "next" }
   /** Asks the current process to exit, or kills it. */
-  | { readonly do: "signal"; readonly how: "term" | "kill" }
+  | { readonly kind: "signal"; readonly signal: "term" | "kill" }
   /** Lets the current process finish its work for up to the stop timeout, then asks it to exit. */
-  | { readonly do: "finish" }
+  | { readonly kind: "finish" }
   /** Makes the next process the current one. The previous one, if any, is drained and stopped. */
-  | { readonly do: "promote" }
+  | { readonly kind: "promote" }
   /** Stops the next process, which is no longer needed. */
-  | { readonly do: "discard" }
+  | { readonly kind: "discard" }
   /** Kills replaced processes that haven't exited. */
-  | { readonly do: "killRetired" }
+  | { readonly kind: "killReplaced" }
   /** Arms the timer, replacing any that's already armed. */
-  | { readonly do: "arm"; readonly timer: ChildTimer; readonly delayMs: number }
-  | { readonly do: "disarm" }
-  | { readonly do: "report"; readonly report: ChildReport };
+  | { readonly kind: "arm"; readonly timer: ChildTimer; readonly delayMs: number }
+  | { readonly kind: "disarm" }
+  | { readonly kind: "report"; readonly report: ChildReport };
 
 /** An immutable snapshot of a child. */
 export interface Child {
@@ -164,14 +164,14 @@ export const defaultChildPolicy: ChildPolicy = {
 /** What to do after a process exits. */
 export type RestartVerdict =
   | { readonly kind: "stop" }
-  | { readonly kind: "fail"; readonly reason: "too-often" | "restarts-disabled" }
+  | { readonly kind: "fail"; readonly reason: "crash-loop" | "restarts-disabled" }
   | { readonly kind: "restart"; readonly delayMs: number; readonly failures: number };
 
 /** Decides what to do about an unrequested exit at `nowMs`. */
 export function restartVerdict(child: Child, exit: ExitInfo, policy: ChildPolicy, nowMs: number): RestartVerdict {
   if (policy.restart !== "always" && !exit.isFailure) return { kind: "stop" };
   if (policy.restart === "never") return { kind: "fail", reason: "restarts-disabled" };
-  if (recentRestarts(child, policy, nowMs).length >= policy.maxRestarts) return { kind: "fail", reason: "too-often" };
+  if (recentRestarts(child, policy, nowMs).length >= policy.maxRestarts) return { kind: "fail", reason: "crash-loop" };
   const wasStable = child.readyAtMs !== undefined && nowMs - child.readyAtMs >= policy.stableMs;
   const failures = wasStable ? 1 : child.failures + 1;
   // The first restart is immediate.

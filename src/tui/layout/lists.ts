@@ -157,7 +157,8 @@ export function runsRows(model: Model, columns: number, height: number): Row[] {
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));
   else if (items.length === 0) lines.push(row(["  No unfinished runs", "dim"]));
-  return [row([title, "strong"], [note, "dim"]), runHeadings(widths), ...lines];
+  const legend = items.slice(top, top + visible).some((run) => run.isManual) ? "  * triggered manually" : "";
+  return [row([title, "strong"], [note + legend, "dim"]), runHeadings(widths), ...lines];
 }
 
 interface RunWidths {

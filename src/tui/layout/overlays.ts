@@ -133,7 +133,7 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
     case "confirm":
       return drawBox(
         body,
-        [row([model.overlay.question, "strong"]), row(), row(["y", "accent"], " yes   ", ["n", "accent"], " no")],
+        [row([model.overlay.prompt, "strong"]), row(), row(["y", "accent"], " yes   ", ["n", "accent"], " no")],
         columns,
         "Confirm",
       );

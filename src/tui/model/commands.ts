@@ -365,7 +365,7 @@ export function cancelRun(model: Model): UpdateResult {
 export function confirmAction(model: Model, action: SingleAction): UpdateResult {
   if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
   return {
-    model: { ...model, overlay: { kind: "confirm", question: confirmationPrompt(action), action } },
+    model: { ...model, overlay: { kind: "confirm", prompt: confirmationPrompt(action), action } },
     effects: noEffects,
   };
 }
@@ -373,7 +373,7 @@ export function confirmAction(model: Model, action: SingleAction): UpdateResult 
 /** Closes any overlay and runs `action`. */
 function runAction(model: Model, action: Action): UpdateResult {
   if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
-  return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "act", action }] };
+  return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "execute", action }] };
 }
 
 /** Shows a message in the status line for `noticeMs`. */

@@ -153,7 +153,7 @@ export interface Model {
 export type Effect =
   | { readonly kind: "quit" }
   | { readonly kind: "suspend" }
-  | { readonly kind: "act"; readonly action: Action };
+  | { readonly kind: "execute"; readonly action: Action };
 
 /** The result of handling an event. */
 export interface UpdateResult {
@@ -242,7 +242,7 @@ export type TuiEvent =
   | { readonly kind: "noDetail"; readonly id: string; readonly reason: string }
   | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventInfo[] }
   | { readonly kind: "done"; readonly text: string }
-  | ({ readonly kind: "question" } & Confirmation)
+  | ({ readonly kind: "confirm" } & Confirmation)
   | { readonly kind: "failed"; readonly text: string };
 
 /** An event carrying a query's response. */

@@ -46,7 +46,7 @@ export function update(model: Model, event: TuiEvent): UpdateResult {
       return handleClick(model, event.hit);
     case "done":
       return showNotice(model, event.text, false);
-    case "question":
+    case "confirm":
       // Don't let a key press meant for another overlay confirm the action.
       if (model.overlay.kind !== "none") return showNotice(model, "No changes made", false);
       return { model: { ...model, overlay: { ...event, kind: "confirm" } }, effects: [] };
@@ -57,7 +57,7 @@ export function update(model: Model, event: TuiEvent): UpdateResult {
   }
 }
 
-type DataEvent = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "question" | "failed" }>;
+type DataEvent = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "confirm" | "failed" }>;
 
 function applyDataEvent(model: Model, event: DataEvent): Model {
   switch (event.kind) {

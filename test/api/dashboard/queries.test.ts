@@ -113,7 +113,7 @@ test("a failed timer needs attention until it succeeds, even days later", async 
     await shop.rig.clock.advance(wait);
     const { issues, unhealthyCount, failureKeys } = await shop.query("overview");
     assert.equal(
-      [issues.map((issue) => issue.kind === "dead" && issue.subject.id), unhealthyCount, failureKeys.length],
+      [issues.map((issue) => issue.kind === "dead" && issue.timerGroup.id), unhealthyCount, failureKeys.length],
       [["weekly"], 1, 1],
     );
   }
@@ -132,7 +132,7 @@ test("groups failures by error and reports when a timer recovered", async () => 
   shop.errors.set("import", "connect ETIMEDOUT 10.0.0.1:22 twice").set("sync", "connect ETIMEDOUT 10.0.0.2:22 twice");
   await shop.rig.clock.advance("1h");
   assert.equal(
-    (await shop.group()).subjects.map(({ recoveredAtMs }) => recoveredAtMs),
+    (await shop.group()).timerGroups.map(({ recoveredAtMs }) => recoveredAtMs),
     [undefined, undefined],
   );
   shop.errors.clear();
@@ -143,7 +143,7 @@ test("groups failures by error and reports when a timer recovered", async () => 
   assert.equal([count, groups.length, group.count, group.openIds], [4, 2, 3, ["import"]]);
   assert.equal(group.parts, ["connect ETIMEDOUT ", "10.0.0.2:22", " twice"]);
   assert.equal(
-    group.subjects.map(({ id, count, recoveredAtMs }) => [id, count, recoveredAtMs]),
+    group.timerGroups.map(({ id, count, recoveredAtMs }) => [id, count, recoveredAtMs]),
     [
       ["import", 1, undefined],
       ["sync", 2, startMs + 3 * hour],
@@ -153,7 +153,7 @@ test("groups failures by error and reports when a timer recovered", async () => 
   await shop.rig.clock.advance("30m");
   shop.errors.clear();
   await shop.rig.clock.advance("30m");
-  assert.is((await shop.group()).subjects[1]?.recoveredAtMs, undefined, "it has failed again since recovering");
+  assert.is((await shop.group()).timerGroups[1]?.recoveredAtMs, undefined, "it has failed again since recovering");
 });
 
 test("a recovered job doesn't hide other jobs that are still dead", async () => {
@@ -163,8 +163,8 @@ test("a recovered job doesn't hide other jobs that are still dead", async () => 
   const second = await shop.mail("mailbox 2 is full");
   await shop.rig.settle(shop.rig.commands.trigger(second, "", 0, undefined));
   await shop.rig.clock.settle();
-  const [subject] = (await shop.group()).subjects;
-  assert.equal([subject?.openCount, subject?.last.timerId, subject?.lastOpen?.timerId], [1, second, first]);
+  const [timerGroup] = (await shop.group()).timerGroups;
+  assert.equal([timerGroup?.openCount, timerGroup?.last.timerId, timerGroup?.lastOpen?.timerId], [1, second, first]);
 });
 
 test("an error becomes the baseline after five days, unless its rate more than doubles", async () => {
@@ -179,9 +179,9 @@ test("an error becomes the baseline after five days, unless its rate more than d
   await shop.mail("550 <a@example.org> is unknown");
   assert.equal([(await shop.query("overview")).issues, sums((await shop.query("timeline")).all)], [[], { usual: 2 }]);
   await shop.mail("550 <b@example.org> is unknown");
-  const { isBaseline, needsAttention, subjects } = await shop.group();
+  const { isBaseline, needsAttention, timerGroups } = await shop.group();
   assert.equal(
-    [isBaseline, needsAttention, subjects.map(({ kind, id, openCount }) => [kind, id, openCount])],
+    [isBaseline, needsAttention, timerGroups.map(({ kind, id, openCount }) => [kind, id, openCount])],
     [false, true, [["task", "mail", 3]]],
   );
 });
@@ -304,8 +304,8 @@ test("shows downtime along with the occurrences it missed", async () => {
   await shop.restart(2 * hour);
   await shop.add("feed", { cron: "0 * * * *", misfire: "skip" });
   await shop.rig.clock.advance("1m");
-  const { off, starts, rows } = await shop.query("timeline");
-  assert.equal(off, [{ fromMs: startMs + hour, toMs: startMs + 210 * minute, isExact: false }]);
+  const { downtimes, starts, rows } = await shop.query("timeline");
+  assert.equal(downtimes, [{ fromMs: startMs + hour, toMs: startMs + 210 * minute, isExact: false }]);
   assert.equal(starts, [{ kind: "runtime", atMs: startMs + 210 * minute }]);
   assert.equal(
     rows[0]?.marks.map(({ outcome, count }) => [outcome, count]),
@@ -315,9 +315,9 @@ test("shows downtime along with the occurrences it missed", async () => {
     ],
   );
   assert.equal((await shop.query("overview")).issues, [
-    { kind: "missed", subject: { kind: "timer", id: "feed" }, count: 1, atMs: startMs + 3 * hour },
+    { kind: "missed", timerGroup: { kind: "timer", id: "feed" }, count: 1, atMs: startMs + 3 * hour },
   ]);
-  assert.equal((await shop.query("run.explain", { id: "feed" })).off, off[0]);
+  assert.equal((await shop.query("run.explain", { id: "feed" })).downtime, downtimes[0]);
 });
 
 test("occurrences missed during a pause don't need attention", async () => {
@@ -344,7 +344,7 @@ test("reports jobs that have waited over a minute, with the reason", async () =>
   };
   assert.equal(
     [jobCount, issues],
-    [2, [{ kind: "waiting", subject: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...blocker }]],
+    [2, [{ kind: "waiting", timerGroup: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...blocker }]],
   );
   const [row] = (await shop.query("timeline")).rows;
   assert.equal([row?.waitingCount, row?.needsAttention], [2, true]);
@@ -457,11 +457,11 @@ test("the timer table loads recent runs incrementally when it runs out of time",
 test("cached groups don't mistake a new timer for the previous holder of its index", async () => {
   const { rig, context } = new Shop();
   await rig.add("first", { task: "mail", cron: "0 1 * * *" });
-  const subjects = await TimerGrouping.of(context, null);
+  const timerGroups = await TimerGrouping.of(context, null);
   const { timers } = rig.engine.data;
   const walk = async (): Promise<number> => {
     let count = 0;
-    await subjects.forEachTimer(context, () => count++);
+    await timerGroups.forEachTimer(context, () => count++);
     return count;
   };
   await rig.add("later", { task: "mail", cron: "0 1 * * *" });
@@ -518,7 +518,7 @@ test("run.explain includes the runs before and after", async () => {
   await shop.rig.clock.advance("5d");
   const later = await shop.query("run.explain", { id: "import", runId: entry?.runId });
   assert.equal(
-    [later.latest?.outcome, later.group?.subjects[0]?.recoveredAtMs],
+    [later.latest?.outcome, later.group?.timerGroups[0]?.recoveredAtMs],
     ["SUCCEEDED", startMs + 4 * day + 2 * hour],
   );
   assert.is(await codeOf(() => shop.query("run.explain", { id: "import", runId: "run_x" })), "KRON_RUN_NOT_FOUND");
@@ -543,7 +543,7 @@ test("an aggregate reads a long history incrementally, newest first, visiting ea
     async *read({ above = 0, below = 0 }) {
       for (let top = below; top > above + 1; top -= 1_000) {
         const rows = Array.from({ length: Math.min(1_000, top - above - 1) }, (_, at) => ({
-          n: top - 1 - at,
+          seq: top - 1 - at,
           outcome: "DEAD",
         }));
         yield { rows, below: top - rows.length };
@@ -551,7 +551,7 @@ test("an aggregate reads a long history incrementally, newest first, visiting ea
     },
   };
   const seen: number[] = [];
-  const aggregate = new IncrementalAggregate({ add: ({ n }: FinishedRun) => void seen.push(n) }, {});
+  const aggregate = new IncrementalAggregate({ add: ({ seq }: FinishedRun) => void seen.push(seq) }, {});
   const catchUp = (): Promise<boolean> =>
     aggregate.catchUp({ history: history as unknown as HistorySource }, new Deadline(0));
   assert.equal([await catchUp(), seen.length, seen[0]], [false, 1_000, 50_000]);

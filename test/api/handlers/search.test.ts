@@ -54,7 +54,7 @@ test("finds a customer's failed job from three weeks ago, along with its error",
   await shop.job("mail:1", { payload, tags: ["shop"] });
   await shop.rig.clock.advance("21d");
   for (let n = 2; n < 9; n++) await shop.job(`mail:${n}`, { payload: { customer: 47_110 + n } });
-  const { items, next } = await shop.page({ words: "4711" });
+  const { items, next } = await shop.page({ query: "4711" });
   const [{ entry, runId, atMs, error, ...item }] = items as [(typeof items)[number]];
   assert.equal(item, {
     timerId: "mail:1",
@@ -94,7 +94,7 @@ test("each query field narrows the search", async () => {
     ["since:today", "b a:2"],
     ["until:yesterday", "a:1"],
     ["late", ""],
-    [{ words: "mail", outcome: ["DEAD", "MISSED"], text: "a:1" }, "a:1"],
+    [{ query: "mail", outcome: ["DEAD", "MISSED"], text: "a:1" }, "a:1"],
     [{ since: new Date("2026-01-02"), state: "finished", limit: 1 }, "b"],
     [{ until: "2025-12-31", timezone: "America/New_York" }, "a:1"],
   ];
@@ -233,7 +233,7 @@ test("ends a page with a cursor at its time or size limit, and yields to the eve
     setImmediate(() => turnCount++);
     return search(shop.runtime, input, neverAborted, slow);
   };
-  const { items, searchedToMs } = await fillPage(fetchPage, { words: "j0" });
+  const { items, searchedToMs } = await fillPage(fetchPage, { query: "j0" });
   assert.equal([items.length, searchedToMs], [1, items[0]?.atMs]);
   assert.ok(pageCount > 1 && turnCount > 0);
 });
@@ -248,7 +248,7 @@ test("rejects an invalid query with a helpful message", async () => {
     [{ tag: "a" }, /tag/],
     [{ limit: 1_001 }, /limit/],
     [{ since: "soon" }, /since to be an instant/],
-    [{ words: "task:a", task: "b" }, /one task/],
+    [{ query: "task:a", task: "b" }, /one task/],
   ];
   for (const [query, message] of invalid) assert.match(await shop.ids(query).catch(String), message);
 });

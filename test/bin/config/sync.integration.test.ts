@@ -48,7 +48,7 @@ test("config print shows each option's source and redacts secrets", () => {
   assert.equal((json.options as Record<string, object>).concurrency, {
     value: 5,
     origin: "file",
-    place: "concurrency",
+    location: "concurrency",
   });
 });
 

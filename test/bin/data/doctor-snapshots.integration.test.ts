@@ -78,10 +78,10 @@ test("replays a healthy directory from the older snapshot and confirms that the 
     assert.equal([newest?.generation, older?.generation], ["newest", "older"]);
     assert.equal([newest?.usable, older?.usable, newest?.error], [true, true, null]);
     assert.ok((newest?.values ?? 0) > 3);
-    const { kept, ...history } = report.history as { kept: { rows: number }[] };
+    const { retained, ...history } = report.history as { retained: { rows: number }[] };
     assert.equal(history, { rows: 1_520, inJournal: 0, dropped: [], lost: 0, missing: 0 });
     assert.equal(
-      kept.map(({ rows }) => rows),
+      retained.map(({ rows }) => rows),
       [10, 1_510],
     );
     assert.equal([replay.afterEntry, replay.snapshotMatches], [older?.appliedIndex, true]);

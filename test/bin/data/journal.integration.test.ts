@@ -180,7 +180,7 @@ test("commands and startup skip damaged entries that the snapshot covers, with a
     (problems as { code: string }[]).map(({ code }) => code),
     ["spare-damaged"],
   );
-  assert.equal(start, { possible: true, from: "snapshot", afterEntry: last, why: null });
+  assert.equal(start, { possible: true, from: "snapshot", afterEntry: last, reason: null });
   const warnings: unknown[] = [];
   const warn = (_fields: unknown, message: unknown): void => void warnings.push(message);
   const started = new Kron({ dataDir: directory, logger: { ...quiet, warn } });

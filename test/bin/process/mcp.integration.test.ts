@@ -96,7 +96,7 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but nev
   const { runId } = await call("timer_trigger", { id: "double" });
   const { result, startedBy } = await call("run_wait", { id: "double", runId });
   is(result, 8);
-  match(startedBy, /^agent of /);
+  match(startedBy, / via MCP$/);
   const command = { id: "shell", options: { after: 0, command: ["true"] } };
   is((await call("timer_schedule", command)).error.code, "KRON_FORBIDDEN");
   is((await call("timer_schedule", { ...command, targets: ["command"] })).error.code, "KRON_OPTION_INVALID");
@@ -132,7 +132,7 @@ test("caps result sizes and pages through everything with cursors", async () => 
   };
 
   for (const [name, input] of [
-    ["search", { words: "dead mail" }],
+    ["search", { query: "dead mail" }],
     ["timer_list", { task: "mail" }],
   ] as const) {
     const items = (await pagesOf(name, input)).flatMap((page) => page.items);

@@ -270,7 +270,7 @@ test("apply() reports each record to its observer in order, including request ma
   apply(state, state.appliedIndex + 1, state.appliedTerm, entry, ([kind], outcome) => {
     observed.push(`${kind} ${outcome.kind} ${state.timers.status.get(lab.timerIndex("a"))}`);
   });
-  assert.equal(observed, ["50 accepted 1", "12 timer 2", "12 refused 2"]);
+  assert.equal(observed, ["50 accepted 1", "12 timer 2", "12 rejected 2"]);
 });
 
 test.run();

@@ -116,9 +116,9 @@ test("prunes an undeclared timer only on request, and only if sync owns it and i
   const owned = recorded("a", every);
   const other = recorded("a", { every: "2h" });
   const marks = new Map([["a", markOf(owned)]]);
-  assert.equal(plan({ there: [owned], marks }), [{ kind: "keep", id: "a", why: "prune-disabled" }]);
+  assert.equal(plan({ there: [owned], marks }), [{ kind: "keep", id: "a", reason: "prune-disabled" }]);
   assert.equal(plan({ there: [owned], marks, prune: true }), [{ kind: "prune", id: "a" }]);
-  assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
+  assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", reason: "changed-since" }]);
   assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "untrack", id: "a" }]);
   assert.equal(plan({ there: [owned], prune: true }), [], "the timer has no mark");
   const pending = new Map([["a", { pending: markOf(owned).settled ?? "" }]]);
@@ -128,11 +128,11 @@ test("prunes an undeclared timer only on request, and only if sync owns it and i
 test("rejects a timer that has a callback or belongs to another config file", () => {
   const callbackTimer = recorded("a", { every: "1h", command: undefined });
   assert.equal(plan({ declared: [declare("a", every)], there: [callbackTimer] }), [
-    { kind: "reject", id: "a", why: "callback", source: "" },
+    { kind: "reject", id: "a", reason: "callback", source: "" },
   ]);
   const otherMarks = new Map([["a", "/etc/other"]]);
   assert.equal(plan({ declared: [declare("a", every)], otherMarks }), [
-    { kind: "reject", id: "a", why: "other-source", source: "/etc/other" },
+    { kind: "reject", id: "a", reason: "other-source", source: "/etc/other" },
   ]);
   assert.is(plan({ declared: [declare("a", every)], otherMarks, adopt: true })[0]?.kind, "create");
 });

@@ -682,7 +682,7 @@ test("alert state survives a restore and tracks at most 10,000 open problems", a
   const copy = new Alerts();
   copy.restore(alerts.lists() ?? [[], [], [], [], [], []]);
   assert.equal([copy.lists(), copy.nextRecoveryMs, copy.rules], [alerts.lists(), alerts.nextRecoveryMs, alerts.rules]);
-  const incident = { sinceMs: 1, toldAtMs: 1, afterToken: 0, holdMs: 0 };
+  const incident = { sinceMs: 1, notifiedAtMs: 1, afterToken: 0, holdMs: 0 };
   const [oldest = ""] = copy.incidents.keys();
   for (let n = 1; n < 10_000; n++) copy.recordIncident(`timer ${n}`, incident);
   assert.is(copy.incidents.size, 10_000);
@@ -694,7 +694,7 @@ test("onDead passes a dead job and its error to another task once, even across a
   const rig = new Rig();
   rig.engine.taskDefaults.set("mail", { onDead: "tell" });
   await rig.mail("acme\u241fm", "down", { retry: { maxAttempts: 2, base: 0 } });
-  await rig.mail("well");
+  await rig.mail("healthy");
   rig.restart();
   const deadJobs: DeadJob[] = [];
   // This task's own `onDead` must be ignored, or the two tasks would trigger each other forever.
@@ -731,16 +731,23 @@ test("a timer's onDead overrides its task's, and omits an oversized payload", as
 test("sends two heartbeat pings per run, regardless of retries", async () => {
   const rig = new Rig();
   const options = { after: 0, heartbeat: http, retry: { base: 0 } };
-  await rig.add("well", options, ({ attempt }) => attempt === 2 || failWith("down")());
+  await rig.add("healthy", options, ({ attempt }) => attempt === 2 || failWith("down")());
   await rig.add("dead", options, failWith("down"));
   await rig.add("waits", { ...options, task: "later" });
   await rig.add("plain", { after: 0 });
   rig.task("later", () => undefined, { concurrency: 1 });
   await rig.clock.advance("1s");
   const steps = rig.heartbeats.map(({ timerId, step }) => `${timerId} ${step}`);
-  assert.equal(steps, ["well start", "well success", "dead start", "dead failure", "waits start", "waits success"]);
+  assert.equal(steps, [
+    "healthy start",
+    "healthy success",
+    "dead start",
+    "dead failure",
+    "waits start",
+    "waits success",
+  ]);
   assert.is(new Set(rig.heartbeats.map(({ runKey }) => runKey)).size, 3);
-  assert.is(rig.view("well").options.heartbeat, "https://[redacted]");
+  assert.is(rig.view("healthy").options.heartbeat, "https://[redacted]");
 });
 
 test.run();

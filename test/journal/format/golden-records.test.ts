@@ -319,9 +319,9 @@ async function describeFormat(format: number): Promise<string[]> {
   });
   const accepted = new Map<string, Set<number>>();
   const state = new State();
-  const store = new MemorySnapshots();
+  const backend = new MemorySnapshots();
   const clock = { ...systemClock(), nowMs: () => 3_000 };
-  const context = { state, store, clock, uuid: new Uint8Array(16), synced: async () => undefined };
+  const context = { state, backend, clock, uuid: new Uint8Array(16), synced: async () => undefined };
   let serial = 0;
   const runFields = new Set<string>();
   for (const entry of entriesOf(format)) {
@@ -330,10 +330,10 @@ async function describeFormat(format: number): Promise<string[]> {
     for (const run of state.runs.values()) for (const name of Object.keys(run)) runFields.add(name);
     ({ serial } = await writeCheckpoint(context, serial));
     const hash = createHash("sha256");
-    for (const key of [...store.values.keys()].sort()) hash.update(key).update(store.values.get(key) as Uint8Array);
+    for (const key of [...backend.values.keys()].sort()) hash.update(key).update(backend.values.get(key) as Uint8Array);
     lines.push(`after ${entry[0]}: state ${digest(state)}, snapshot ${hash.digest("hex").slice(0, 16)}`);
   }
-  lines.push(`snapshot: ${Object.keys(readMeta(store) ?? {}).join(", ")}`);
+  lines.push(`snapshot: ${Object.keys(readMeta(backend) ?? {}).join(", ")}`);
   lines.push(`timer: ${state.timers.numberCount} numbers`, `run: ${[...runFields].sort().join(", ")}`);
   for (const [path, found] of accepted) {
     const values = probes.filter((_, number) => found.has(number));

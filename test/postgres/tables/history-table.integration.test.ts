@@ -57,14 +57,14 @@ test("a search finds each row once when two leaders cut their blocks at differen
     [{}, rows],
     [{ timerId: "job-99" }, rows.slice(99, 100)],
     [{ run: rows[5]?.run }, rows.slice(5, 6)],
-    [{ tags: ["customer:3"], task: "task-0" }, rows.filter(({ n }) => n % 120 === 4)],
-    [{ outcomes: ["DEAD"], above: 1 }, rows.filter(({ n }) => n % 25 === 1 && n > 1)],
+    [{ tags: ["customer:3"], task: "task-0" }, rows.filter(({ seq }) => seq % 120 === 4)],
+    [{ outcomes: ["DEAD"], above: 1 }, rows.filter(({ seq }) => seq % 25 === 1 && seq > 1)],
     [{ sinceMs: rows[30]?.finishedAtMs, beforeMs: Number.POSITIVE_INFINITY, below: 104 }, rows.slice(30, 103)],
   ];
   for (const [filter, expected] of cases)
     equal(toExpectedRows(await readAll(history, filter)), expected, JSON.stringify(filter));
   equal(
-    (await inspectHistory(archive, 140)).kept.map((kept) => kept.rows),
+    (await inspectHistory(archive, 140)).retained.map((retained) => retained.rows),
     [6, 134],
   );
   await table.database.close();
@@ -99,9 +99,9 @@ test("a new leader counts no row twice, whether its replay overlaps stored block
     epoch = leader.epoch;
     await leader.write(blocks, jobs);
     await leader.writer.prune(leader.lab.atMs + 10, synced);
-    const { kept, dropped } = await inspectHistory(leader.archive, blocks * jobs);
+    const { retained, dropped } = await inspectHistory(leader.archive, blocks * jobs);
     is(
-      [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
+      [...retained, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
       blocks * jobs,
     );
     is(leader.history.missingRows, 0);
@@ -115,7 +115,7 @@ test("overlapping blocks don't hide a deleted one", async () => {
   await first.write(4, 10);
   const { history, write } = await createLeader(table, first.epoch);
   await write(2, 30);
-  await table.database.query(`delete from "${table.schema}".history where series = 'jobs' and last_n = 10`);
+  await table.database.query(`delete from "${table.schema}".history where series = 'jobs' and last_seq = 10`);
   equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
   await table.database.close();
 });

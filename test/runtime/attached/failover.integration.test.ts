@@ -15,7 +15,7 @@ import { codeOf, createKron, freshDirectory, removeDirectories } from "../../sup
 import { suite } from "../../support/suite.ts";
 
 const test = suite("failover with attached apps");
-const leaderPath = fileURLToPath(new URL("../event-owner.js", import.meta.url));
+const leaderPath = fileURLToPath(new URL("../event-leader.js", import.meta.url));
 /** More events than the leader can send while nobody is reading. */
 const count = 6_000;
 

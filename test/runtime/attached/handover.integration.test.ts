@@ -40,8 +40,8 @@ async function attachAsStandby(start: (options?: { attach: boolean }) => Promise
 }
 
 /** Spawns a leader or an attached app, which starts one job named after `role`. */
-function spawnApp(dataDir: string, role: "owner" | "attach" = "owner"): LiveProcess {
-  const path = fileURLToPath(new URL("../handover-owner.js", import.meta.url));
+function spawnApp(dataDir: string, role: "leader" | "attach" = "leader"): LiveProcess {
+  const path = fileURLToPath(new URL("../handover-leader.js", import.meta.url));
   return new LiveProcess(spawn(process.execPath, [path, dataDir, role], { stdio: ["ignore", "pipe", "inherit"] }));
 }
 
@@ -89,7 +89,7 @@ test("killing the leader interrupts only its own runs", async () => {
   const runs = [new LongRun(), new LongRun()] as const;
   await leader.line(/^begun$/);
   second.task("second", runs[0].callback);
-  second.task("owner", () => "again");
+  second.task("leader", () => "again");
   await attachAsStandby((options) => second.start(options));
   third.task("third", runs[1].callback);
   await attachAsStandby((options) => third.start(options));
@@ -105,8 +105,8 @@ test("killing the leader interrupts only its own runs", async () => {
     is((await third.finished(job.timerId)).result, ["two", "three"][index]);
     equal(await attemptsOf(third, job.timerId), [["SUCCEEDED", 1]]);
   }
-  is((await third.finished("owner")).result, "again");
-  equal(await attemptsOf(third, "owner"), [["SUCCEEDED", 2]]);
+  is((await third.finished("leader")).result, "again");
+  equal(await attemptsOf(third, "leader"), [["SUCCEEDED", 2]]);
   ok(runs.every(({ context }) => context?.signal.aborted === false));
   await Promise.all([second.shutdown(), third.shutdown()]);
 });
@@ -116,7 +116,7 @@ test("the new leader completes calls that were in flight when the old one was ki
   const leader = spawnApp(dataDir);
   await leader.line(/^ready$/);
   const next = createKron({ dataDir });
-  next.task("owner", () => "again");
+  next.task("leader", () => "again");
   next.task("greet", ({ payload }) => payload);
   await attachAsStandby((options) => next.start(options));
   await next.schedule("digest", { every: "1h" }, () => "sent");
@@ -142,9 +142,9 @@ test("a leader that starts after a crash doesn't interrupt runs in attached apps
   const job = await worker.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
   await leader.kill();
-  next.task("owner", () => "again");
+  next.task("leader", () => "again");
   await next.start();
-  is((await next.finished("owner")).result, "again");
+  is((await next.finished("leader")).result, "again");
   run.finish("done");
   is((await next.finished(job.timerId)).result, "done");
   equal(await attemptsOf(next, job.timerId), [["SUCCEEDED", 1]]);

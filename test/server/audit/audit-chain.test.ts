@@ -79,7 +79,7 @@ test("detects a bit flip in any byte of a log", () => {
     disk.put(currentPath, corrupted);
     try {
       // If the final newline is damaged, the last record looks like a torn write.
-      if (readAll(disk).summary.unfinishedBytes === 0) undetected.push(at);
+      if (readAll(disk).summary.tornBytes === 0) undetected.push(at);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_AUDIT_TAMPERED"), String(error));
     }

@@ -131,7 +131,7 @@ test("moves a torn write to a separate file and records the recovery", async () 
   await log.close();
   const intact = disk.contents(currentPath);
   disk.put(currentPath, Buffer.concat([intact, Buffer.from('{"seq":2,"ts":')]));
-  assert.is(readAll(disk).summary.unfinishedBytes, 14, "a reader reports the torn write without repairing it");
+  assert.is(readAll(disk).summary.tornBytes, 14, "a reader reports the torn write without repairing it");
   const next = openLog(disk);
   await next.log.close();
   assert.is(next.messages[0], "Found a torn write at the end of the audit log and moved it to a separate file");

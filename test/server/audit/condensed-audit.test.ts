@@ -32,7 +32,7 @@ test("counts every unauthenticated request in about a megabyte of log per day", 
   await condensed.close();
   assert.ok(disk.contents(currentPath).length - firstBytes < (1_200_000 * minutes) / (24 * 60));
   const { records } = readAll(disk);
-  const counted = records.filter(({ action }) => action === "audit.strangers");
+  const counted = records.filter(({ action }) => action === "audit.unauthenticated");
   const individual = records.filter(({ reason }) => reason === "unknown token");
   const sum = counted.reduce((total, { reason }) => total + Number.parseInt(reason ?? "", 10), 0);
   assert.is(sum + individual.length, minutes * 200);

@@ -9,13 +9,13 @@ const digest = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
 
 function entriesOf(...tokens: unknown[]): readonly TokenEntry[] {
   const parsed = parseTokenEntries(JSON.stringify({ tokens }));
-  if (parsed.kind === "refused") throw new Error(parsed.reason);
+  if (parsed.kind === "rejected") throw new Error(parsed.reason);
   return parsed.entries;
 }
 
 function reasonOf(text: string): string {
   const parsed = parseTokenEntries(text);
-  return parsed.kind === "refused" ? parsed.reason : "read";
+  return parsed.kind === "rejected" ? parsed.reason : "read";
 }
 
 test("parses digests in either case, plaintext tokens, validity periods and tenants", () => {

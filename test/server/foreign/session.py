@@ -31,7 +31,7 @@ def greet(payload):
 
 @worker.task("break")
 def broken(payload):
-    raise ValueError("no luck")
+    raise ValueError("boom")
 
 
 made = client.schedule("hello", task="greet", payload={"to": ["you", None, 1.5]}, after="0s")

@@ -148,7 +148,7 @@ test("rejects stale or foreign reports with Kron for Python's messages", async (
   });
   const { run_id: id, fencing_token: token } = polled.json as { run_id: string; fencing_token: number };
   const report = async (path: string, worker: string, fencing: number): Promise<readonly [number, unknown]> => {
-    const reportBody = { worker_id: worker, fencing_token: fencing, error: "no luck" };
+    const reportBody = { worker_id: worker, fencing_token: fencing, error: "boom" };
     const { status, json } = await rig.send("POST", `/v1/runs/${path}/fail`, { token: "worker", body: reportBody });
     return [status, (json as { error?: string }).error];
   };

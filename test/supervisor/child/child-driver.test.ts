@@ -258,7 +258,7 @@ class Rig implements ChildProcesses {
   readonly clock = new VirtualClock();
   readonly processes: FakeProcess[] = [];
   readonly drained: (() => void)[] = [];
-  readonly reports: ChildReport["what"][] = [];
+  readonly reports: ChildReport["kind"][] = [];
   readonly driver: ChildDriver;
 
   constructor(policy: Partial<ChildPolicy> = {}) {
@@ -266,7 +266,7 @@ class Rig implements ChildProcesses {
       processes: this,
       policy: { ...defaultChildPolicy, ...policy },
       clock: this.clock,
-      report: ({ what }) => this.reports.push(what),
+      report: ({ kind }) => this.reports.push(kind),
     });
   }
 

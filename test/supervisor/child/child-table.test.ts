@@ -52,13 +52,13 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
   idle: {
     startRequested: "starting: spawn current, arm readyTimeout",
     stopRequested: "stopped: disarm, tell stopped",
-    forceRequested: "stopped: disarm, killRetired, tell stopped",
+    forceRequested: "stopped: disarm, killReplaced, tell stopped",
     reloadRequested: "idle: tell reload-failed",
     restartRequested: "idle: tell reload-failed",
   },
   starting: {
     stopRequested: "stopping/stop: term, arm stopTimeout",
-    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     reloadRequested: "stopping/start: term, arm stopTimeout",
     restartRequested: "stopping/start: term, arm stopTimeout",
     ready: "ready: disarm, tell ready",
@@ -67,7 +67,7 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
   },
   ready: {
     stopRequested: "stopping/stop: term, arm stopTimeout",
-    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     reloadRequested: "reloading: spawn next, arm readyTimeout",
     restartRequested: "stopping/start: finish, arm stopTimeout",
     memoryHigh: "reloading: tell memory-high, spawn next, arm readyTimeout",
@@ -75,7 +75,7 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
   },
   reloading: {
     stopRequested: "stopping/stop: discard, term, arm stopTimeout",
-    forceRequested: "stopping/stop: discard, kill, killRetired, arm stopTimeout",
+    forceRequested: "stopping/stop: discard, kill, killReplaced, arm stopTimeout",
     reloadRequested: "reloading: discard, spawn next, arm readyTimeout",
     restartRequested: "stopping/start: discard, finish, arm stopTimeout",
     exited: "starting: tell exited, promote",
@@ -85,7 +85,7 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
   },
   "stopping/stop": {
     startRequested: "stopping/start",
-    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     reloadRequested: "stopping/stop: tell reload-failed",
     restartRequested: "stopping/stop: tell reload-failed",
     exited: "stopped: disarm, tell exited, tell stopped",
@@ -93,14 +93,14 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
   },
   "stopping/start": {
     stopRequested: "stopping/stop",
-    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     exited: "starting: disarm, tell exited, spawn current, arm readyTimeout",
     stopTimeout: "stopping/start: tell killed, kill, arm stopTimeout",
   },
   "stopping/fail": {
     startRequested: "stopping/start",
     stopRequested: "stopping/stop",
-    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     reloadRequested: "stopping/start",
     restartRequested: "stopping/start",
     exited: "backoff: disarm, tell exited, tell restarting, arm restartDue",
@@ -109,7 +109,7 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
   backoff: {
     startRequested: "starting: disarm, spawn current, arm readyTimeout",
     stopRequested: "stopped: disarm, tell stopped",
-    forceRequested: "stopped: disarm, killRetired, tell stopped",
+    forceRequested: "stopped: disarm, killReplaced, tell stopped",
     reloadRequested: "starting: disarm, spawn current, arm readyTimeout",
     restartRequested: "starting: disarm, spawn current, arm readyTimeout",
     restartDue: "starting: spawn current, arm readyTimeout",
@@ -117,13 +117,13 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
   failed: {
     startRequested: "starting: disarm, spawn current, arm readyTimeout",
     stopRequested: "stopped: disarm, tell stopped",
-    forceRequested: "stopped: disarm, killRetired, tell stopped",
+    forceRequested: "stopped: disarm, killReplaced, tell stopped",
     reloadRequested: "starting: disarm, spawn current, arm readyTimeout",
     restartRequested: "starting: disarm, spawn current, arm readyTimeout",
   },
   stopped: {
     startRequested: "starting: disarm, spawn current, arm readyTimeout",
-    forceRequested: "stopped: killRetired",
+    forceRequested: "stopped: killReplaced",
     reloadRequested: "stopped: tell reload-failed",
     restartRequested: "stopped: tell reload-failed",
   },
@@ -210,8 +210,8 @@ test("starting a failed child resets its failure count", () => {
 test.run();
 
 function delayOf(actions: readonly ChildAction[]): number {
-  const arm = actions.find((action) => action.do === "arm");
-  return arm?.do === "arm" ? arm.delayMs : -1;
+  const arm = actions.find((action) => action.kind === "arm");
+  return arm?.kind === "arm" ? arm.delayMs : -1;
 }
 
 function formatStep(child: Child, event: ChildEvent): string {
@@ -222,16 +222,16 @@ function formatStep(child: Child, event: ChildEvent): string {
 }
 
 function formatAction(action: ChildAction): string {
-  switch (action.do) {
+  switch (action.kind) {
     case "spawn":
       return `spawn ${action.role}`;
     case "signal":
-      return action.how;
+      return action.signal;
     case "arm":
       return `arm ${action.timer}`;
     case "report":
-      return `tell ${action.report.what}`;
+      return `tell ${action.report.kind}`;
     default:
-      return action.do;
+      return action.kind;
   }
 }

@@ -10,7 +10,7 @@ import { isAlive } from "../../support/processes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("reaper");
-const parentPath = fileURLToPath(new URL("../../supervisor/reaper-owner.js", import.meta.url));
+const parentPath = fileURLToPath(new URL("../../supervisor/reaper-parent.js", import.meta.url));
 
 interface Parent {
   readonly process: ChildProcess;

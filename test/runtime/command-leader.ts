@@ -1,5 +1,5 @@
 /**
- * A leader whose command runs until it's killed: `node command-owner.js <directory> <file>`. The command writes its own PID and its child's
+ * A leader whose command runs until it's killed: `node command-leader.js <directory> <file>`. The command writes its own PID and its child's
  * to the file.
  */
 

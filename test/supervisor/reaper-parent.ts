@@ -1,7 +1,7 @@
 /**
  * Starts a child under a reaper, so that a test can kill the parent:
  *
- *     node reaper-owner.js <phase> <grace ms> <child's shell command>
+ *     node reaper-parent.js <phase> <grace ms> <child's shell command>
  *
  * It prints `child <pid>`, `reaper <pid>`, then `ready`. The phases are:
  *

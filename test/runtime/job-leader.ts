@@ -1,5 +1,5 @@
 /**
- * A process that enqueues jobs and waits to be killed: `node job-owner.js DATA_DIR [once]`. It prints `made` once the jobs are durable.
+ * A process that enqueues jobs and waits to be killed: `node job-leader.js DATA_DIR [once]`. It prints `enqueued` once the jobs are durable.
  * With `once`, it instead prints `begun` when a job with no retries has started.
  */
 
@@ -23,5 +23,5 @@ if (process.argv[3] === "once") {
   ]);
   await kron.enqueue("remind", { to: "eve" }, { id: "eve" });
   await kron.schedule("kim", { task: "remind", after: "10ms", payload: { to: "kim" } });
-  if (first?.action === "created") console.log("made");
+  if (first?.action === "created") console.log("enqueued");
 }

@@ -1,4 +1,4 @@
-/** A process with a rate-limited task that waits to be killed: `node limits-owner.js DATA_DIR`. Prints `began` for each run. */
+/** A process with a rate-limited task that waits to be killed: `node limits-leader.js DATA_DIR`. Prints `began` for each run. */
 
 import { Kron } from "../support/shipped.ts";
 
