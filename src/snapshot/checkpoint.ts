@@ -120,7 +120,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     isRunning: state.isRunning,
     lastDefinitionNumber: definitions.lastNumber,
     definitionCount: definitions.size,
-    slotCount: timers.indexCount,
+    timerIndexCount: timers.indexCount,
     timerCount: timers.size,
     runCount: runs.size,
     historyCount: state.historyCount,

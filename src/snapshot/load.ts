@@ -84,7 +84,8 @@ function restoreDefinitionRefCounts(state: State): void {
 
 function applyMeta(state: State, meta: SnapshotMeta): void {
   const { timers, runs, definitions } = state;
-  if (timers.indexCount !== meta.slotCount || timers.size !== meta.timerCount) throw incompleteSnapshotError("a page");
+  if (timers.indexCount !== meta.timerIndexCount || timers.size !== meta.timerCount)
+    throw incompleteSnapshotError("a page");
   if (runs.size !== meta.runCount) throw incompleteSnapshotError("a run");
   // Any free list position that no page filled in is still undefined.
   if (timers.freeIndexes.includes(undefined as unknown as number)) throw incompleteSnapshotError("a free list entry");

@@ -186,7 +186,7 @@ test("rejects malformed pages", async () => {
   const assertRejected = (page: readonly number[], message: RegExp): void => {
     store.values.set("2000000000", Uint8Array.from(page));
     assert.throws(
-      () => loadSnapshot(store, { ...meta, slotCount: 1 }, new State()),
+      () => loadSnapshot(store, { ...meta, timerIndexCount: 1 }, new State()),
       (error: unknown) => isKronError(error, "KRON_SNAPSHOT_CORRUPT") && message.test(error.message),
     );
   };

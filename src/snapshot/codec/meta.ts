@@ -21,7 +21,7 @@ export interface SnapshotMeta {
   readonly isRunning: boolean;
   readonly lastDefinitionNumber: number;
   readonly definitionCount: number;
-  readonly slotCount: number;
+  readonly timerIndexCount: number;
   readonly timerCount: number;
   readonly runCount: number;
   /** Total history rows produced so far. */
@@ -49,7 +49,7 @@ const names = [
   "isRunning",
   "lastDefinitionNumber",
   "definitionCount",
-  "slotCount",
+  "timerIndexCount",
   "timerCount",
   "runCount",
   "historyCount",
