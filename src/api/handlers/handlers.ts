@@ -287,9 +287,10 @@ function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string 
   const retained = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
   const options: Record<string, unknown> = { ...retained, ...updates };
   // The attempt limit and the backoff can be updated independently.
-  if (isPlainObject(before.retry) && (updates.retry === undefined || isPlainObject(updates.retry))) {
+  if (isPlainObject(updates.retry) || (updates.retry === undefined && updates.maxAttempts !== undefined)) {
+    const old = before.retry === false ? { maxAttempts: 1 } : (before.retry as RawOptions | undefined);
     const replaced = updates.maxAttempts === undefined ? {} : { maxAttempts: undefined };
-    const retry = Object.entries({ ...before.retry, ...replaced, ...updates.retry });
+    const retry = Object.entries({ ...old, ...replaced, ...updates.retry });
     options.retry = Object.fromEntries(retry.filter(([, value]) => value !== null));
   }
   for (const name of ["misfire", "jitter", "history"]) {

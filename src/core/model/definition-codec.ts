@@ -26,7 +26,7 @@ import {
   targetKey,
 } from "./definition.ts";
 import { rejectPrerelease } from "./format.ts";
-import { defaultRetry, type RetryPolicy } from "./retry.ts";
+import { defaultRetry, inheritRetry, type RetryPolicy } from "./retry.ts";
 
 const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
 
@@ -52,7 +52,7 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   const stripped = {
     ...definition,
     target: { kind: target.kind, task: target.task },
-    ...(isInherited(definition, policyOptions.retry) && { retry: defaultRetry }),
+    retry: inheritRetry(definition.retry, defaultRetry, definition.inheritedOptions),
     ...(isInherited(definition, policyOptions.timeout) && { timeoutMs: 0 }),
     ...(isInherited(definition, policyOptions.grace) && { graceMs: 0 }),
   };

@@ -39,6 +39,39 @@ const immediateInterruptionRetries = 2;
 /** A single attempt. The delay settings are unused. */
 export const noRetry: RetryPolicy = Object.freeze({ ...defaultRetry, maxAttempts: 1 });
 
+/** Each retry option's bit in `TimerDefinition.inheritedOptions`. They're inherited separately, and the bits can never change. */
+export const retryInheritBits = {
+  maxAttempts: 1,
+  maxInterruptions: 64,
+  backoff: 128,
+  base: 256,
+  maxDelay: 512,
+  jitter: 1_024,
+} as const;
+
+/** The sum of `retryInheritBits`. */
+export const allRetryInheritBits: number = Object.values(retryInheritBits).reduce((sum, bit) => sum + bit, 0);
+
+/**
+ * Combines a timer's policy with its task's, taking the options in `inheritedOptions` from `task`. If `base` would exceed `maxDelay`, the
+ * one that the timer set wins.
+ */
+export function inheritRetry(own: RetryPolicy, task: RetryPolicy, inheritedOptions = 0): RetryPolicy {
+  if ((inheritedOptions & allRetryInheritBits) === allRetryInheritBits) return task;
+  const sourceOf = (name: keyof typeof retryInheritBits) => (inheritedOptions & retryInheritBits[name] ? task : own);
+  const { maxInterruptions } = sourceOf("maxInterruptions");
+  const { baseMs } = sourceOf("base");
+  const maxDelayMs = sourceOf("maxDelay") === own ? own.maxDelayMs : Math.max(task.maxDelayMs, baseMs);
+  return {
+    maxAttempts: sourceOf("maxAttempts").maxAttempts,
+    ...(maxInterruptions !== undefined && { maxInterruptions }),
+    backoff: sourceOf("backoff").backoff,
+    baseMs: Math.min(baseMs, maxDelayMs),
+    maxDelayMs,
+    jitter: sourceOf("jitter").jitter,
+  };
+}
+
 /**
  * Returns the delay before `attempt`, from 0 to `policy.maxDelayMs` milliseconds. Returns 0 for the first attempt.
  *

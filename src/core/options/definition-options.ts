@@ -20,7 +20,9 @@ export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number)
     ...targetOptionsOf(definition.target),
   };
   for (const policy of policies) {
-    const value = isInherited(definition, policy) ? undefined : formatPolicy(definition, policy);
+    // An option with its own `format` omits whichever of its properties are inherited.
+    if (policy.field !== undefined && isInherited(definition, policy)) continue;
+    const value = formatPolicy(definition, policy);
     if (value !== undefined) options[policy.name] = value;
   }
   return options as unknown as ScheduleOptions;

@@ -8,6 +8,7 @@
 
 import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
 import { maxGroupBytes } from "../model/group.ts";
+import { allRetryInheritBits, retryInheritBits } from "../model/retry.ts";
 import { maxTagChars, maxTags } from "../model/tags.ts";
 import {
   duration,
@@ -54,13 +55,13 @@ export const policyOptions = {
     field: "overlap",
     default: "delay",
   },
-  retry: { ...retry, help: "how to retry failed attempts; false disables retries", inheritBit: 1 },
+  retry: { ...retry, help: "how to retry failed attempts; false disables retries", inheritBit: allRetryInheritBits },
   // An alias that `retry` parses. Its schema accepts 0 because Kron for Python sends that for a single attempt.
   maxAttempts: {
     type: integer(0, maxAttemptsLimit),
     help: "total attempts, including the first (default: 3)",
     flag: false,
-    inheritBit: 1,
+    inheritBit: retryInheritBits.maxAttempts,
   },
   misfire: { ...misfire, help: "what to do about missed occurrences" },
   timeout: {
@@ -153,7 +154,7 @@ export const optionalPolicies = policies
   .filter((policy) => policy.logIndex !== undefined)
   .map((policy) => ({ ...policy, field: policy.field as keyof OptionalFields }));
 
-/** Whether `definition` takes this option from its task. */
+/** Whether `definition` takes this option, or any of its properties, from its task. */
 export function isInherited({ inheritedOptions = 0 }: FixedFields, { inheritBit = 0 }: PolicySpec): boolean {
   return (inheritedOptions & inheritBit) !== 0;
 }

@@ -34,7 +34,7 @@ export type OptionSpecs = Readonly<Record<string, OptionSpec>>;
 export type PolicySpec = OptionSpec & {
   /**
    * Set if tasks and jobs accept the option too, and a timer without it inherits its task's value. This is the option's bit in
-   * `TimerDefinition.inheritedOptions`: a power of two that can never change.
+   * `TimerDefinition.inheritedOptions`: a power of two that can never change. `retry` has one bit for each of its properties.
    */
   readonly inheritBit?: number;
   /** Set if jobs accept the option even though it isn't inherited. */

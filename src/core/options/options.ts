@@ -16,7 +16,7 @@ import { ownDefinition } from "../model/definition-codec.ts";
 import { parseGroup } from "../model/group.ts";
 import { parseNewTimerId } from "../model/ids.ts";
 import { checkPayload } from "../model/payload.ts";
-import type { RetryPolicy } from "../model/retry.ts";
+import { inheritRetry, type RetryPolicy } from "../model/retry.ts";
 import { parseTags } from "../model/tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
@@ -41,6 +41,7 @@ import {
   timerOptions,
 } from "./option-table.ts";
 import type { ParseContext } from "./option-types.ts";
+import { providedRetryBits } from "./policy-options.ts";
 import { parseTarget, type TargetOptions } from "./target-options.ts";
 
 /** A point in time: an RFC 3339 string with an offset, epoch milliseconds, or a `Date`. */
@@ -123,7 +124,10 @@ export interface ExpectOptions {
 
 /** How runs are executed. Timers, jobs, and tasks all accept these options. A timer or job inherits the ones it omits from its task. */
 export interface AttemptOptions {
-  /** How to retry failed attempts, or `false` to disable retries. Defaults to three attempts. */
+  /**
+   * How to retry failed attempts, or `false` to disable retries. Defaults to three attempts. Each property is inherited separately, so a job
+   * that only sets `maxAttempts` keeps its task's backoff.
+   */
   readonly retry?: false | RetryOptions | undefined;
   /** Shorthand for `retry.maxAttempts`. It includes the first attempt, so 1 disables retries. */
   readonly maxAttempts?: number | undefined;
@@ -305,7 +309,7 @@ function inheritedBits(options: RawOptions): number {
   let provided = 0;
   for (const { name, inheritBit } of inheritedPolicies) {
     all |= inheritBit;
-    if (options[name] !== undefined) provided |= inheritBit;
+    if (options[name] !== undefined) provided |= name === "retry" ? providedRetryBits(options.retry) : inheritBit;
   }
   return all & ~provided;
 }
@@ -329,7 +333,7 @@ export function withTaskOptions(
   for (const policy of inheritedPolicies) {
     if (isInherited(definition, policy)) parsePolicy(policy, options, context, filled);
   }
-  return filled;
+  return { ...filled, retry: inheritRetry(definition.retry, filled.retry, definition.inheritedOptions) };
 }
 
 function parseSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {

@@ -13,7 +13,7 @@ import {
   oneShotMisfire,
 } from "../model/definition.ts";
 import type { Retention } from "../model/history.ts";
-import { defaultRetry, noRetry, type RetryPolicy } from "../model/retry.ts";
+import { allRetryInheritBits, defaultRetry, noRetry, type RetryPolicy, retryInheritBits } from "../model/retry.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import {
   identityLabel,
@@ -69,15 +69,31 @@ const retryNames = new Set(Object.keys(retryProperties));
 export const retry: CustomOption = {
   type: either(boolean, object(retryProperties)),
   parse: (options, context) => ({ retry: parseRetry(options, context) }),
-  format: ({ retry: { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } }) => ({
-    maxAttempts,
-    backoff,
-    base: formatDuration(baseMs),
-    maxDelay: formatDuration(maxDelayMs),
-    jitter,
-    ...(maxInterruptions !== undefined && { maxInterruptions }),
-  }),
+  format: formatRetry,
 };
+
+/** Omits the properties that are inherited from the task. */
+function formatRetry({ retry: policy, target, inheritedOptions = 0 }: FixedFields): RawOptions | false | undefined {
+  const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = policy;
+  // Only `retry: false` overrides a task's `maxInterruptions` without setting it.
+  const inheritsNothing = target.kind === "task" && (inheritedOptions & allRetryInheritBits) === 0;
+  if (inheritsNothing && maxAttempts === 1 && maxInterruptions === undefined) return false;
+  const [base, maxDelay] = [formatDuration(baseMs), formatDuration(maxDelayMs)];
+  const own = Object.entries({ maxAttempts, backoff, base, maxDelay, jitter, maxInterruptions }).filter(
+    ([name, value]) => value !== undefined && (inheritedOptions & retryBitOf(name)) === 0,
+  );
+  return own.length === 0 ? undefined : Object.fromEntries(own);
+}
+
+/** Returns the `retryInheritBits` of the properties that a valid `retry` option sets. `false` sets all of them. */
+export function providedRetryBits(value: unknown): number {
+  if (!isPlainObject(value)) return allRetryInheritBits;
+  return Object.keys(value).reduce((bits, name) => (value[name] === undefined ? bits : bits | retryBitOf(name)), 0);
+}
+
+function retryBitOf(name: string): number {
+  return retryInheritBits[name as keyof typeof retryInheritBits];
+}
 
 function parseRetry({ retry, maxAttempts }: RawOptions, { intervalMs, labelFor }: ParseContext): RetryPolicy {
   const policy = parseRetryPolicy(retry, intervalMs, labelFor);

@@ -17,7 +17,7 @@ import {
   encodeDefinition,
   ownDefinition,
 } from "../../../src/core/model/definition-codec.ts";
-import { defaultRetry } from "../../../src/core/model/retry.ts";
+import { allRetryInheritBits, defaultRetry } from "../../../src/core/model/retry.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
@@ -246,7 +246,8 @@ test("round-trips maxInterruptions for any target", () => {
 test("round-trips which options are inherited from the task", () => {
   const target = { kind: "task", task: "mail" } as const;
   for (const retry of [defaultRetry, { ...defaultRetry, maxAttempts: 7, maxInterruptions: 0 }]) {
-    const definition: TimerDefinition = { ...plain, target, retry, timeoutMs: 5, graceMs: 6, inheritedOptions: 7 };
+    const inheritedOptions = allRetryInheritBits + 6;
+    const definition: TimerDefinition = { ...plain, target, retry, timeoutMs: 5, graceMs: 6, inheritedOptions };
     assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
     assert.not.equal(definitionKey(definition), definitionKey({ ...definition, inheritedOptions: 3 }));
     const { retry: ownRetry, timeoutMs, graceMs } = ownDefinition(definition);

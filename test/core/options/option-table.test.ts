@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { decodeDefinition, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { retryInheritBits } from "../../../src/core/model/retry.ts";
 import { identityLabel } from "../../../src/core/options/option-parser.ts";
 import { inheritedPolicies, optionalPolicies } from "../../../src/core/options/option-table.ts";
 import { type Codec, duration, integer, oneOf, string } from "../../../src/core/options/option-types.ts";
@@ -21,11 +22,10 @@ test("no two options share a position in the log", () => {
 });
 
 test("each inherited option has its own bit, which only an alias shares", () => {
-  const bits = inheritedPolicies.filter(({ flag }) => flag !== false).map(({ inheritBit }) => inheritBit);
-  assert.equal(
-    bits.toSorted((a, b) => a - b),
-    bits.map((_, index) => 2 ** index),
-  );
+  const others = inheritedPolicies.filter(({ name }) => name !== "retry" && name !== "maxAttempts");
+  const bits = [...Object.values(retryInheritBits), ...others.map(({ inheritBit }) => inheritBit)];
+  assert.is(new Set(bits).size, bits.length);
+  assert.ok(bits.every((bit) => Number.isInteger(Math.log2(bit))));
 });
 
 test("optional fields keep their positions, and the list is omitted if they're all unset", () => {

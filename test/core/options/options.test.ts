@@ -2,6 +2,7 @@ import * as assert from "uvu/assert";
 import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/definition.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { defaultRetry, noRetry } from "../../../src/core/model/retry.ts";
+import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import {
   type ParsedScheduleOptions,
   parseScheduleOptions,
@@ -399,6 +400,31 @@ test("withTaskOptions() merges in the task's options, capping the retry delay at
     compile,
   );
   assert.equal([retry.maxAttempts, retry.baseMs, timeoutMs, graceMs], [5, 10_000, 60_000, 1_000]);
+});
+
+test("withTaskOptions() inherits each retry property separately", () => {
+  const task = { retry: { maxAttempts: 8, maxInterruptions: 4, backoff: "fixed", base: "10m", maxDelay: "20m" } };
+  const inherited = {
+    ...defaultRetry,
+    maxAttempts: 8,
+    maxInterruptions: 4,
+    backoff: "fixed",
+    baseMs: 600_000,
+    maxDelayMs: 1_200_000,
+  };
+  for (const [own, expected] of [
+    [{ maxAttempts: 2 }, { ...inherited, maxAttempts: 2 }],
+    [{ retry: { jitter: true } }, { ...inherited, jitter: true }],
+    [{ retry: { base: "2h" } }, { ...inherited, baseMs: 7_200_000, maxDelayMs: 7_200_000 }],
+    [{ retry: { maxDelay: "1s" } }, { ...inherited, baseMs: 1_000, maxDelayMs: 1_000 }],
+    [{ retry: false }, { ...defaultRetry, maxAttempts: 1 }],
+  ] as const) {
+    const parse = (options: object) => parseScheduleOptions("a", options, () => undefined).definition;
+    const definition = parse({ task: "t", after: 0, ...own });
+    const filled = withTaskOptions(definition, task, () => undefined);
+    assert.equal(filled.retry, expected);
+    assert.equal(parse(scheduleOptionsOf(filled, 0)), definition, "an export has only the timer's own options");
+  }
 });
 
 test("a timer that overrides every task option inherits none", () => {
