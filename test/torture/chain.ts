@@ -61,8 +61,8 @@ class Chain {
   /** Every fact, plan, and injected fault, for debugging. */
   readonly #trace: (
     | Fact
-    | { readonly kind: "life"; readonly plan: ProcessPlan }
-    | { readonly kind: "torn"; how: string }
+    | { readonly kind: "process"; readonly plan: ProcessPlan }
+    | { readonly kind: "torn"; description: string }
   )[] = [];
 
   constructor(root: string, seed: number) {
@@ -81,7 +81,7 @@ class Chain {
     const plan = isFinal
       ? finalProcessPlan(random, this.#directory, this.#plan)
       : randomProcessPlan(random, this.#directory, this.#plan);
-    this.#trace.push({ kind: "life", plan });
+    this.#trace.push({ kind: "process", plan });
     const result = await runProcess(plan);
     for (const fact of result.facts) {
       this.#trace.push(fact);
@@ -99,7 +99,7 @@ class Chain {
     if (isFinal && !isPruned && problems.length === 0) {
       this.#recorder.finish();
       problems.push(...this.#recorder.problems);
-      this.stats.stretches = this.#recorder.stretches;
+      this.stats.periods = this.#recorder.periods;
     }
     return problems;
   }
@@ -117,19 +117,19 @@ class Chain {
   #tear({ facts, wasKilled }: ProcessResult): void {
     const has = (test: (fact: Fact) => boolean): boolean => facts.some(test);
     if (has(({ kind }) => kind === "open")) this.#mayHaveUnsyncedAcks = false;
-    this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "disk" && fact.trouble === "full");
-    this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "options" && !fact.isSyncedFirst);
+    this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "disk" && fact.fault === "full");
+    this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "options" && !fact.syncsBeforeAck);
     if (this.#mayHaveUnsyncedAcks || !wasKilled || !this.#random.chance(tearChance)) return;
     const torn = tear(this.#directory, this.#random, this.#durable);
     if (torn === undefined) return;
     this.#durable = torn.durable;
-    this.#trace.push({ kind: "torn", how: torn.how });
+    this.#trace.push({ kind: "torn", description: torn.description });
     this.stats.tears += 1;
   }
 
   #checkWithDoctor({ facts }: ProcessResult, isSettled: boolean): Promise<string[]> {
     if (facts.some(({ kind }) => kind === "open")) this.#mayHaveFailedSync = false;
-    this.#mayHaveFailedSync ||= facts.some((fact) => fact.kind === "disk" && fact.trouble === "sync");
+    this.#mayHaveFailedSync ||= facts.some((fact) => fact.kind === "disk" && fact.fault === "sync");
     const expected = {
       mayBeEmpty: !this.#recorder.wasOpened,
       mayHaveFailedSync: this.#mayHaveFailedSync,
@@ -145,8 +145,8 @@ class Chain {
     addStats(this.stats, {
       ...(isFinal ? {} : { rounds: 1 }),
       kills: wasKilled ? 1 : 0,
-      fullDisks: facts.some((fact) => fact.kind === "disk" && fact.trouble === "full") ? 1 : 0,
-      failedSyncs: facts.some((fact) => fact.kind === "disk" && fact.trouble === "sync") ? 1 : 0,
+      fullDisks: facts.some((fact) => fact.kind === "disk" && fact.fault === "full") ? 1 : 0,
+      failedSyncs: facts.some((fact) => fact.kind === "disk" && fact.fault === "sync") ? 1 : 0,
     });
     Object.assign(this.stats, { facts: factCount, runs: runs.size, lost: runs.lost, checkpoints });
   }

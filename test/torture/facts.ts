@@ -64,8 +64,8 @@ export interface FoundRun {
 /** One line of the report. */
 export type Fact =
   | { readonly kind: "loaded" | "open" | "settled" | "checkpointing" | "closing" | "closed" }
-  /** `isSyncedFirst` is true if writes are synced before they're acknowledged. */
-  | { readonly kind: "options"; readonly isSyncedFirst: boolean }
+  /** `syncsBeforeAck` is true if writes are synced before they're acknowledged. */
+  | { readonly kind: "options"; readonly syncsBeforeAck: boolean }
   /** Kron failed to start, or failed later. */
   | { readonly kind: "failed"; readonly code: string; readonly message: string }
   /** Marks the moment that the next survey describes. */
@@ -87,7 +87,7 @@ export type Fact =
   | { readonly kind: "timer"; readonly event: TimerEvent }
   /** A handler was called. */
   | {
-      readonly kind: "began";
+      readonly kind: "started";
       readonly timerId: string;
       readonly runId: string;
       readonly attempt: number;
@@ -97,18 +97,18 @@ export type Fact =
       readonly dueMs: number;
     }
   | {
-      readonly kind: "asked";
-      readonly ask: number;
-      readonly what: RequestKind;
+      readonly kind: "requested";
+      readonly requestNumber: number;
+      readonly action: RequestKind;
       readonly id: string;
       readonly mark?: string;
       readonly rule?: Rule;
     }
   /** A request succeeded. `changed` is false if it was a no-op. */
-  | { readonly kind: "done"; readonly ask: number; readonly changed: boolean; readonly runId?: string }
+  | { readonly kind: "done"; readonly requestNumber: number; readonly changed: boolean; readonly runId?: string }
   /** A request was rejected without changing anything. */
-  | { readonly kind: "rejected"; readonly ask: number; readonly code: string }
+  | { readonly kind: "rejected"; readonly requestNumber: number; readonly code: string }
   /** The disk injected a fault: `full` for rejected writes, or `sync` for a failed sync. */
-  | { readonly kind: "disk"; readonly trouble: "full" | "sync" }
+  | { readonly kind: "disk"; readonly fault: "full" | "sync" }
   /** Something that must never happen. */
-  | { readonly kind: "trouble"; readonly message: string };
+  | { readonly kind: "unexpected-error"; readonly message: string };

@@ -35,7 +35,7 @@ export class HistoryLedger {
       const { type, runId, atMs = 0 } = fact.event;
       const outcome = outcomeOfEvent[type];
       if (outcome !== undefined) this.#finished.set(runId, { runId, outcome, atMs });
-    } else if (fact.kind === "disk") this.#wasDiskFull ||= fact.trouble === "full";
+    } else if (fact.kind === "disk") this.#wasDiskFull ||= fact.fault === "full";
     else if (fact.kind === "surveying") this.#expected = [...this.#finished.values()];
     else if (fact.kind === "survey") {
       this.#surveyedRunIds = fact.timers.flatMap(({ rows }) => rows.flatMap(({ runId }) => runId ?? []));

@@ -14,7 +14,7 @@ interface AccountedRange {
   /** The log time of the outcome, which determines the period it belongs to. */
   readonly dueMs: number;
   /** The run ID, or a description of the missed or skipped range. */
-  readonly what: string;
+  readonly label: string;
 }
 
 /** A period under one schedule. */
@@ -54,7 +54,7 @@ export class Occurrences {
   /** Records that an occurrence became a run. Returns a problem if it already had one. */
   recordRun(scheduledMs: number, dueMs: number, runId: string): string | undefined {
     if (this.#accounted.has(runId)) return undefined;
-    this.#accounted.set(runId, { firstMs: scheduledMs, lastMs: scheduledMs, count: 1, dueMs, what: runId });
+    this.#accounted.set(runId, { firstMs: scheduledMs, lastMs: scheduledMs, count: 1, dueMs, label: runId });
     const other = this.#runAt.get(scheduledMs);
     this.#runAt.set(scheduledMs, runId);
     return other === undefined ? undefined : `occurrence ${scheduledMs} has two runs: ${other} and ${runId}`;
@@ -62,8 +62,8 @@ export class Occurrences {
 
   /** Records missed or skipped occurrences. */
   recordMissed(outcome: string, firstMs: number, lastMs: number, count: number, dueMs: number): void {
-    const what = `${outcome} ${firstMs} at ${dueMs}`;
-    this.#accounted.set(what, { firstMs, lastMs, count, dueMs, what });
+    const label = `${outcome} ${firstMs} at ${dueMs}`;
+    this.#accounted.set(label, { firstMs, lastMs, count, dueMs, label });
   }
 
   /** Yields any inconsistencies. `nextMs` is the timer's next due time, if it has one, and includes up to `jitterMs` of jitter. */
@@ -107,7 +107,7 @@ function* checkGrid(
   let expectedMs: number | undefined;
   const carriedOver: AccountedRange[] = [];
   for (const range of within) {
-    const { firstMs, lastMs, count, dueMs, what } = range;
+    const { firstMs, lastMs, count, dueMs, label } = range;
     if (dueMs === toMs) {
       const isInstant = next?.rule?.key === `at ${firstMs}`;
       const fits = expectedMs === undefined ? !isInstant && firstMs <= maxFirstMs : firstMs === expectedMs;
@@ -117,13 +117,13 @@ function* checkGrid(
       }
     }
     if (lastMs !== firstMs + (count - 1) * stepMs)
-      yield `${what}: a count of ${count} doesn't match a range ending at ${lastMs} under ${key}`;
-    if (isAligned && firstMs % stepMs !== 0) yield `${what}: ${firstMs} isn't a due time of ${key}`;
+      yield `${label}: a count of ${count} doesn't match a range ending at ${lastMs} under ${key}`;
+    if (isAligned && firstMs % stepMs !== 0) yield `${label}: ${firstMs} isn't a due time of ${key}`;
     if (expectedMs === undefined ? firstMs > maxFirstMs : firstMs > expectedMs) {
-      yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}; the next outcome is for ${firstMs} (${what})`;
+      yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}; the next outcome is for ${firstMs} (${label})`;
     }
     if (expectedMs !== undefined && firstMs < expectedMs) {
-      yield `${what}: ${firstMs} already has an outcome under ${key}; expected ${expectedMs}`;
+      yield `${label}: ${firstMs} already has an outcome under ${key}; expected ${expectedMs}`;
     }
     expectedMs = lastMs + stepMs;
   }

@@ -3,21 +3,21 @@
 import type { Fact, RequestKind } from "./facts.ts";
 
 /** A reported request. */
-export type ReportedRequest = Extract<Fact, { kind: "asked" }>;
+export type ReportedRequest = Extract<Fact, { kind: "requested" }>;
 
 /** A directory's pending requests, from both the current process and earlier ones that died. */
 export class PendingRequests {
   readonly #current = new Map<number, ReportedRequest>();
   #past: ReportedRequest[] = [];
 
-  ask(ask: ReportedRequest): void {
-    this.#current.set(ask.ask, ask);
+  add(request: ReportedRequest): void {
+    this.#current.set(request.requestNumber, request);
   }
 
   /** Removes and returns one of the current process's requests. */
-  settle(ask: number): ReportedRequest | undefined {
-    const request = this.#current.get(ask);
-    this.#current.delete(ask);
+  settle(requestNumber: number): ReportedRequest | undefined {
+    const request = this.#current.get(requestNumber);
+    this.#current.delete(requestNumber);
     return request;
   }
 
@@ -33,18 +33,18 @@ export class PendingRequests {
   }
 
   /** Whether the current process has a pending request of this kind. */
-  isPending(id: string, what: RequestKind): boolean {
-    for (const ask of this.#current.values()) if (ask.id === id && ask.what === what) return true;
+  isPending(id: string, action: RequestKind): boolean {
+    for (const request of this.#current.values()) if (request.id === id && request.action === action) return true;
     return false;
   }
 
   /** Returns a timer's pending requests from earlier processes. */
   past(id: string): ReportedRequest[] {
-    return this.#past.filter((ask) => ask.id === id);
+    return this.#past.filter((request) => request.id === id);
   }
 
   /** Returns a timer's pending requests from all processes. */
   open(id: string): ReportedRequest[] {
-    return [...this.past(id), ...[...this.#current.values()].filter((ask) => ask.id === id)];
+    return [...this.past(id), ...[...this.#current.values()].filter((request) => request.id === id)];
   }
 }

@@ -13,16 +13,16 @@ const test = suite("torture/recorder");
 const rule: Rule = { kind: "grid", key: "every 50", stepMs: 50, isAligned: false };
 const maxRows = 100;
 
-const asked = (ask: number, what: "schedule" | "pause" | "cancel" | "trigger", mark = "m1"): Fact => ({
-  kind: "asked",
-  ask,
-  what,
+const requested = (requestNumber: number, action: "schedule" | "pause" | "cancel" | "trigger", mark = "m1"): Fact => ({
+  kind: "requested",
+  requestNumber,
+  action,
   id: "t",
-  ...(what === "schedule" && { mark, rule }),
+  ...(action === "schedule" && { mark, rule }),
 });
-const done = (ask: number, runId?: string): Fact => ({
+const done = (requestNumber: number, runId?: string): Fact => ({
   kind: "done",
-  ask,
+  requestNumber,
   changed: true,
   ...(runId !== undefined && { runId }),
 });
@@ -34,8 +34,8 @@ const run = (type: RunEvent["type"], runId: string, attempt: number): Fact => ({
   kind: "run",
   event: { type, timerId: "t", runId, attempt },
 });
-const began = (runId: string, attempt: number, token: number, scheduledMs: number): Fact => ({
-  kind: "began",
+const started = (runId: string, attempt: number, token: number, scheduledMs: number): Fact => ({
+  kind: "started",
   timerId: "t",
   runId,
   attempt,
@@ -64,10 +64,10 @@ const survey = (rows: readonly SurveyedRow[], nextMs: number, more: Partial<Surv
 
 /** A timer that's created at 1,000 and runs twice. */
 const setup: readonly Fact[] = [
-  ...[asked(1, "schedule"), timer("TIMER_CREATED", 1_000), done(1)],
-  ...[run("RUN_DUE", "r1", 0), run("RUN_STARTED", "r1", 1), began("r1", 1, 10, 1_050)],
+  ...[requested(1, "schedule"), timer("TIMER_CREATED", 1_000), done(1)],
+  ...[run("RUN_DUE", "r1", 0), run("RUN_STARTED", "r1", 1), started("r1", 1, 10, 1_050)],
   run("RUN_SUCCEEDED", "r1", 1),
-  ...[run("RUN_DUE", "r2", 0), run("RUN_STARTED", "r2", 1), began("r2", 1, 20, 1_100)],
+  ...[run("RUN_DUE", "r2", 0), run("RUN_STARTED", "r2", 1), started("r2", 1, 20, 1_100)],
   run("RUN_SUCCEEDED", "r2", 1),
 ];
 const rows = [row("r1", 1_050, 10), row("r2", 1_100, 20)] as const;
@@ -96,8 +96,8 @@ test("finds no problems in a consistent trace", () => {
 
 test("accepts changes that went unreported when a process died", () => {
   const unreported = [...rows, row("r3", 1_150, 31, { attempts: 2, failures: [[1, "LOST"]] })];
-  const lost = [run("RUN_DUE", "r3", 0), began("r3", 1, 30, 1_150)];
-  const retried = [run("RUN_LOST", "r3", 1), began("r3", 2, 31, 1_150)];
+  const lost = [run("RUN_DUE", "r3", 0), started("r3", 1, 30, 1_150)];
+  const retried = [run("RUN_LOST", "r3", 1), started("r3", 2, 31, 1_150)];
   assert.equal(findProblems([...setup, ...lost], retried, [survey(unreported, 1_200)]), []);
 });
 
@@ -108,21 +108,21 @@ test("detects a missing timer and an unexpected one", () => {
 
 test("allows either start time for overlapping schedule changes, but not for sequential ones", () => {
   const other = { kind: "grid", key: "every 16", stepMs: 16, isAligned: false } as const;
-  const [second, third] = [asked(2, "schedule", "m2"), asked(3, "schedule", "m3")].map((fact) => ({
+  const [second, third] = [requested(2, "schedule", "m2"), requested(3, "schedule", "m3")].map((fact) => ({
     ...fact,
     rule: other,
   }));
   const [secondEvent, thirdEvent] = [timer("TIMER_UPDATED", 1_110), timer("TIMER_UPDATED", 1_118)];
   const overlapping = [second, third, secondEvent, thirdEvent, done(2), done(3)] as Fact[];
   const sequential = [second, secondEvent, done(2), third, thirdEvent, done(3)] as Fact[];
-  const runs = [run("RUN_DUE", "r3", 0), began("r3", 1, 30, 1_134), run("RUN_SUCCEEDED", "r3", 1)];
+  const runs = [run("RUN_DUE", "r3", 0), started("r3", 1, 30, 1_134), run("RUN_SUCCEEDED", "r3", 1)];
   const end = survey([...rows, row("r3", 1_134, 30)], 1_150, { mark: "m3", rule: other });
   assert.equal(findProblems([...setup, ...overlapping, ...runs], [end]), []);
   assertFinds(findProblems([...setup, ...sequential, ...runs], [end]), /1126 has no outcome/);
 });
 
 test("detects a lost acknowledged definition", () => {
-  const second = [asked(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_120), done(2)];
+  const second = [requested(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_120), done(2)];
   assertFinds(
     findProblems([...setup, ...second], [survey(rows, 1_150)]),
     /has definition m1, but the last acknowledged one is m2/,
@@ -130,12 +130,12 @@ test("detects a lost acknowledged definition", () => {
 });
 
 test("detects a lost pause or cancellation, but allows either result if it was never acknowledged", () => {
-  const pause = [asked(2, "pause"), timer("TIMER_PAUSED", 1_120), done(2)];
+  const pause = [requested(2, "pause"), timer("TIMER_PAUSED", 1_120), done(2)];
   assertFinds(findProblems([...setup, ...pause], [survey(rows, 1_150)]), /is scheduled, but should be paused/);
-  const cancel = [asked(2, "cancel"), timer("TIMER_CANCELLED", 1_120), done(2)];
+  const cancel = [requested(2, "cancel"), timer("TIMER_CANCELLED", 1_120), done(2)];
   assertFinds(findProblems([...setup, ...cancel], [survey(rows, 1_150)]), /is scheduled, but should be cancelled/);
-  assert.equal(findProblems([...setup, asked(2, "pause")], [survey(rows, 1_150)]), []);
-  assert.equal(findProblems([...setup, asked(2, "pause")], [survey(rows, 1_150, { state: "paused" })]), []);
+  assert.equal(findProblems([...setup, requested(2, "pause")], [survey(rows, 1_150)]), []);
+  assert.equal(findProblems([...setup, requested(2, "pause")], [survey(rows, 1_150, { state: "paused" })]), []);
   assertFinds(
     findProblems([...setup, timer("TIMER_PAUSED", 1_120)], [survey(rows, 1_150)]),
     /without a matching request/,
@@ -159,7 +159,7 @@ test("detects a finished run that's missing from the history or has a different 
 test("allows missing rows only when the history is full", () => {
   const many = Array.from({ length: maxRows }, (_, n) => ({ ...row(`x${n}`, 1_150 + n * 50, 100 + n), n }));
   const reported = many.flatMap(({ runId, firstMs, token }) => [
-    began(runId ?? "", 1, token ?? 0, firstMs),
+    started(runId ?? "", 1, token ?? 0, firstMs),
     run("RUN_SUCCEEDED", runId ?? "", 1),
   ]);
   const nextMs = 1_150 + maxRows * 50;
@@ -171,16 +171,16 @@ test("allows missing rows only when the history is full", () => {
 });
 
 test("detects an attempt that starts twice, out of order, or after its run finished", () => {
-  assertFinds(findProblems([...setup, began("r2", 1, 21, 1_100)], [survey(rows, 1_150)]), /r2 attempt 1 started twice/);
+  assertFinds(findProblems([...setup, started("r2", 1, 21, 1_100)], [survey(rows, 1_150)]), /r2 attempt 1 started twice/);
   assertFinds(
-    findProblems([...setup, began("r2", 2, 21, 1_100)], [survey(rows, 1_150)]),
+    findProblems([...setup, started("r2", 2, 21, 1_100)], [survey(rows, 1_150)]),
     /started after its run was SUCC/,
   );
-  const early = [began("r3", 1, 30, 1_150), began("r3", 2, 31, 1_150)];
+  const early = [started("r3", 1, 30, 1_150), started("r3", 2, 31, 1_150)];
   assertFinds(findProblems([...setup, ...early], [survey(rows, 1_200)]), /before attempt 1 reported a result/);
-  assertFinds(findProblems([...setup, began("r3", 1, 15, 1_150)], [survey(rows, 1_200)]), /token 15 after 20/);
+  assertFinds(findProblems([...setup, started("r3", 1, 15, 1_150)], [survey(rows, 1_200)]), /token 15 after 20/);
   const unlost = row("r3", 1_150, 31, { attempts: 2 });
-  const processes = [[...setup, began("r3", 1, 30, 1_150)], [began("r3", 2, 31, 1_150)]] as const;
+  const processes = [[...setup, started("r3", 1, 30, 1_150)], [started("r3", 2, 31, 1_150)]] as const;
   assertFinds(
     findProblems(...processes, [survey([...rows, unlost], 1_200)]),
     /r3 attempt 1 has no result in the history/,
@@ -189,11 +189,11 @@ test("detects an attempt that starts twice, out of order, or after its run finis
 
 test("detects a run without an outcome", () => {
   assertFinds(findProblems([...setup, run("RUN_DUE", "r3", 0)], [survey(rows, 1_150)]), /r3 has no outcome/);
-  assertFinds(findProblems([...setup, asked(2, "trigger"), done(2, "r9")], [survey(rows, 1_150)]), /r9 was triggered/);
+  assertFinds(findProblems([...setup, requested(2, "trigger"), done(2, "r9")], [survey(rows, 1_150)]), /r9 was triggered/);
 });
 
 test("detects an occurrence with two runs", () => {
-  const second = [began("r3", 1, 30, 1_100), run("RUN_SUCCEEDED", "r3", 1)];
+  const second = [started("r3", 1, 30, 1_100), run("RUN_SUCCEEDED", "r3", 1)];
   const both = [...rows, row("r3", 1_100, 30)];
   assertFinds(findProblems([...setup, ...second], [survey(both, 1_150)]), /1100 has two runs: r2 and r3/);
 });
@@ -206,7 +206,7 @@ test("detects two runs with the same idempotency key across a schedule change", 
 });
 
 test("detects a first, middle, or last occurrence without an outcome", () => {
-  const third = [began("r3", 1, 30, 1_200), run("RUN_SUCCEEDED", "r3", 1)];
+  const third = [started("r3", 1, 30, 1_200), run("RUN_SUCCEEDED", "r3", 1)];
   assertFinds(
     findProblems([...setup, ...third], [survey([...rows, row("r3", 1_200, 30)], 1_250)]),
     /1150 has no outcome under every 50; the next outcome is for 1200/,
@@ -215,7 +215,7 @@ test("detects a first, middle, or last occurrence without an outcome", () => {
     findProblems(setup, [survey(rows, 1_200)]),
     /1150 has no outcome under every 50, but the next due time is 1200/,
   );
-  const late = [asked(1, "schedule"), timer("TIMER_CREATED", 900), ...setup.slice(2)];
+  const late = [requested(1, "schedule"), timer("TIMER_CREATED", 900), ...setup.slice(2)];
   assertFinds(findProblems(late, [survey(rows, 1_150)]), /950 has no outcome/);
   assertFinds(findProblems(setup, [survey(rows, 1_150, { nextMs: undefined })]), /has no next due time/);
 });
@@ -229,7 +229,7 @@ test("accounts for a run that was cancelled before it started and is no longer i
   const findGaps = (facts: readonly Fact[]) =>
     findProblems([...setup, ...facts], [survey(rows, 1_200)]).filter((problem) => /1150 has no outcome/.test(problem));
   assert.equal(findGaps(replaced), []);
-  assert.is(findGaps([asked(2, "trigger"), ...replaced, done(2, "r3")]).length, 1, "a manual run doesn't count");
+  assert.is(findGaps([requested(2, "trigger"), ...replaced, done(2, "r3")]).length, 1, "a manual run doesn't count");
 });
 
 test("allows jitter to delay the next due time, but not to hide an occurrence", () => {
@@ -239,7 +239,7 @@ test("allows jitter to delay the next due time, but not to hide an occurrence", 
 });
 
 test("detects occurrences lost in a schedule change", () => {
-  const change: Fact[] = [{ ...asked(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact];
+  const change: Fact[] = [{ ...requested(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact];
   change.push(timer("TIMER_UPDATED", 1_240), done(2));
   const after = (nextMs: number) => [survey(rows, nextMs, { mark: "m2" })];
   assertFinds(
@@ -264,7 +264,7 @@ test("detects occurrences lost in a schedule change", () => {
 });
 
 test("accepts an unacknowledged update that left the schedule unchanged", () => {
-  const update = [asked(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_160)];
+  const update = [requested(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_160)];
   assert.equal(findProblems([...setup, ...update], [survey(rows, 1_150, { mark: "m2" })]), []);
 });
 
@@ -282,7 +282,7 @@ test("flags a campaign that exercised too little to be meaningful", () => {
     checkpoints: 9,
     lost: 9,
   };
-  assert.equal(findCoverageGaps(long), ["no stretches"]);
+  assert.equal(findCoverageGaps(long), ["no periods"]);
 });
 
 test.run();

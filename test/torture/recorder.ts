@@ -19,7 +19,7 @@ export class Recorder {
   /** The number of facts checked. */
   facts = 0;
   /** The number of schedule periods in which every occurrence was checked. */
-  stretches = 0;
+  periods = 0;
   /** The number of acknowledged checkpoints. */
   checkpoints = 0;
   readonly runs: RunTracker;
@@ -58,15 +58,15 @@ export class Recorder {
   #record(fact: Fact): void {
     this.facts += 1;
     switch (fact.kind) {
-      case "asked":
-        this.#requests.ask(fact);
+      case "requested":
+        this.#requests.add(fact);
         if (fact.id !== "") this.#timer(fact.id);
         break;
       case "done":
         this.#onAcknowledged(fact);
         break;
       case "rejected":
-        this.#requests.settle(fact.ask);
+        this.#requests.settle(fact.requestNumber);
         break;
       case "timer":
         this.#timer(fact.event.timerId).onEvent(fact.event);
@@ -78,7 +78,7 @@ export class Recorder {
         if (fact.event.type === "RUN_DUE") this.#onRunDue(fact.event);
         if (this.runs.onEvent(fact.event)) this.#timer(fact.event.timerId).finished(fact.event.runId);
         break;
-      case "began":
+      case "started":
         this.runs.onStarted(fact);
         if (!fact.isManual) this.#timer(fact.timerId).recordRun(fact.scheduledMs, fact.dueMs, fact.runId);
         break;
@@ -109,14 +109,14 @@ export class Recorder {
     }
     for (const surveyed of this.#lastSurvey) {
       if (surveyed.live > 0) this.problems.push(`${surveyed.id} still has unfinished runs (${surveyed.live})`);
-      this.stretches += this.#timer(surveyed.id).finish(surveyed);
+      this.periods += this.#timer(surveyed.id).finish(surveyed);
     }
   }
 
-  #onAcknowledged({ ask, changed, runId }: Extract<Fact, { kind: "done" }>): void {
-    const request = this.#requests.settle(ask);
-    if (request?.what === "schedule") this.#timer(request.id).scheduled(request, changed);
-    if (request?.what === "checkpoint") this.checkpoints += 1;
+  #onAcknowledged({ requestNumber, changed, runId }: Extract<Fact, { kind: "done" }>): void {
+    const request = this.#requests.settle(requestNumber);
+    if (request?.action === "schedule") this.#timer(request.id).scheduled(request, changed);
+    if (request?.action === "checkpoint") this.checkpoints += 1;
     if (runId !== undefined && !this.runs.has(runId))
       this.problems.push(`${request?.id}/${runId} was triggered but never created`);
   }

@@ -6,8 +6,8 @@ import { ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
 
 const test = suite("torture/replica-checker");
 
-const job = (fate: "asked" | "made" | "undone"): ReplicaFact => ({ kind: "job", mark: "j", fate });
-const began = (run: string, attempt = 1, token = 7): ReplicaFact => ({ kind: "began", run, attempt, token, mark: "j" });
+const job = (status: "requested" | "acknowledged" | "rolled-back"): ReplicaFact => ({ kind: "job", mark: "j", status });
+const started = (run: string, attempt = 1, token = 7): ReplicaFact => ({ kind: "started", run, attempt, token, mark: "j" });
 const row = (run: string | undefined, firstMs = 0): ReplicaFact => ({
   kind: "row",
   timer: "null/tick",
@@ -17,14 +17,14 @@ const row = (run: string | undefined, firstMs = 0): ReplicaFact => ({
   firstMs,
   lastMs: firstMs,
 });
-const change = (fate: "asked" | "made" | "unchanged" | "rejected", what: "paused" | { mark: string }): ReplicaFact => ({
+const change = (status: "requested" | "acknowledged" | "unchanged" | "rejected", action: "paused" | { mark: string }): ReplicaFact => ({
   kind: "change",
   id: "t",
-  what,
-  fate,
+  action,
+  status,
 });
 const timer = (state: "scheduled" | "paused", mark = "m1"): ReplicaFact => ({ kind: "timer", id: "t", state, mark });
-const created = [change("asked", { mark: "m1" }), change("made", { mark: "m1" })];
+const created = [change("requested", { mark: "m1" }), change("acknowledged", { mark: "m1" })];
 
 function findProblems(...facts: readonly ReplicaFact[]): string {
   const checker = new ReplicaChecker();
@@ -34,16 +34,16 @@ function findProblems(...facts: readonly ReplicaFact[]): string {
 }
 
 test("finds no problems in a consistent trace", () => {
-  equal(findProblems(job("asked"), job("made"), began("r"), { kind: "heard", mark: "j", token: 7 }, row("r")), "");
-  equal(findProblems(job("undone")), "");
-  equal(findProblems(...created, change("asked", "paused"), change("unchanged", "paused"), timer("paused")), "");
-  equal(findProblems(...created, change("asked", "paused"), change("made", "paused"), timer("paused")), "");
+  equal(findProblems(job("requested"), job("acknowledged"), started("r"), { kind: "result", mark: "j", token: 7 }, row("r")), "");
+  equal(findProblems(job("rolled-back")), "");
+  equal(findProblems(...created, change("requested", "paused"), change("unchanged", "paused"), timer("paused")), "");
+  equal(findProblems(...created, change("requested", "paused"), change("acknowledged", "paused"), timer("paused")), "");
 });
 
 test("detects a reused key, run ID, or fencing token, and a token that goes backward", () => {
-  const first = { kind: "numbered", key: "k", runId: "r", token: 7, order: "a", atMs: 1 } as const;
+  const first = { kind: "identifiers", key: "k", runId: "r", token: 7, order: "a", atMs: 1 } as const;
   const second = { ...first, key: "l", runId: "s", token: 8, order: "b", atMs: 3 } as const;
-  const ordered = { kind: "ordered", mark: "b", atMs: 2 } as const;
+  const ordered = { kind: "enqueuing", mark: "b", atMs: 2 } as const;
   equal(findProblems(first, ordered, second), "");
   match(findProblems(first, { ...second, key: "k" }), "Key k was used for both a and b");
   match(findProblems(first, { ...second, runId: "r" }), "Run r was used");
@@ -53,21 +53,21 @@ test("detects a reused key, run ID, or fencing token, and a token that goes back
 
 test("reports a lost job unless the database may have rolled it back", () => {
   const checker = new ReplicaChecker();
-  checker.record(job("made"));
+  checker.record(job("acknowledged"));
   checker.mayLoseWrites = true;
-  checker.record({ kind: "job", mark: "lost", fate: "made" });
+  checker.record({ kind: "job", mark: "lost", status: "acknowledged" });
   checker.finish();
   equal(checker.problems, ["Job j was acknowledged but never started"]);
 });
 
 test("allows either result for an unacknowledged change", () => {
   for (const state of ["scheduled", "paused"] as const) {
-    equal(findProblems(...created, change("asked", "paused"), timer(state)), "");
+    equal(findProblems(...created, change("requested", "paused"), timer(state)), "");
   }
 });
 
 test("detects finished work that runs again, unless its process was killed", () => {
-  const facts = [began("r"), { kind: "finished", by: "p", run: "r", attempt: 1 }, began("r", 2), row("r")] as const;
+  const facts = [started("r"), { kind: "finished", by: "p", run: "r", attempt: 1 }, started("r", 2), row("r")] as const;
   match(findProblems(...facts), "started again after p finished it");
   const checker = new ReplicaChecker();
   checker.allowRepeats("p");
@@ -77,35 +77,35 @@ test("detects finished work that runs again, unless its process was killed", () 
 });
 
 test("detects a job that was lost, ran twice, or ran despite a rollback", () => {
-  match(findProblems(job("asked"), job("made")), "never started");
-  match(findProblems(job("made"), began("r")), "has no outcome");
-  match(findProblems(job("made"), began("r"), began("s"), row("r"), row("s")), "has two runs: r and s");
-  match(findProblems(job("made"), began("r"), began("r", 1, 8), row("r")), "started twice, with tokens 7 and 8");
-  match(findProblems(job("undone"), began("r"), row("r")), "was rolled back");
+  match(findProblems(job("requested"), job("acknowledged")), "never started");
+  match(findProblems(job("acknowledged"), started("r")), "has no outcome");
+  match(findProblems(job("acknowledged"), started("r"), started("s"), row("r"), row("s")), "has two runs: r and s");
+  match(findProblems(job("acknowledged"), started("r"), started("r", 1, 8), row("r")), "started twice, with tokens 7 and 8");
+  match(findProblems(job("rolled-back"), started("r"), row("r")), "was rolled back");
   const onceJob = { mark: "once j", kind: "job" } as const;
-  const onceBegan = { ...began("r"), mark: "once j" } as ReplicaFact;
+  const onceStarted = { ...started("r"), mark: "once j" } as ReplicaFact;
   const dead = { ...row("r"), outcome: "DEAD" } as ReplicaFact;
-  match(findProblems({ ...onceJob, fate: "undone" }, onceBegan, dead), "was rolled back");
+  match(findProblems({ ...onceJob, status: "rolled-back" }, onceStarted, dead), "was rolled back");
   match(
-    findProblems(job("made"), began("r"), { kind: "heard", mark: "j", token: 6 }, row("r")),
+    findProblems(job("acknowledged"), started("r"), { kind: "result", mark: "j", token: 6 }, row("r")),
     "finished with token 6",
   );
 });
 
 test("detects a repeated job with retry: false, and a rate limit violation", () => {
   const once = (mark: string, startedMs: number): ReplicaFact[] => [
-    { kind: "began", run: mark, attempt: 1, token: 7, mark: `once ${mark}` },
+    { kind: "started", run: mark, attempt: 1, token: 7, mark: `once ${mark}` },
     { ...(row(mark) as Extract<ReplicaFact, { kind: "row" }>), timer: "null/once:x", startedMs },
   ];
   const marks = Array.from({ length: 11 }, (_, n) => `j${n}`);
   equal(findProblems(...marks.flatMap((mark, at) => once(mark, at * 100))), "");
   match(findProblems(...marks.flatMap((mark, at) => once(mark, at * 99))), "More than 10 runs started");
-  match(findProblems(...once("j", 0), { ...began("j", 2), mark: "once j" } as ReplicaFact), "started 2 times");
-  const made: ReplicaFact = { kind: "job", mark: "once j", fate: "made", timer: "null/once:x" };
+  match(findProblems(...once("j", 0), { ...started("j", 2), mark: "once j" } as ReplicaFact), "started 2 times");
+  const acknowledged: ReplicaFact = { kind: "job", mark: "once j", status: "acknowledged", timer: "null/once:x" };
   const dead = { ...once("j", 0)[1], outcome: "DEAD" } as ReplicaFact;
-  equal(findProblems(made, dead), "", "killed before the handler was called");
-  match(findProblems(made), "never started");
-  match(findProblems({ ...made, timer: "null/once:y" }, dead), "never started", "the run belongs to another job");
+  equal(findProblems(acknowledged, dead), "", "killed before the handler was called");
+  match(findProblems(acknowledged), "never started");
+  match(findProblems({ ...acknowledged, timer: "null/once:y" }, dead), "never started", "the run belongs to another job");
 });
 
 test("detects a missing timer, and one that differs from its acknowledged state", () => {
@@ -113,7 +113,7 @@ test("detects a missing timer, and one that differs from its acknowledged state"
   match(findProblems(...created, timer("paused")), "should be active with definition m1");
   match(findProblems(...created, timer("scheduled", "m0")), "should be active with definition m1");
   match(
-    findProblems(...created, change("asked", "paused"), change("rejected", "paused"), timer("paused")),
+    findProblems(...created, change("requested", "paused"), change("rejected", "paused"), timer("paused")),
     "should be active",
   );
 });
@@ -125,13 +125,13 @@ test("detects an occurrence with no outcome or with two", () => {
 });
 
 test("lets a job vanish only if it was enqueued while the database could lose it", () => {
-  for (const isDoubtful of [false, true]) {
+  for (const mayLoseWrites of [false, true]) {
     const checker = new ReplicaChecker();
-    checker.mayLoseWrites = isDoubtful;
-    checker.record({ kind: "job", mark: "a", fate: "made", timer: "t" });
+    checker.mayLoseWrites = mayLoseWrites;
+    checker.record({ kind: "job", mark: "a", status: "acknowledged", timer: "t" });
     checker.mayLoseWrites = false;
-    checker.record({ kind: "vanished", mark: "a" });
-    equal(checker.problems, isDoubtful ? [] : ["Job a was created but no longer exists"]);
+    checker.record({ kind: "not-found", mark: "a" });
+    equal(checker.problems, mayLoseWrites ? [] : ["Job a was created but no longer exists"]);
   }
 });
 

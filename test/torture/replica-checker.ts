@@ -11,32 +11,32 @@ import { unreachable } from "../../src/primitives/assert.ts";
 export type Change = "active" | "paused" | "cancelled" | { readonly mark: string };
 
 /**
- * `undone` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the requested
+ * `rolled-back` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the requested
  * state, for example because the same call succeeded before its connection was lost.
  */
-type RequestStatus = "asked" | "made" | "unchanged" | "rejected" | "undone";
+type RequestStatus = "requested" | "acknowledged" | "unchanged" | "rejected" | "rolled-back";
 
 /** An enqueued job (with its timer ID, once known), or a change to a timer. */
 export type RequestFact =
-  | { readonly kind: "job"; readonly mark: string; readonly fate: RequestStatus; readonly timer?: string }
-  | { readonly kind: "change"; readonly id: string; readonly what: Change; readonly fate: RequestStatus };
+  | { readonly kind: "job"; readonly mark: string; readonly status: RequestStatus; readonly timer?: string }
+  | { readonly kind: "change"; readonly id: string; readonly action: Change; readonly status: RequestStatus };
 
 /** One line of a replica's report. */
 export type ReplicaFact =
   | RequestFact
   /** A handler was called. `mark` identifies the job, if it is one. */
   | {
-      readonly kind: "began";
+      readonly kind: "started";
       readonly run: string;
       readonly attempt: number;
       readonly token: number;
       readonly mark: string | undefined;
     }
   /** A job is about to be enqueued. */
-  | { readonly kind: "ordered"; readonly mark: string; readonly atMs: number }
+  | { readonly kind: "enqueuing"; readonly mark: string; readonly atMs: number }
   /** An attempt's identifiers. `order` is the mark of its job or trigger, if any. */
   | {
-      readonly kind: "numbered";
+      readonly kind: "identifiers";
       readonly key: string;
       readonly runId: string;
       readonly token: number;
@@ -48,9 +48,9 @@ export type ReplicaFact =
   /** A handler returned in process `by`. */
   | { readonly kind: "finished"; readonly by: string; readonly run: string; readonly attempt: number }
   /** `finished` resolved with a job's result, which is the fencing token of its last attempt. */
-  | { readonly kind: "heard"; readonly mark: string; readonly token: unknown }
+  | { readonly kind: "result"; readonly mark: string; readonly token: unknown }
   /** `finished` couldn't find an acknowledged job. */
-  | { readonly kind: "vanished"; readonly mark: string }
+  | { readonly kind: "not-found"; readonly mark: string }
   /** A timer's final state. */
   | { readonly kind: "timer"; readonly id: string; readonly state: TimerState; readonly mark: string | undefined }
   /** A row of the final history. */
@@ -65,15 +65,15 @@ export type ReplicaFact =
       /** When the first attempt started. */
       readonly startedMs?: number | undefined;
     }
-  | { readonly kind: "trouble"; readonly message: string };
+  | { readonly kind: "unexpected-error"; readonly message: string };
 
-type Began = Extract<ReplicaFact, { kind: "began" }>;
-type Numbered = Extract<ReplicaFact, { kind: "numbered" }>;
+type Started = Extract<ReplicaFact, { kind: "started" }>;
+type Identifiers = Extract<ReplicaFact, { kind: "identifiers" }>;
 type Row = Extract<ReplicaFact, { kind: "row" }>;
 
 interface KnownTimer {
   /** `there` means either active or paused. */
-  readonly state: "absent" | "active" | "paused" | "there" | "cancelled";
+  readonly state: "absent" | "active" | "paused" | "exists" | "cancelled";
   readonly mark: string | undefined;
 }
 
@@ -85,9 +85,9 @@ export const onceRate = 10;
 export class ReplicaChecker {
   readonly problems: string[] = [];
   /** The number of handler calls. */
-  begun = 0;
+  startCount = 0;
   /** The number of acknowledged jobs and changes. */
-  made = 0;
+  acknowledgedCount = 0;
   /** The number of warnings about lost changes. */
   warned = 0;
   /** Whether the database may lose writes made now. */
@@ -95,14 +95,14 @@ export class ReplicaChecker {
   /** The job marks and timer IDs that were touched while `mayLoseWrites` was set. */
   readonly #possiblyLost = new Set<string>();
   readonly #enqueuedAtMs = new Map<string, number>();
-  readonly #numbered: Numbered[] = [];
+  readonly #identifiers: Identifiers[] = [];
   readonly #attempts = new Map<string, number>();
   /** The process in which each attempt returned. */
   readonly #finished = new Map<string, string>();
   readonly #repeatsAllowed = new Set<string>();
   readonly #jobs = new Map<
     string,
-    { fate: RequestStatus; begun: number; hasBegun?: true; timer?: string | undefined; run?: string; heard?: unknown }
+    { status: RequestStatus; startCount: number; hasStarted?: true; timer?: string | undefined; run?: string; resultToken?: unknown }
   >();
   /** Each timer's confirmed state, and its possible state while a change is pending. */
   readonly #timers = new Map<string, { readonly confirmed: KnownTimer; readonly possible?: KnownTimer }>();
@@ -111,35 +111,35 @@ export class ReplicaChecker {
   readonly #ticks = new Map<string, Row[]>();
 
   record(fact: ReplicaFact): void {
-    if ("fate" in fact && fact.fate === "made") this.made += 1;
-    if (this.mayLoseWrites && "fate" in fact) this.#possiblyLost.add(fact.kind === "job" ? fact.mark : fact.id);
+    if ("status" in fact && fact.status === "acknowledged") this.acknowledgedCount += 1;
+    if (this.mayLoseWrites && "status" in fact) this.#possiblyLost.add(fact.kind === "job" ? fact.mark : fact.id);
     switch (fact.kind) {
-      case "ordered":
+      case "enqueuing":
         this.#enqueuedAtMs.set(fact.mark, fact.atMs);
         break;
-      case "numbered":
-        this.#numbered.push(fact);
+      case "identifiers":
+        this.#identifiers.push(fact);
         break;
       case "warned":
         this.warned += 1;
         break;
       case "job":
-        Object.assign(this.#job(fact.mark), { fate: fact.fate, timer: fact.timer });
+        Object.assign(this.#job(fact.mark), { status: fact.status, timer: fact.timer });
         break;
       case "change":
         this.#change(fact);
         break;
-      case "began":
+      case "started":
         this.#onAttemptStarted(fact);
         break;
       case "finished":
         this.#finished.set(`${fact.run}#${fact.attempt}`, fact.by);
         break;
-      case "vanished":
+      case "not-found":
         if (!this.#possiblyLost.has(fact.mark)) this.problems.push(`Job ${fact.mark} was created but no longer exists`);
         break;
-      case "heard":
-        if (!this.mayLoseWrites) this.#job(fact.mark).heard = fact.token;
+      case "result":
+        if (!this.mayLoseWrites) this.#job(fact.mark).resultToken = fact.token;
         break;
       case "timer":
         this.#compare(fact);
@@ -148,7 +148,7 @@ export class ReplicaChecker {
         if (fact.run !== undefined) this.#rows.set(fact.run, fact);
         if (fact.timer.endsWith("/tick")) this.#ticks.set(fact.timer, [...(this.#ticks.get(fact.timer) ?? []), fact]);
         break;
-      case "trouble":
+      case "unexpected-error":
         this.problems.push(fact.message);
         break;
       default:
@@ -163,7 +163,7 @@ export class ReplicaChecker {
 
   /** The timer IDs of the jobs that are definitely in the log. */
   get jobTimerIds(): readonly string[] {
-    const confirmed = [...this.#jobs].filter(([mark, { begun }]) => begun > 0 && !this.#possiblyLost.has(mark));
+    const confirmed = [...this.#jobs].filter(([mark, { startCount }]) => startCount > 0 && !this.#possiblyLost.has(mark));
     return confirmed.flatMap(([, { timer }]) => timer || []);
   }
 
@@ -172,19 +172,19 @@ export class ReplicaChecker {
     this.#checkIdentifiers();
     const starts: number[] = [];
     const rowOfTimer = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
-    for (const [mark, { fate, timer = "", run, heard, begun, hasBegun }] of this.#jobs) {
+    for (const [mark, { status, timer = "", run, resultToken, startCount, hasStarted }] of this.#jobs) {
       // If the process died just before calling the handler, only the timer ID links the job to its run.
       const row = run === undefined ? rowOfTimer.get(timer) : this.#rows.get(run);
       const isOnce = mark.startsWith("once ");
-      if (isOnce && begun > 1) this.problems.push(`Job ${mark} started ${begun} times despite retry: false`);
+      if (isOnce && startCount > 1) this.problems.push(`Job ${mark} started ${startCount} times despite retry: false`);
       if (isOnce && row?.startedMs !== undefined) starts.push(row.startedMs);
-      if (fate === "undone" && hasBegun) this.problems.push(`Job ${mark} ran even though it was rolled back`);
+      if (status === "rolled-back" && hasStarted) this.problems.push(`Job ${mark} ran even though it was rolled back`);
       if ((isOnce && row?.outcome === "DEAD") || this.#possiblyLost.has(mark)) continue;
-      if (fate === "made" && (!hasBegun || row?.outcome !== "SUCCEEDED")) {
-        this.problems.push(`Job ${mark} was acknowledged but ${hasBegun ? `is ${row?.outcome}` : "never started"}`);
+      if (status === "acknowledged" && (!hasStarted || row?.outcome !== "SUCCEEDED")) {
+        this.problems.push(`Job ${mark} was acknowledged but ${hasStarted ? `is ${row?.outcome}` : "never started"}`);
       }
-      if (heard !== undefined && heard !== row?.token) {
-        this.problems.push(`Job ${mark} finished with token ${heard}, but the history has ${row?.token}`);
+      if (resultToken !== undefined && resultToken !== row?.token) {
+        this.problems.push(`Job ${mark} finished with token ${resultToken}, but the history has ${row?.token}`);
       }
     }
     starts.sort((one, other) => one - other);
@@ -225,8 +225,8 @@ export class ReplicaChecker {
       users.set(number, user);
     };
     /** The facts that set a new highest token. */
-    const highestTokens: Numbered[] = [];
-    for (const fact of this.#numbered.sort((one, other) => one.atMs - other.atMs)) {
+    const highestTokens: Identifiers[] = [];
+    for (const fact of this.#identifiers.sort((one, other) => one.atMs - other.atMs)) {
       const { key, runId, token, order, atMs } = fact;
       use(`Token ${token}`, `${key} at ${atMs}`);
       use(`Run ${runId}`, key);
@@ -239,13 +239,13 @@ export class ReplicaChecker {
     }
   }
 
-  #change({ id, what, fate }: Extract<RequestFact, { kind: "change" }>): void {
+  #change({ id, action, status }: Extract<RequestFact, { kind: "change" }>): void {
     const { confirmed, possible = confirmed } = this.#timers.get(id) ?? {
       confirmed: { state: "absent", mark: undefined },
     };
-    if (fate === "asked") this.#timers.set(id, { confirmed, possible: applyChange(confirmed, what) });
+    if (status === "requested") this.#timers.set(id, { confirmed, possible: applyChange(confirmed, action) });
     else {
-      const isApplied = fate === "made" || (fate === "unchanged" && confirmed.state !== "cancelled");
+      const isApplied = status === "acknowledged" || (status === "unchanged" && confirmed.state !== "cancelled");
       this.#timers.set(id, { confirmed: isApplied ? possible : confirmed });
     }
   }
@@ -259,16 +259,16 @@ export class ReplicaChecker {
     // Any other state means that a run is in progress or the timer has finished.
     const now = { scheduled: "active", orphaned: "active", paused: "paused", cancelled: "cancelled" }[state as string];
     const fits = (known: KnownTimer["state"]): boolean =>
-      now === undefined || known === now || (known === "there" && now !== "cancelled");
+      now === undefined || known === now || (known === "exists" && now !== "cancelled");
     if ([confirmed, possible].some((one) => one.mark === mark && fits(one.state))) return;
     const expected = possible === confirmed ? [confirmed] : [confirmed, possible];
     const descriptions = expected.map((one) => `${one.state} with definition ${one.mark}`);
     this.problems.push(`Timer ${id} is ${state} with definition ${mark}, but should be ${descriptions.join(" or ")}`);
   }
 
-  #onAttemptStarted({ run, attempt, token, mark }: Began): void {
-    this.begun += 1;
-    if (mark !== undefined) this.#job(mark).hasBegun = true;
+  #onAttemptStarted({ run, attempt, token, mark }: Started): void {
+    this.startCount += 1;
+    if (mark !== undefined) this.#job(mark).hasStarted = true;
     if (this.mayLoseWrites) return;
     const key = `${run}#${attempt}`;
     const before = this.#attempts.get(key);
@@ -279,20 +279,20 @@ export class ReplicaChecker {
       this.problems.push(`Run ${run} started again after ${by} finished it`);
     if (mark === undefined) return;
     const job = this.#job(mark);
-    job.begun += 1;
+    job.startCount += 1;
     if (job.run !== undefined && job.run !== run) this.problems.push(`Job ${mark} has two runs: ${job.run} and ${run}`);
     job.run = run;
   }
 
   #job(mark: string) {
-    const job = this.#jobs.get(mark) ?? { fate: "asked", begun: 0 };
+    const job = this.#jobs.get(mark) ?? { status: "requested", startCount: 0 };
     this.#jobs.set(mark, job);
     return job;
   }
 }
 
-function applyChange({ state, mark }: KnownTimer, what: Change): KnownTimer {
-  if (typeof what !== "object") return { state: what, mark };
+function applyChange({ state, mark }: KnownTimer, action: Change): KnownTimer {
+  if (typeof action !== "object") return { state: action, mark };
   // A paused timer stays paused, unless its last run has finished in the meantime.
-  return { state: state === "paused" || state === "there" ? "there" : "active", mark: what.mark };
+  return { state: state === "paused" || state === "exists" ? "exists" : "active", mark: action.mark };
 }

@@ -132,9 +132,9 @@ async function enqueueJob(): Promise<void> {
   const tenant = random.pick(tenants);
   const task = random.chance(0.1) ? "once" : "work";
   const mark = `${task} ${nextMark()}`;
-  reportFact({ kind: "ordered", mark, atMs: Date.now() });
+  reportFact({ kind: "enqueuing", mark, atMs: Date.now() });
   if (database !== undefined && random.chance(0.3)) return enqueueInTransaction(database, tenant, task, mark);
-  const requestFact = { kind: "job" as const, mark, fate: "asked" as const, timer: "" };
+  const requestFact = { kind: "job" as const, mark, status: "requested" as const, timer: "" };
   await request(requestFact, async () => {
     const job = await timersOf(tenant).enqueue(task, mark);
     requestFact.timer = `${tenant}/${job.timerId}`;
@@ -145,7 +145,7 @@ async function enqueueJob(): Promise<void> {
 async function enqueueInTransaction(database: Database, tenant: Tenant, task: string, mark: string): Promise<void> {
   const isRolledBack = random.chance(0.2);
   const rollback = new Error("Deliberate rollback");
-  reportFact({ kind: "job", mark, fate: isRolledBack ? "undone" : "asked" });
+  reportFact({ kind: "job", mark, status: isRolledBack ? "rolled-back" : "requested" });
   try {
     const { timerId } = await database.transaction(async (query) => {
       const job = await timersOf(tenant)
@@ -154,7 +154,7 @@ async function enqueueInTransaction(database: Database, tenant: Tenant, task: st
       if (isRolledBack) throw rollback;
       return job;
     });
-    reportFact({ kind: "job", mark, fate: "made", timer: `${tenant}/${timerId}` });
+    reportFact({ kind: "job", mark, status: "acknowledged", timer: `${tenant}/${timerId}` });
   } catch (error) {
     // Any other error means that the database is down.
     if (error !== rollback) await sleep(20);
@@ -164,9 +164,9 @@ async function enqueueInTransaction(database: Database, tenant: Tenant, task: st
 /** Reports the result of `finished` for a job. */
 async function reportResult(mark: string, finished: Promise<{ readonly result: unknown }>): Promise<void> {
   try {
-    reportFact({ kind: "heard", mark, token: (await finished).result });
+    reportFact({ kind: "result", mark, token: (await finished).result });
   } catch (error) {
-    if (isKronError(error, "KRON_TIMER_NOT_FOUND")) reportFact({ kind: "vanished", mark });
+    if (isKronError(error, "KRON_TIMER_NOT_FOUND")) reportFact({ kind: "not-found", mark });
     else if (!isKronError(error) || !unknownOutcomeCodes.includes(error.code)) reportError(error);
   }
 }
@@ -174,8 +174,8 @@ async function reportResult(mark: string, finished: Promise<{ readonly result: u
 /** Changes a timer that no other process changes. */
 async function change(index: number): Promise<void> {
   const id = ownTimerIds[index] ?? "";
-  const applyChange = (what: Change, work: () => Promise<unknown>): Promise<void> =>
-    request({ kind: "change", id, what, fate: "asked" }, work);
+  const applyChange = (action: Change, work: () => Promise<unknown>): Promise<void> =>
+    request({ kind: "change", id, action, status: "requested" }, work);
   switch (random.int(0, 5)) {
     case 0:
       return applyChange("paused", () => kron.pause(id));
@@ -195,11 +195,11 @@ async function change(index: number): Promise<void> {
 
 /** Reports a request, runs `work`, and reports the result. */
 async function request(requestFact: RequestFact | undefined, work: () => Promise<unknown>): Promise<void> {
-  const reportStatus = (fate: RequestFact["fate"]): void => requestFact && reportFact({ ...requestFact, fate });
-  reportStatus("asked");
+  const reportStatus = (status: RequestFact["status"]): void => requestFact && reportFact({ ...requestFact, status });
+  reportStatus("requested");
   try {
     const { changed } = Object(await work());
-    reportStatus(changed === false ? "unchanged" : "made");
+    reportStatus(changed === false ? "unchanged" : "acknowledged");
   } catch (error) {
     if (!isKronError(error)) return reportError(error);
     if (rejectionCodes.includes(error.code)) return reportStatus("rejected");
@@ -221,8 +221,8 @@ async function work({
 }: RunContext): Promise<number> {
   const mark = typeof payload === "string" ? payload : undefined;
   const order = mark ?? (Object(payload) as { readonly order?: string }).order;
-  reportFact({ kind: "numbered", key, runId, token, order, atMs: Date.now() });
-  reportFact({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
+  reportFact({ kind: "identifiers", key, runId, token, order, atMs: Date.now() });
+  reportFact({ kind: "started", run: runOf(tenant, timerId, runId), attempt, token, mark });
   const finish = (): number => {
     // After an abort, Kron has already decided to repeat the work. Other timers may time out before the signal arrives.
     if (!signal.aborted && (mark !== undefined || timerId === "tick"))
@@ -308,5 +308,5 @@ function sleep(ms: number): Promise<void> {
 }
 
 function reportError(error: unknown): void {
-  reportFact({ kind: "trouble", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
+  reportFact({ kind: "unexpected-error", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
 }

@@ -56,7 +56,7 @@ export async function runReplicas(
 }
 
 /** Database-mode faults that don't stop a process. */
-const minorFaults = ["broken statements", "read-only", "cleaned", "clock set", "computing"] as const;
+const minorFaults = ["broken statements", "read-only", "temp directory wiped", "clock step", "CPU-bound"] as const;
 type MinorFault = (typeof minorFaults)[number];
 
 interface Replica {
@@ -99,7 +99,7 @@ class Fleet {
       await this.#transaction?.close();
       await this.#server?.remove();
     }
-    Object.assign(this.stats, { facts: this.#checker.made, runs: this.#checker.begun });
+    Object.assign(this.stats, { facts: this.#checker.acknowledgedCount, runs: this.#checker.startCount });
     return problems;
   }
 
@@ -111,12 +111,12 @@ class Fleet {
     const databaseFaults =
       this.#server === undefined
         ? []
-        : (["mishap", "mishap", "mishap", "cut", "crash", "dump", "restore", "failover", "transaction"] as const);
-    const fault = random.pick(["kill", "kill", "freeze", "freeze", ...databaseFaults, "stop"] as const);
+        : (["minor-fault", "minor-fault", "minor-fault", "disconnect", "crash", "dump", "restore", "failover", "transaction"] as const);
+    const fault = random.pick(["kill", "kill", "suspend", "suspend", ...databaseFaults, "stop"] as const);
     this.stats.rounds += 1;
     this.#addToTrace({ fault, victim });
     // A suspended leader loses its lease, along with its own unrecorded results. Other runs wait 10 s for their process.
-    if (fault === "kill" || fault === "cut" || (fault === "freeze" && this.#server !== undefined))
+    if (fault === "kill" || fault === "disconnect" || (fault === "suspend" && this.#server !== undefined))
       this.#checker.allowRepeats(victim);
     if (fault === "crash") for (const name of this.#replicas.keys()) this.#checker.allowRepeats(name);
     switch (fault) {
@@ -136,8 +136,8 @@ class Fleet {
         await this.#stop(victim, "SIGTERM");
         await this.#start();
         break;
-      case "freeze":
-        this.stats.freezes += 1;
+      case "suspend":
+        this.stats.suspensions += 1;
         this.#heal();
         this.#replicas.get(victim)?.child.kill("SIGSTOP");
         if (this.#server !== undefined) break;
@@ -145,13 +145,13 @@ class Fleet {
         await new Promise((resolve) => setTimeout(resolve, random.int(0, maxSuspensionMs)));
         this.#heal();
         break;
-      case "cut":
-        this.stats.cuts += 1;
+      case "disconnect":
+        this.stats.disconnects += 1;
         this.#heal();
         this.#replicas.get(victim)?.relay?.link.cut();
         break;
-      case "mishap":
-        this.stats.mishaps += 1;
+      case "minor-fault":
+        this.stats.minorFaults += 1;
         await this.#injectMinorFault(random.pick(minorFaults), victim);
         break;
       case "crash":
@@ -180,7 +180,7 @@ class Fleet {
   async #injectMinorFault(minorFault: MinorFault, victim: string): Promise<void> {
     const random = this.#random;
     const { child, relay } = this.#replicas.get(victim) ?? {};
-    this.#addToTrace({ mishap: minorFault });
+    this.#addToTrace({ minorFault });
     switch (minorFault) {
       case "broken statements": {
         this.#checker.allowRepeats(victim);
@@ -194,15 +194,15 @@ class Fleet {
       case "read-only":
         for (const name of this.#replicas.keys()) this.#checker.allowRepeats(name);
         return this.#rejectWrites(random.int(0, maxReadOnlyMs));
-      case "cleaned":
+      case "temp directory wiped":
         // A process may be writing a file concurrently.
         for (const name of readdirSync(this.#tempDirectory))
           rmSync(join(this.#tempDirectory, name), { recursive: true, force: true, maxRetries: 10 });
         return;
       // A process ignores these two signals until it adds listeners for them.
-      case "clock set":
+      case "clock step":
         return void child?.kill("SIGWINCH");
-      case "computing":
+      case "CPU-bound":
         return void child?.kill("SIGURG");
     }
   }
@@ -254,7 +254,7 @@ class Fleet {
   /** Makes the database lose its latest changes, sometimes also killing every process that knew about them. */
   async #rollBack(server: PostgresServer, method: "restore" | "failover"): Promise<void> {
     const checker = this.#checker;
-    this.stats.setbacks += 1;
+    this.stats.rollbacks += 1;
     this.#heal();
     checker.mayLoseWrites = true;
     const standbyRelay = await Relay.to(server.port);
@@ -300,9 +300,9 @@ class Fleet {
   }
 
   #waitForProgress(when: string): Promise<true> {
-    const before = this.#checker.begun;
+    const before = this.#checker.startCount;
     const { problems } = this.#checker;
-    return until(() => problems.length > 0 || this.#checker.begun > before + minProgress, `runs continue ${when}`);
+    return until(() => problems.length > 0 || this.#checker.startCount > before + minProgress, `runs continue ${when}`);
   }
 
   /** Shuts down all replicas gracefully, then starts a final one to report the end state. */

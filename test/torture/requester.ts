@@ -48,24 +48,24 @@ export class Requester {
 
   /** Call once Kron has started, when everything queued before the start is durable. */
   onStarted(): void {
-    for (const ask of this.#queued) reportFact({ kind: "done", ask, changed: true });
+    for (const requestNumber of this.#queued) reportFact({ kind: "done", requestNumber, changed: true });
     this.#queued.length = 0;
   }
 
   async schedule(id: string, options: ScheduleOptions<Mark>, callback: Callback<Mark>): Promise<void> {
     const { mark, rule } = options.payload as Mark;
     let isQueued = false;
-    const ask = await this.#request("schedule", id, { mark, rule }, async () => {
+    const requestNumber = await this.#request("schedule", id, { mark, rule }, async () => {
       const { action } = await this.#kron.schedule(id, options, callback);
       isQueued = action === "queued";
       if (action === "replaced") throw replaced;
       return isQueued ? undefined : { changed: action !== "unchanged" };
     });
-    if (isQueued) this.#queued.push(ask);
+    if (isQueued) this.#queued.push(requestNumber);
   }
 
-  async change(what: "pause" | "resume" | "cancel", id: string, work: () => Promise<RequestResult>): Promise<void> {
-    await this.#request(what, id, {}, async () => ({ changed: (await work()).changed }));
+  async change(action: "pause" | "resume" | "cancel", id: string, work: () => Promise<RequestResult>): Promise<void> {
+    await this.#request(action, id, {}, async () => ({ changed: (await work()).changed }));
   }
 
   async trigger(id: string, payload: unknown): Promise<void> {
@@ -84,29 +84,29 @@ export class Requester {
   }
 
   async #request(
-    what: RequestKind,
+    action: RequestKind,
     id: string,
     details: object,
     work: () => Promise<RequestResult | undefined>,
   ): Promise<number> {
     this.#count += 1;
     this.#pendingCount += 1;
-    const ask = this.#count;
-    reportFact({ kind: "asked", ask, what, id, ...details });
+    const requestNumber = this.#count;
+    reportFact({ kind: "requested", requestNumber, action, id, ...details });
     try {
       const result = await work();
-      if (result !== undefined) reportFact({ kind: "done", ask, ...result });
+      if (result !== undefined) reportFact({ kind: "done", requestNumber, ...result });
     } catch (error) {
       if (!isKronError(error)) {
-        reportFact({ kind: "trouble", message: `${what} ${id}: ${error instanceof Error ? error.stack : error}` });
+        reportFact({ kind: "unexpected-error", message: `${action} ${id}: ${error instanceof Error ? error.stack : error}` });
       } else if (rejectionCodes.has(error.code)) {
-        reportFact({ kind: "rejected", ask, code: error.code });
-      } else if (!unknownOutcomeCodes.has(error.code) && what !== "checkpoint") {
-        reportFact({ kind: "trouble", message: `${what} ${id}: ${error.code} ${error.stack}` });
+        reportFact({ kind: "rejected", requestNumber, code: error.code });
+      } else if (!unknownOutcomeCodes.has(error.code) && action !== "checkpoint") {
+        reportFact({ kind: "unexpected-error", message: `${action} ${id}: ${error.code} ${error.stack}` });
       }
     } finally {
       this.#pendingCount -= 1;
     }
-    return ask;
+    return requestNumber;
   }
 }

@@ -72,7 +72,7 @@ function* checkExit(
 ): Generator<string> {
   const has = (kind: Fact["kind"]): boolean => facts.some((fact) => fact.kind === kind);
   for (const fact of facts) {
-    if (fact.kind === "trouble") yield fact.message;
+    if (fact.kind === "unexpected-error") yield fact.message;
     if (fact.kind === "failed" && !has("disk"))
       yield `The process failed without a disk fault: ${fact.code} ${fact.message}`;
   }

@@ -3,7 +3,7 @@
 import type { AttemptOutcome, RunEvent, RunOutcome } from "../../src/index.ts";
 import type { Fact, SurveyedRow } from "./facts.ts";
 
-type Began = Extract<Fact, { kind: "began" }>;
+type Started = Extract<Fact, { kind: "started" }>;
 type ReportedEvent = Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">;
 
 interface KnownRun {
@@ -53,7 +53,7 @@ export class RunTracker {
     this.#processNumber += 1;
   }
 
-  onStarted({ timerId, runId, attempt, token }: Began): void {
+  onStarted({ timerId, runId, attempt, token }: Started): void {
     const run = this.#getOrCreate(runId, timerId);
     const name = `${timerId}/${runId} attempt ${attempt}`;
     if (run.outcome !== undefined) this.#report(`${name} started after its run was ${run.outcome}`);

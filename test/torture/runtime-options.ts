@@ -10,7 +10,7 @@ export interface DirectoryPlan {
   /** The number of history rows retained per timer. */
   readonly historyRows: number;
   /** Whether to occasionally create thousands of timers. */
-  readonly isBulky: boolean;
+  readonly hasBulkLoad: boolean;
   /** Whether `history.size` is so small that history is pruned all the time. */
   readonly isPruned: boolean;
 }
@@ -20,7 +20,7 @@ export function randomDirectoryPlan(random: Seeded): DirectoryPlan {
   return {
     hasFaultyDisk: random.chance(0.6),
     historyRows: random.pick([20, 50, 100]),
-    isBulky: random.chance(0.06),
+    hasBulkLoad: random.chance(0.06),
     isPruned: random.chance(0.25),
   };
 }

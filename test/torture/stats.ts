@@ -10,17 +10,17 @@ export interface TortureStats {
   fullDisks: number;
   failedSyncs: number;
   /** Process suspensions. */
-  freezes: number;
+  suspensions: number;
   /** Temporary partitions from the database. */
-  cuts: number;
+  disconnects: number;
   /** Database crashes. */
   crashes: number;
   /** The faults in `MinorFault`. */
-  mishaps: number;
+  minorFaults: number;
   /** Database dumps that were restored and checked. */
   dumps: number;
   /** Restores, and failovers to a lagging standby. */
-  setbacks: number;
+  rollbacks: number;
   openTransactions: number;
   checkpoints: number;
   /** Acknowledged facts that were checked. */
@@ -28,7 +28,7 @@ export interface TortureStats {
   runs: number;
   lost: number;
   /** Schedule periods in which every occurrence was checked. */
-  stretches: number;
+  periods: number;
 }
 
 /** Returns zeroed counters. */
@@ -39,18 +39,18 @@ export function emptyStats(): TortureStats {
     tears: 0,
     fullDisks: 0,
     failedSyncs: 0,
-    freezes: 0,
-    cuts: 0,
+    suspensions: 0,
+    disconnects: 0,
     crashes: 0,
-    mishaps: 0,
+    minorFaults: 0,
     dumps: 0,
-    setbacks: 0,
+    rollbacks: 0,
     openTransactions: 0,
     checkpoints: 0,
     facts: 0,
     runs: 0,
     lost: 0,
-    stretches: 0,
+    periods: 0,
   };
 }
 
@@ -64,18 +64,18 @@ const fullCoverageRounds = 100;
 
 /** Lists what a campaign exercised too little to be meaningful, as when every process was killed before it started. */
 export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[] {
-  const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps, dumps, setbacks, openTransactions } = stats;
+  const { rounds, runs, kills, facts, crashes, disconnects, suspensions, minorFaults, dumps, rollbacks, openTransactions } = stats;
   const isLong = rounds >= fullCoverageRounds;
-  const { tears, fullDisks, checkpoints, lost, stretches } = stats;
+  const { tears, fullDisks, checkpoints, lost, periods } = stats;
   const replicaCounts = {
     facts,
     ...(isLong && {
       kills,
-      freezes,
-      ...(shared === "store" && { cuts, mishaps, crashes, dumps, setbacks, openTransactions }),
+      suspensions,
+      ...(shared === "store" && { disconnects, minorFaults, crashes, dumps, rollbacks, openTransactions }),
     }),
   };
-  const directoryCounts = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, stretches }) };
+  const directoryCounts = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, periods }) };
   const missing = Object.entries(shared === undefined ? directoryCounts : replicaCounts).filter(
     ([, count]) => count === 0,
   );
@@ -91,18 +91,18 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   tears: "tears",
   fullDisks: "full disks",
   failedSyncs: "failed syncs",
-  freezes: "freezes",
-  cuts: "cut connections",
+  suspensions: "suspensions",
+  disconnects: "cut connections",
   crashes: "database crashes",
-  mishaps: "connection, temp directory, clock, and handler faults",
+  minorFaults: "connection, temp directory, clock, and handler faults",
   dumps: "dumps",
-  setbacks: "failovers or restores that lost changes",
+  rollbacks: "failovers or restores that lost changes",
   openTransactions: "open transactions",
   checkpoints: "checkpoints",
   facts: "acknowledged facts checked",
   runs: "runs seen",
   lost: "attempts lost",
-  stretches: "schedule periods checked",
+  periods: "schedule periods checked",
 };
 
 /** Formats the nonzero counters on one line. */

@@ -38,7 +38,7 @@ interface UnsyncedRange {
 /** The result of a simulated power loss. */
 export interface Tear {
   /** A description for the trace. */
-  readonly how: string;
+  readonly description: string;
   /** Pass this as `durableBefore` to the next tear. */
   readonly durable: number;
 }
@@ -69,11 +69,11 @@ export function tear(directory: string, random: Seeded, durableBefore: number): 
   if (unsynced === undefined) return undefined;
   const file = openSync(join(directory, activeName), "r+");
   try {
-    const how = random.pick([tearSectors, truncateTail, scramble] as const);
-    how(file, unsynced, random);
+    const description = random.pick([tearSectors, truncateTail, scramble] as const);
+    description(file, unsynced, random);
     const isMarkerTorn = random.chance(0.2) && tearSyncMarker(directory, random);
     const { start, end, durable } = unsynced;
-    return { how: `${how.name} of ${start} to ${end}${isMarkerTorn ? ", plus the sync marker" : ""}`, durable };
+    return { description: `${description.name} of ${start} to ${end}${isMarkerTorn ? ", plus the sync marker" : ""}`, durable };
   } finally {
     closeSync(file);
   }

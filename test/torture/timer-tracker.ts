@@ -116,10 +116,10 @@ export class TimerTracker {
   /** Call when the process exits. Its pending requests may still have taken effect. */
   onProcessExit(): void {
     const statuses = new Set(this.#statuses);
-    for (const { what } of this.#requests.open(this.id)) {
-      if (what === "pause") statuses.add("paused");
-      if (what === "resume" || what === "schedule") statuses.add("active");
-      if (what === "cancel") statuses.add("cancelled");
+    for (const { action } of this.#requests.open(this.id)) {
+      if (action === "pause") statuses.add("paused");
+      if (action === "resume" || action === "schedule") statuses.add("active");
+      if (action === "cancel") statuses.add("cancelled");
     }
     this.#statuses = statuses;
     this.#markPossiblyDone();
@@ -127,7 +127,7 @@ export class TimerTracker {
       if (type === "TIMER_UPDATED") this.#markPreviousUncertain(period);
     this.#unacknowledged = [];
     this.history.onProcessExit();
-    const mayHaveChanged = this.#requests.open(this.id).some(({ what }) => what === "schedule" || what === "cancel");
+    const mayHaveChanged = this.#requests.open(this.id).some(({ action }) => action === "schedule" || action === "cancel");
     if (mayHaveChanged) this.#uncertainPeriod ??= this.occurrences.begin(undefined, undefined);
   }
 
@@ -188,15 +188,15 @@ export class TimerTracker {
     return this.occurrences.checked;
   }
 
-  #expectRequest(what: "schedule" | "pause" | "resume" | "cancel", type: string): void {
-    if (!this.#requests.isPending(this.id, what)) this.#report(`${type} was emitted without a matching request`);
+  #expectRequest(action: "schedule" | "pause" | "resume" | "cancel", type: string): void {
+    if (!this.#requests.isPending(this.id, action)) this.#report(`${type} was emitted without a matching request`);
   }
 
   #define(type: TimerEvent["type"], atMs: number): void {
     this.#uncertainPeriod = undefined;
     const period = this.occurrences.begin(undefined, atMs);
     // An overlapping change was computed against the schedule from before this one.
-    if (this.#requests.open(this.id).filter(({ what }) => what === "schedule").length > 1)
+    if (this.#requests.open(this.id).filter(({ action }) => action === "schedule").length > 1)
       this.#overlapping.add(period);
     this.#unacknowledged.push({ type, period });
   }

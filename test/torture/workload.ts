@@ -22,7 +22,7 @@ const noop = (): void => undefined;
 let markCount = 0;
 
 const options = runtimeOptions(random, processPlan.plan);
-reportFact({ kind: "options", isSyncedFirst: options.durability !== "everysec" });
+reportFact({ kind: "options", syncsBeforeAck: options.durability !== "everysec" });
 const kron = new Kron({
   ...options,
   ...(processPlan.disk !== undefined && {
@@ -61,7 +61,7 @@ async function main(): Promise<void> {
   if (processPlan.closesAfterMs !== undefined) setTimeout(() => void close(), processPlan.closesAfterMs);
   if (processPlan.checkpointsAfterMs !== undefined)
     setTimeout(() => void requester.checkpoint(), processPlan.checkpointsAfterMs);
-  if (processPlan.plan.isBulky && random.chance(0.2)) {
+  if (processPlan.plan.hasBulkLoad && random.chance(0.2)) {
     for (let n = random.int(500, maxBulk); n > 0; n--) {
       void requester.schedule(`b${n}`, randomBulkOptions(random, nextMark()), callback);
     }
@@ -85,7 +85,7 @@ async function reregisterHandlers(): Promise<void> {
 
 async function callback(context: RunContext<Mark>): Promise<unknown> {
   const { timerId, runId, attempt, fencingToken: token, isManual, scheduledAtMs, dueAtMs } = context;
-  reportFact({ kind: "began", timerId, runId, attempt, token, isManual, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
+  reportFact({ kind: "started", timerId, runId, attempt, token, isManual, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
   if (processPlan.settles || random.chance(0.3)) return { token };
   const { signal } = context;
   const ignoresAbort = random.chance(0.05);
@@ -170,7 +170,7 @@ async function close(): Promise<void> {
 }
 
 function trouble(error: unknown): void {
-  reportFact({ kind: "trouble", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
+  reportFact({ kind: "unexpected-error", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
 }
 
 function sleep(ms: number): Promise<void> {
