@@ -11,7 +11,7 @@ import { State } from "../core/state/state.ts";
 import { blocksOf } from "../history/archive.ts";
 import { type Block, deflateBlockSync } from "../history/block.ts";
 import type { History } from "../history/history.ts";
-import { readDropNote, removedRowsOf } from "../history/pruning.ts";
+import { readPruneRecord, removedRowsOf } from "../history/pruning.ts";
 import { seriesNames } from "../history/summary.ts";
 import { hex, type SkippedDamage } from "../journal/format/base.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
@@ -208,7 +208,7 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   }
   recent.closeAll();
   for (const block of recent.waiting) put(deflateBlockSync(block));
-  const pruneRecord = await readDropNote(archive);
+  const pruneRecord = await readPruneRecord(archive);
   // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will reuse the numbers.
   const ranges = pruneRecord.ranges
     .filter(({ firstSeq }) => firstSeq <= count)

@@ -178,7 +178,7 @@ async function compact(options: CompactOptions, mayRepair = true): Promise<numbe
         // Nothing is appended. The journal is started only so that it can prune segments.
         const ignore = (): void => undefined;
         opened.journal.start({ committed: ignore, settled: ignore, rejected: ignore, failed: ignore });
-        await checkpointer.compact({ writeOffMissing: true });
+        await checkpointer.compact({ acceptMissingRows: true });
         await checkpointer.close();
         return checkpointer.snapshotIndex;
       },

@@ -1,7 +1,7 @@
 /** Long-term storage for history blocks: either files in a directory (`segment-files.ts`) or rows in PostgreSQL. */
 
 import { type Block, createRowFinder, rowsOf, verifyBlock } from "./block.ts";
-import { type DropNote, isDropped, readDropNote, removedRowsOf } from "./pruning.ts";
+import { isDropped, type PruneRecord, readPruneRecord, removedRowsOf } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
 /** A range of rows that a search has scanned past. If they might match, `bytes` is their block, not yet verified. */
@@ -59,7 +59,7 @@ export interface RetainedRows {
 }
 
 /** Accounts for each of the first `count` rows. */
-export interface HistoryInspection extends DropNote {
+export interface HistoryInspection extends PruneRecord {
   readonly count: number;
   readonly retained: readonly RetainedRows[];
   readonly damaged: readonly DamagedBlock[];
@@ -72,7 +72,7 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
   const retained: RetainedRows[] = [];
   const damaged: DamagedBlock[] = [];
   const find = createRowFinder({}, blockFilterOf({}), { nowMs: 0, ageMs: 0 });
-  const initialNote = await readDropNote(archive);
+  const initialPruneRecord = await readPruneRecord(archive);
   let below = 0;
   for await (const block of blocksOf(archive, count)) {
     if (!("header" in block)) {
@@ -86,15 +86,15 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
     }
     const sum = retained.at(-1) as RetainedRows;
     sum.rows +=
-      lastSeq < below && !isDropped(initialNote, series, firstSeq, lastSeq)
+      lastSeq < below && !isDropped(initialPruneRecord, series, firstSeq, lastSeq)
         ? rows
-        : find(rowsOf(block), below).filter(({ seq }) => !isDropped(initialNote, series, seq)).length;
+        : find(rowsOf(block), below).filter(({ seq }) => !isDropped(initialPruneRecord, series, seq)).length;
     sum.bytes += bytes;
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
     below = Math.min(below, firstSeq);
   }
   // Read again, in case a runtime has dropped segments in the meantime.
-  const note = await readDropNote(archive);
-  const accountedRows = retained.reduce((sum, { rows }) => sum + rows, removedRowsOf(note));
-  return { count, retained, ...note, damaged, missingRows: Math.max(0, count - accountedRows) };
+  const pruneRecord = await readPruneRecord(archive);
+  const accountedRows = retained.reduce((sum, { rows }) => sum + rows, removedRowsOf(pruneRecord));
+  return { count, retained, ...pruneRecord, damaged, missingRows: Math.max(0, count - accountedRows) };
 }

@@ -23,8 +23,8 @@ export class HistoryWriter implements CheckpointedHistory {
   readonly #report: ReportSnapshotNotice;
   /** The write in progress, if any. */
   #writing: Promise<void> | undefined;
-  /** False while `History.dropNote`, the record of pruned rows, has changes that aren't in the archive yet. */
-  #isNoteSaved = true;
+  /** False while `History.pruneRecord`, the record of pruned rows, has changes that aren't in the archive yet. */
+  #isPruneRecordSaved = true;
   /** The size of the archive after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
   #hasReportedDeadRuns = false;
@@ -39,7 +39,7 @@ export class HistoryWriter implements CheckpointedHistory {
     if (history.recent.waiting.length > 0) this.#wake();
   }
 
-  cut(): void {
+  closeBlocks(): void {
     this.#history.recent.closeAll();
   }
 
@@ -65,13 +65,13 @@ export class HistoryWriter implements CheckpointedHistory {
       await this.#countDropped(segments, chosen);
     }
     // Record the pruning before deleting, so a crash in between leaves no row unaccounted for. On a full disk, we have to delete first.
-    await this.#saveNote().catch((error: unknown) => {
+    await this.#savePruneRecord().catch((error: unknown) => {
       if (codeOf(error) !== "ENOSPC" && codeOf(error) !== "EDQUOT") throw error;
     });
     for (const [segment] of chosen) await this.#archive.drop(segment);
-    await this.#saveNote();
+    await this.#savePruneRecord();
     const through = (series: Series): number =>
-      history.dropNote.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
+      history.pruneRecord.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
     history.droppedThrough = { jobs: through("jobs"), dead: through("dead") };
     history.prunedAtMs = nowMs;
     return Math.min(...retained.map((segment) => expiryOf(segment, history.retention)));
@@ -88,29 +88,29 @@ export class HistoryWriter implements CheckpointedHistory {
       const above =
         remaining.findLast(({ series, lastSeq }) => series === segment.series && lastSeq < segment.lastSeq)?.lastSeq ??
         0;
-      const rows = await history.countRowsOf(segment, history.dropNote, above);
-      history.dropNote = withDropped(history.dropNote, segment, { reason, rows, above });
-      this.#isNoteSaved = false;
+      const rows = await history.countRowsOf(segment, history.pruneRecord, above);
+      history.pruneRecord = withDropped(history.pruneRecord, segment, { reason, rows, above });
+      this.#isPruneRecordSaved = false;
       if (segment.series !== "dead" || reason !== "size" || this.#hasReportedDeadRuns) continue;
       this.#hasReportedDeadRuns = true;
       this.#report({ kind: "dead-runs-pruned", sizeBytes: history.retention.bytes });
     }
   }
 
-  async writeOffMissing(): Promise<void> {
+  async acceptMissingRows(): Promise<void> {
     const history = this.#history;
     await history.verify();
     if (history.missingRows === 0) return;
-    history.dropNote = { ...history.dropNote, lostRows: history.dropNote.lostRows + history.missingRows };
+    history.pruneRecord = { ...history.pruneRecord, lostRows: history.pruneRecord.lostRows + history.missingRows };
     history.missingRows = 0;
-    this.#isNoteSaved = false;
-    await this.#saveNote();
+    this.#isPruneRecordSaved = false;
+    await this.#savePruneRecord();
   }
 
-  async #saveNote(): Promise<void> {
-    if (this.#isNoteSaved) return;
-    await this.#archive.writeDropped(JSON.stringify(this.#history.dropNote));
-    this.#isNoteSaved = true;
+  async #savePruneRecord(): Promise<void> {
+    if (this.#isPruneRecordSaved) return;
+    await this.#archive.writeDropped(JSON.stringify(this.#history.pruneRecord));
+    this.#isPruneRecordSaved = true;
   }
 
   async close(): Promise<void> {

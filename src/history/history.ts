@@ -20,7 +20,7 @@ import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive } from "./archive.ts";
 import { type BlockRows, createRowFinder, rowsOf, termsOf, verifyBlock } from "./block.ts";
-import { type DropNote, emptyDropNote, isDropped, readDropNote, removedRowsOf } from "./pruning.ts";
+import { emptyPruneRecord, isDropped, type PruneRecord, readPruneRecord, removedRowsOf } from "./pruning.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 import {
   type BlockFilter,
@@ -71,8 +71,8 @@ export class History implements HistorySource {
   droppedThrough = { jobs: 0, dead: 0 };
   prunedAtMs = 0;
   /** Loaded by `verify`, then kept current by `HistoryWriter`. */
-  dropNote = emptyDropNote;
-  /** Rows that `verify` found neither stored nor accounted for in the note. */
+  pruneRecord = emptyPruneRecord;
+  /** Rows that `verify` found neither stored nor accounted for in the prune record. */
   missingRows = 0;
   readonly #deps: HistoryDeps;
   #hasDamagedBlock = false;
@@ -96,8 +96,8 @@ export class History implements HistorySource {
   }
 
   /**
-   * Checks that every row is either stored or accounted for in the drop note, and sets `missingRows`. It runs once, and relies on segment
-   * summaries where it can, so it doesn't notice damage inside a block. Propagates the archive's errors.
+   * Checks that every row is either stored or accounted for in the prune record, and sets `missingRows`. It runs once, and relies on
+   * segment summaries where it can, so it doesn't notice damage inside a block. Propagates the archive's errors.
    */
   verify(): Promise<void> {
     this.#verifying ??= this.#verify().catch((error: unknown) => {
@@ -110,33 +110,38 @@ export class History implements HistorySource {
   async #verify(): Promise<void> {
     const { archive, count } = this;
     if (archive === undefined) return;
-    const note = await readDropNote(archive);
+    const pruneRecord = await readPruneRecord(archive);
     const segments = await archive.segments();
     let rows = 0;
     for (const series of seriesNames) {
       let above = 0;
       for (const segment of segments.filter((summary) => summary.series === series)) {
-        rows += await this.countRowsOf(segment, note, above, count);
+        rows += await this.countRowsOf(segment, pruneRecord, above, count);
         above = segment.lastSeq;
       }
-      rows += await this.#countRows(series, note, above, count);
+      rows += await this.#countRows(series, pruneRecord, above, count);
     }
     this.#oldestMs = segments.reduce((oldestMs, { minMs }) => Math.min(oldestMs, minMs), this.#oldestMs);
     // Read again, in case another process has dropped segments in the meantime.
-    this.dropNote = await readDropNote(archive);
-    this.missingRows = Math.max(0, count - rows - removedRowsOf(this.dropNote));
+    this.pruneRecord = await readPruneRecord(archive);
+    this.missingRows = Math.max(0, count - rows - removedRowsOf(this.pruneRecord));
     if (this.missingRows > 0) this.#deps.report?.({ kind: "history-missing", rows: this.missingRows });
   }
 
-  /** Counts a segment's distinct rows with sequence numbers in (above, through], except those that `note` has already counted. */
-  async countRowsOf(segment: Summary, note: DropNote, above: number, through = segment.lastSeq): Promise<number> {
+  /** Counts a segment's distinct rows with sequence numbers in (above, through], except those that `pruneRecord` has already counted. */
+  async countRowsOf(
+    segment: Summary,
+    pruneRecord: PruneRecord,
+    above: number,
+    through = segment.lastSeq,
+  ): Promise<number> {
     const { series, firstSeq, lastSeq, outcomes, rows } = segment;
     const isInRange = firstSeq > above && lastSeq <= through;
-    if (isInRange && (outcomes & overlapBit) === 0 && !isDropped(note, series, firstSeq, lastSeq)) return rows;
-    return this.#countRows(series, note, Math.max(above, firstSeq - 1), Math.min(through, lastSeq));
+    if (isInRange && (outcomes & overlapBit) === 0 && !isDropped(pruneRecord, series, firstSeq, lastSeq)) return rows;
+    return this.#countRows(series, pruneRecord, Math.max(above, firstSeq - 1), Math.min(through, lastSeq));
   }
 
-  async #countRows(series: Series, note: DropNote, above: number, through: number): Promise<number> {
+  async #countRows(series: Series, pruneRecord: PruneRecord, above: number, through: number): Promise<number> {
     const filter = blockFilterOf({ above, below: through + 1 });
     const timeSlice = new TimeSlice(systemClock());
     let count = 0;
@@ -145,7 +150,7 @@ export class History implements HistorySource {
       filter,
       createRowFinder({}, filter, { nowMs: 0, ageMs: 0 }),
     )) {
-      count += rows.filter(({ seq }) => !isDropped(note, series, seq)).length;
+      count += rows.filter(({ seq }) => !isDropped(pruneRecord, series, seq)).length;
       if (below <= above + 1) break;
       if (timeSlice.isOver) await timeSlice.next();
     }
@@ -162,7 +167,7 @@ export class History implements HistorySource {
     const isInScope = (series: Series): boolean =>
       hasOutcomes(series, blockFilterOf({ outcomes })) &&
       (isOneShot === undefined || series === "dead" || isOneShot === (series === "jobs"));
-    const times = this.dropNote.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
+    const times = this.pruneRecord.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
     // Reads hide expired rows before their segment is dropped.
     const expiredMs = this.#deps.clock.nowMs() - ageMs;
     if (Math.min(this.#oldestMs, this.recent.oldestMs) < expiredMs) times.push(expiredMs);

@@ -4,7 +4,7 @@
  * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, we drop the oldest segment of one series at
  * a time: high-frequency timers while they use more than an eighth of the space, then the largest series, and dead runs last.
  *
- * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The drop note therefore records which row
+ * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The prune record therefore lists which row
  * numbers it has counted, and a row in one of those ranges is never counted again, either as dropped or as retained.
  */
 
@@ -29,7 +29,7 @@ export interface Dropped {
 export type DroppedRange = Pick<Summary, "series" | "firstSeq" | "lastSeq">;
 
 /** Accounts for the rows that an archive no longer has. */
-export interface DropNote {
+export interface PruneRecord {
   readonly dropped: readonly Dropped[];
   /** Ranges of the same series neither overlap nor touch. A series has several only if a longer `history.age` retains a segment. */
   readonly ranges: readonly DroppedRange[];
@@ -38,7 +38,7 @@ export interface DropNote {
 }
 
 /** The note for an archive that has never dropped anything. */
-export const emptyDropNote: DropNote = { dropped: [], ranges: [], lostRows: 0 };
+export const emptyPruneRecord: PruneRecord = { dropped: [], ranges: [], lostRows: 0 };
 
 const busyShare = 1 / 8;
 
@@ -77,15 +77,15 @@ export function bytesOf(segments: readonly Summary[]): number {
 }
 
 /**
- * Adds a dropped segment to the note. `rows` excludes any that the note has already counted. `above` is the last row of the previous
+ * Adds a dropped segment to the prune record. `rows` excludes any that it has already counted. `above` is the last row of the previous
  * segment that is retained, or 0.
  */
 export function withDropped(
-  note: DropNote,
+  pruneRecord: PruneRecord,
   { series, bytes, maxMs, lastSeq }: Summary,
   { reason, rows, above }: { readonly reason: DropReason; readonly rows: number; readonly above: number },
-): DropNote {
-  const touching = note.ranges.filter(
+): PruneRecord {
+  const touching = pruneRecord.ranges.filter(
     (existing) => existing.series === series && existing.lastSeq >= above && existing.firstSeq <= lastSeq + 1,
   );
   const range: DroppedRange = {
@@ -93,9 +93,9 @@ export function withDropped(
     firstSeq: Math.min(above + 1, ...touching.map((existing) => existing.firstSeq)),
     lastSeq: Math.max(lastSeq, ...touching.map((existing) => existing.lastSeq)),
   };
-  const ranges = [...note.ranges.filter((existing) => !touching.includes(existing)), range];
-  if (rows === 0) return { ...note, ranges };
-  const before = note.dropped.find((totals) => totals.series === series && totals.reason === reason);
+  const ranges = [...pruneRecord.ranges.filter((existing) => !touching.includes(existing)), range];
+  if (rows === 0) return { ...pruneRecord, ranges };
+  const before = pruneRecord.dropped.find((totals) => totals.series === series && totals.reason === reason);
   const sum: Dropped = {
     series,
     reason,
@@ -103,29 +103,29 @@ export function withDropped(
     bytes: bytes + (before?.bytes ?? 0),
     untilMs: Math.max(maxMs, before?.untilMs ?? 0),
   };
-  return { ...note, ranges, dropped: [...note.dropped.filter((totals) => totals !== before), sum] };
+  return { ...pruneRecord, ranges, dropped: [...pruneRecord.dropped.filter((totals) => totals !== before), sum] };
 }
 
-/** Whether the note has counted any row of the series from `firstSeq` through `lastSeq`. */
-export function isDropped({ ranges }: DropNote, series: Series, firstSeq: number, lastSeq = firstSeq): boolean {
+/** Whether the prune record has counted any row of the series from `firstSeq` through `lastSeq`. */
+export function isDropped({ ranges }: PruneRecord, series: Series, firstSeq: number, lastSeq = firstSeq): boolean {
   return ranges.some(
     (existing) => existing.series === series && existing.firstSeq <= lastSeq && firstSeq <= existing.lastSeq,
   );
 }
 
 /** Returns the number of rows that were dropped or written off. */
-export function removedRowsOf({ dropped, lostRows }: DropNote): number {
+export function removedRowsOf({ dropped, lostRows }: PruneRecord): number {
   return dropped.reduce((sum, { rows }) => sum + rows, lostRows);
 }
 
 /** Reads an archive's note. A corrupt note counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
-export async function readDropNote(archive: Archive): Promise<DropNote> {
+export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
   const text = await archive.readDropped();
-  if (text === undefined) return emptyDropNote;
+  if (text === undefined) return emptyPruneRecord;
   const isValid = (series: Series, ...numbers: number[]): boolean =>
     seriesNames.includes(series) && numbers.every(Number.isSafeInteger);
   try {
-    const { dropped, ranges, lostRows } = JSON.parse(text) as DropNote;
+    const { dropped, ranges, lostRows } = JSON.parse(text) as PruneRecord;
     return {
       dropped: dropped.filter(
         ({ series, reason, rows, bytes, untilMs }) =>
@@ -135,6 +135,6 @@ export async function readDropNote(archive: Archive): Promise<DropNote> {
       lostRows: Number.isSafeInteger(lostRows) ? lostRows : 0,
     };
   } catch {
-    return emptyDropNote;
+    return emptyPruneRecord;
   }
 }

@@ -138,8 +138,8 @@ export class GroupCommit {
   #flushLater(): void {
     const { clock, durability } = this.#context;
     const pauseMs = this.#pausedUntilMs === 0 ? 0 : this.#pausedUntilMs - clock.monotonicMs();
-    const gatherMs = durability.kind === "group" && this.#onDrained === undefined ? durability.ms : 0;
-    const waitMs = Math.max(pauseMs, gatherMs);
+    const groupDelayMs = durability.kind === "group" && this.#onDrained === undefined ? durability.ms : 0;
+    const waitMs = Math.max(pauseMs, groupDelayMs);
     const run = (): void => {
       this.#cancelFlush = undefined;
       this.#flush();

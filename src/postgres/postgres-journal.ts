@@ -99,7 +99,7 @@ export class PostgresJournal implements RuntimeJournal {
     const { clock, disk, directory } = options;
     const acquiredAtMs = clock.monotonicMs();
     const leaderTerm = await table.acquire(exitedEpoch, address);
-    if (leaderTerm === undefined) throw storeHeldError();
+    if (leaderTerm === undefined) throw storeLockedError();
     const lease = new LeaderLease(table, clock, leaderTerm.epoch, acquiredAtMs);
     const abandon = async (): Promise<void> => {
       // If this process was suspended in the meantime, the failure came from reading the next leader's entries and snapshots.
@@ -108,7 +108,7 @@ export class PostgresJournal implements RuntimeJournal {
         () => false,
       );
       await lease.close();
-      if (isSuperseded) throw storeHeldError();
+      if (isSuperseded) throw storeLockedError();
     };
     try {
       prepareDirectory(directory, disk);
@@ -308,7 +308,7 @@ function numbersToSkip({ epoch, mayLackEntries }: LeaderTerm, recordCount: numbe
 }
 
 /** The error for a process that needs exclusive access to the log while another is the leader. */
-export function storeHeldError(): KronError {
+export function storeLockedError(): KronError {
   return new KronError("KRON_STORE_LOCKED", "Another process is this store's leader", {
     hint: "Stop the apps that are using the store",
   });

@@ -18,7 +18,7 @@ import { dirname, join, sep } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
 import { formatAddress, type NetworkAddress } from "../core/options/option-parser.ts";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
-import { namespaceOf } from "../ipc/process-space.ts";
+import { namespaceOf } from "../ipc/pid-namespace.ts";
 import { dialSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import { prepareDirectory } from "../journal/fs/directory.ts";
@@ -30,7 +30,7 @@ import { randomId } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
 import { Database, onPrimary, type ThreadConnection, throwStoreError } from "./database.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
-import { PostgresJournal, storeHeldError } from "./postgres-journal.ts";
+import { PostgresJournal, storeLockedError } from "./postgres-journal.ts";
 import { Standby } from "./standby.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { LogTable } from "./tables/log-table.ts";
@@ -66,7 +66,7 @@ interface LeaderAddress extends NetworkAddress {
   /** Identifies the machine, or the container if it has its own network. */
   readonly machine: string;
   /** The address it listens on, if it advertises a different one. */
-  readonly listens?: NetworkAddress;
+  readonly listenAddress?: NetworkAddress;
 }
 
 /** The first message that a node sends each client. */
@@ -222,18 +222,18 @@ export class StoreNode {
 
   async #requireNoLeader(): Promise<void> {
     const { epoch, hasLeader } = await this.table.head();
-    if (hasLeader && epoch !== this.#exitedEpoch) throw storeHeldError();
+    if (hasLeader && epoch !== this.#exitedEpoch) throw storeLockedError();
   }
 
   async #listen(): Promise<LeaderAddress> {
-    const listens = await this.#listener.open().catch(async (error: unknown) => {
+    const listenAddress = await this.#listener.open().catch(async (error: unknown) => {
       if (!isKronError(error)) throwStoreError(error);
       await sleep(this.#deps.clock, portRetryDelayMs);
       await this.#requireNoLeader();
       throw error;
     });
     const { advertise } = this.#settings;
-    const address = advertise === undefined ? listens : { ...advertise, listens };
+    const address = advertise === undefined ? listenAddress : { ...advertise, listenAddress };
     return { ...address, node: this.#id, machine: machineId() };
   }
 
@@ -389,11 +389,11 @@ export class StoreNode {
    */
   async #hasExited(
     epoch: number,
-    { machine, listens, node }: LeaderAddress,
+    { machine, listenAddress, node }: LeaderAddress,
     dialResult: DialResult["kind"],
   ): Promise<boolean> {
     if (machine !== machineId()) return epoch === this.#joinedEpoch && dialResult === "refused";
-    const localResult = listens === undefined ? undefined : await this.#fetchGreeting(listens, node);
+    const localResult = listenAddress === undefined ? undefined : await this.#fetchGreeting(listenAddress, node);
     localResult?.socket?.destroy();
     return ["refused", "other"].includes(localResult?.kind ?? dialResult);
   }
@@ -457,9 +457,9 @@ async function identifyDatabase({ database, schema }: LogTable): Promise<string>
   return String((await database.query(text).catch(throwStoreError)).rows[0]?.identity);
 }
 
-function networkHint({ host, port, machine, listens }: LeaderAddress): string {
-  if (listens !== undefined) {
-    return `That address is the leader's store.advertise option. Make sure it routes to ${formatAddress(listens)}, where the leader is listening, and isn't blocked by a firewall`;
+function networkHint({ host, port, machine, listenAddress }: LeaderAddress): string {
+  if (listenAddress !== undefined) {
+    return `That address is the leader's store.advertise option. Make sure it routes to ${formatAddress(listenAddress)}, where the leader is listening, and isn't blocked by a firewall`;
   }
   const advice =
     'Set store.listen in each process, for example to "0.0.0.0:7381", and set store.advertise if other processes reach it at a different address';

@@ -27,16 +27,16 @@ const pageBytes = 4_096;
 /** The part of the history that checkpoints use. Its rows can be rebuilt from the journal only until their entries are dropped. */
 export interface CheckpointedHistory {
   /** Called at the checkpoint's index, so that recovery can truncate the history to that point. */
-  cut(): void;
+  closeBlocks(): void;
   /** Resolves once the first `count` rows are durable. */
   flush(count: number): Promise<void>;
   /**
    * Enforces retention as of `nowMs`, and returns the time at which more will expire, or Infinity. Awaits `syncLog` before it drops
-   * anything. Must not run concurrently with `flush` or `writeOffMissing`.
+   * anything. Must not run concurrently with `flush` or `acceptMissingRows`.
    */
   prune(nowMs: number, syncLog: () => Promise<void>): Promise<number>;
   /** Records missing rows as permanently lost, so they're no longer reported. */
-  writeOffMissing(): Promise<void>;
+  acceptMissingRows(): Promise<void>;
   /** Called when the history has outgrown its size limit. */
   onFull: () => void;
   close(): Promise<void>;
@@ -48,7 +48,7 @@ export interface CheckpointContext {
   readonly backend: SnapshotBackend;
   readonly clock: Clock;
   readonly uuid: Uint8Array;
-  readonly history?: Pick<CheckpointedHistory, "cut" | "flush"> | undefined;
+  readonly history?: Pick<CheckpointedHistory, "closeBlocks" | "flush"> | undefined;
   /** Resolves once the journal has synced everything up to `index`. A snapshot must never get ahead of the journal. */
   synced(index: number): Promise<void>;
   /** In a cluster, returns the membership as of the state's applied index. */
@@ -107,7 +107,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     (run) => pages.capture(run),
   );
   pages.begin(changes);
-  context.history?.cut();
+  context.history?.closeBlocks();
   const meta: SnapshotMeta = {
     format: state.format,
     uuid,

@@ -147,12 +147,12 @@ export class Checkpointer {
 
   /**
    * Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects if the checkpoint fails. Missing
-   * history can't be rebuilt from the journal afterward, and `writeOffMissing` records it as lost.
+   * history can't be rebuilt from the journal afterward, and `acceptMissingRows` records it as lost.
    */
-  async compact({ writeOffMissing = false } = {}): Promise<void> {
+  async compact({ acceptMissingRows = false } = {}): Promise<void> {
     await this.#whenIdle(async () => {
       await this.#write(true);
-      if (writeOffMissing) await this.#context.history?.writeOffMissing();
+      if (acceptMissingRows) await this.#context.history?.acceptMissingRows();
     });
   }
 

@@ -33,7 +33,7 @@ export interface ReadyRule {
   /** Ready once it has loaded and gone nearly idle. Disabled if we expect a more explicit signal. */
   readonly whenIdle: boolean;
   /** Whether `whenIdle` also applies to a process that has loaded Kron. */
-  readonly withKron: boolean;
+  readonly whenIdleWithKron: boolean;
 }
 
 /** The settings passed to the preloaded code. */

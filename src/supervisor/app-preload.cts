@@ -222,7 +222,7 @@ function reportWhenIdle(): void {
     beforeMs += busyMs;
     if (busyMs > maxBusyMs) return;
     clearInterval(check);
-    if (settings.withKron || !usesKron()) getStateConnection().send({ kron: "up" });
+    if (settings.whenIdleWithKron || !usesKron()) getStateConnection().send({ kron: "up" });
   }, idleCheckIntervalMs).unref();
 }
 

@@ -98,7 +98,7 @@ export class AppProcesses implements ChildProcesses {
       rule: {
         whenListening: !waitReady,
         whenIdle: !waitReady && this.#signalsReadiness !== true,
-        withKron: this.#signalsReadiness === false,
+        whenIdleWithKron: this.#signalsReadiness === false,
       },
       recordReadiness: (isExplicit) => {
         this.#signalsReadiness = isExplicit;
@@ -117,7 +117,7 @@ export class AppProcesses implements ChildProcesses {
 
 /** The settings and callbacks that an instance provides to each of its processes. */
 interface Instance {
-  readonly rule: Pick<ChannelSettings, "whenListening" | "whenIdle" | "withKron">;
+  readonly rule: Pick<ChannelSettings, "whenListening" | "whenIdle" | "whenIdleWithKron">;
   /** Records how the process became ready: by signaling or listening (true), or just by going idle (false). */
   recordReadiness(isExplicit: boolean): void;
   /** How many shared sockets the process being replaced is listening on. */

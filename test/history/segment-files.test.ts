@@ -52,7 +52,7 @@ class FilesLab extends HistoryLab {
   }
 
   async flush(): Promise<void> {
-    this.writer.cut();
+    this.writer.closeBlocks();
     await this.writer.flush(this.state.historyCount);
   }
 

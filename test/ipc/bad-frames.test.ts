@@ -82,7 +82,7 @@ test("rejects unknown frame versions and incompatible protocol ranges", () => {
 });
 
 test("rejects frame kinds that are unknown, belong to the journal or Raft, or go in the wrong direction", () => {
-  const raftKinds = [FRAME_KIND.nodeHello, FRAME_KIND.raft, FRAME_KIND.nodeAnswer];
+  const raftKinds = [FRAME_KIND.nodeHello, FRAME_KIND.raft, FRAME_KIND.nodeResponse];
   for (const kind of [0, 1, 2, 15, 29, 255, ...raftKinds])
     is(verdictOf(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL kind");
   for (const kind of [

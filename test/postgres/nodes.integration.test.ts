@@ -162,7 +162,7 @@ test("an unreachable leader keeps its lease, and the error gives its address and
     await failureWith(""),
     new RegExp(`^KRON_UNREACHABLE: .* at ${advertise}: .*ECONNREFUSED.*\n.*store.advertise`),
   );
-  match(await failureWith(`- 'listens' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
+  match(await failureWith(`- 'listenAddress' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
   match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may be blocking port \d+.*store.listen/);
   await other.close();
   await leader.shutdown();

@@ -312,9 +312,9 @@ test("prunes history when it expires, even if nothing is written for weeks", asy
   const prune = async (nowMs: number) =>
     prunedAt.push(nowMs) === 1 ? nowMs + 20 * 86_400_000 : Number.POSITIVE_INFINITY;
   const fixture = new Fixture(undefined, {
-    cut: done,
+    closeBlocks: done,
     flush: done,
-    writeOffMissing: done,
+    acceptMissingRows: done,
     close: done,
     onFull: done,
     prune,

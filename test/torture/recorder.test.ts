@@ -171,7 +171,10 @@ test("allows missing rows only when the history is full", () => {
 });
 
 test("detects an attempt that starts twice, out of order, or after its run finished", () => {
-  assertFinds(findProblems([...setup, started("r2", 1, 21, 1_100)], [survey(rows, 1_150)]), /r2 attempt 1 started twice/);
+  assertFinds(
+    findProblems([...setup, started("r2", 1, 21, 1_100)], [survey(rows, 1_150)]),
+    /r2 attempt 1 started twice/,
+  );
   assertFinds(
     findProblems([...setup, started("r2", 2, 21, 1_100)], [survey(rows, 1_150)]),
     /started after its run was SUCC/,
@@ -189,7 +192,10 @@ test("detects an attempt that starts twice, out of order, or after its run finis
 
 test("detects a run without an outcome", () => {
   assertFinds(findProblems([...setup, run("RUN_DUE", "r3", 0)], [survey(rows, 1_150)]), /r3 has no outcome/);
-  assertFinds(findProblems([...setup, requested(2, "trigger"), done(2, "r9")], [survey(rows, 1_150)]), /r9 was triggered/);
+  assertFinds(
+    findProblems([...setup, requested(2, "trigger"), done(2, "r9")], [survey(rows, 1_150)]),
+    /r9 was triggered/,
+  );
 });
 
 test("detects an occurrence with two runs", () => {
@@ -239,7 +245,9 @@ test("allows jitter to delay the next due time, but not to hide an occurrence", 
 });
 
 test("detects occurrences lost in a schedule change", () => {
-  const change: Fact[] = [{ ...requested(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact];
+  const change: Fact[] = [
+    { ...requested(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact,
+  ];
   change.push(timer("TIMER_UPDATED", 1_240), done(2));
   const after = (nextMs: number) => [survey(rows, nextMs, { mark: "m2" })];
   assertFinds(

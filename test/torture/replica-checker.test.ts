@@ -7,7 +7,13 @@ import { ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
 const test = suite("torture/replica-checker");
 
 const job = (status: "requested" | "acknowledged" | "rolled-back"): ReplicaFact => ({ kind: "job", mark: "j", status });
-const started = (run: string, attempt = 1, token = 7): ReplicaFact => ({ kind: "started", run, attempt, token, mark: "j" });
+const started = (run: string, attempt = 1, token = 7): ReplicaFact => ({
+  kind: "started",
+  run,
+  attempt,
+  token,
+  mark: "j",
+});
 const row = (run: string | undefined, firstMs = 0): ReplicaFact => ({
   kind: "row",
   timer: "null/tick",
@@ -17,7 +23,10 @@ const row = (run: string | undefined, firstMs = 0): ReplicaFact => ({
   firstMs,
   lastMs: firstMs,
 });
-const change = (status: "requested" | "acknowledged" | "unchanged" | "rejected", action: "paused" | { mark: string }): ReplicaFact => ({
+const change = (
+  status: "requested" | "acknowledged" | "unchanged" | "rejected",
+  action: "paused" | { mark: string },
+): ReplicaFact => ({
   kind: "change",
   id: "t",
   action,
@@ -34,7 +43,16 @@ function findProblems(...facts: readonly ReplicaFact[]): string {
 }
 
 test("finds no problems in a consistent trace", () => {
-  equal(findProblems(job("requested"), job("acknowledged"), started("r"), { kind: "result", mark: "j", token: 7 }, row("r")), "");
+  equal(
+    findProblems(
+      job("requested"),
+      job("acknowledged"),
+      started("r"),
+      { kind: "result", mark: "j", token: 7 },
+      row("r"),
+    ),
+    "",
+  );
   equal(findProblems(job("rolled-back")), "");
   equal(findProblems(...created, change("requested", "paused"), change("unchanged", "paused"), timer("paused")), "");
   equal(findProblems(...created, change("requested", "paused"), change("acknowledged", "paused"), timer("paused")), "");
@@ -80,7 +98,10 @@ test("detects a job that was lost, ran twice, or ran despite a rollback", () => 
   match(findProblems(job("requested"), job("acknowledged")), "never started");
   match(findProblems(job("acknowledged"), started("r")), "has no outcome");
   match(findProblems(job("acknowledged"), started("r"), started("s"), row("r"), row("s")), "has two runs: r and s");
-  match(findProblems(job("acknowledged"), started("r"), started("r", 1, 8), row("r")), "started twice, with tokens 7 and 8");
+  match(
+    findProblems(job("acknowledged"), started("r"), started("r", 1, 8), row("r")),
+    "started twice, with tokens 7 and 8",
+  );
   match(findProblems(job("rolled-back"), started("r"), row("r")), "was rolled back");
   const onceJob = { mark: "once j", kind: "job" } as const;
   const onceStarted = { ...started("r"), mark: "once j" } as ReplicaFact;
@@ -105,7 +126,11 @@ test("detects a repeated job with retry: false, and a rate limit violation", () 
   const dead = { ...once("j", 0)[1], outcome: "DEAD" } as ReplicaFact;
   equal(findProblems(acknowledged, dead), "", "killed before the handler was called");
   match(findProblems(acknowledged), "never started");
-  match(findProblems({ ...acknowledged, timer: "null/once:y" }, dead), "never started", "the run belongs to another job");
+  match(
+    findProblems({ ...acknowledged, timer: "null/once:y" }, dead),
+    "never started",
+    "the run belongs to another job",
+  );
 });
 
 test("detects a missing timer, and one that differs from its acknowledged state", () => {

@@ -11,8 +11,8 @@ import { unreachable } from "../../src/primitives/assert.ts";
 export type Change = "active" | "paused" | "cancelled" | { readonly mark: string };
 
 /**
- * `rolled-back` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the requested
- * state, for example because the same call succeeded before its connection was lost.
+ * `rolled-back` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the
+ * requested state, for example because the same call succeeded before its connection was lost.
  */
 type RequestStatus = "requested" | "acknowledged" | "unchanged" | "rejected" | "rolled-back";
 
@@ -102,7 +102,14 @@ export class ReplicaChecker {
   readonly #repeatsAllowed = new Set<string>();
   readonly #jobs = new Map<
     string,
-    { status: RequestStatus; startCount: number; hasStarted?: true; timer?: string | undefined; run?: string; resultToken?: unknown }
+    {
+      status: RequestStatus;
+      startCount: number;
+      hasStarted?: true;
+      timer?: string | undefined;
+      run?: string;
+      resultToken?: unknown;
+    }
   >();
   /** Each timer's confirmed state, and its possible state while a change is pending. */
   readonly #timers = new Map<string, { readonly confirmed: KnownTimer; readonly possible?: KnownTimer }>();
@@ -163,7 +170,9 @@ export class ReplicaChecker {
 
   /** The timer IDs of the jobs that are definitely in the log. */
   get jobTimerIds(): readonly string[] {
-    const confirmed = [...this.#jobs].filter(([mark, { startCount }]) => startCount > 0 && !this.#possiblyLost.has(mark));
+    const confirmed = [...this.#jobs].filter(
+      ([mark, { startCount }]) => startCount > 0 && !this.#possiblyLost.has(mark),
+    );
     return confirmed.flatMap(([, { timer }]) => timer || []);
   }
 

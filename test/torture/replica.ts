@@ -308,5 +308,8 @@ function sleep(ms: number): Promise<void> {
 }
 
 function reportError(error: unknown): void {
-  reportFact({ kind: "unexpected-error", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
+  reportFact({
+    kind: "unexpected-error",
+    message: error instanceof Error ? (error.stack ?? error.message) : String(error),
+  });
 }

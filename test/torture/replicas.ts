@@ -111,7 +111,17 @@ class Fleet {
     const databaseFaults =
       this.#server === undefined
         ? []
-        : (["minor-fault", "minor-fault", "minor-fault", "disconnect", "crash", "dump", "restore", "failover", "transaction"] as const);
+        : ([
+            "minor-fault",
+            "minor-fault",
+            "minor-fault",
+            "disconnect",
+            "crash",
+            "dump",
+            "restore",
+            "failover",
+            "transaction",
+          ] as const);
     const fault = random.pick(["kill", "kill", "suspend", "suspend", ...databaseFaults, "stop"] as const);
     this.stats.rounds += 1;
     this.#addToTrace({ fault, victim });

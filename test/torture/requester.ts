@@ -98,7 +98,10 @@ export class Requester {
       if (result !== undefined) reportFact({ kind: "done", requestNumber, ...result });
     } catch (error) {
       if (!isKronError(error)) {
-        reportFact({ kind: "unexpected-error", message: `${action} ${id}: ${error instanceof Error ? error.stack : error}` });
+        reportFact({
+          kind: "unexpected-error",
+          message: `${action} ${id}: ${error instanceof Error ? error.stack : error}`,
+        });
       } else if (rejectionCodes.has(error.code)) {
         reportFact({ kind: "rejected", requestNumber, code: error.code });
       } else if (!unknownOutcomeCodes.has(error.code) && action !== "checkpoint") {

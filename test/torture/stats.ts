@@ -64,7 +64,19 @@ const fullCoverageRounds = 100;
 
 /** Lists what a campaign exercised too little to be meaningful, as when every process was killed before it started. */
 export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[] {
-  const { rounds, runs, kills, facts, crashes, disconnects, suspensions, minorFaults, dumps, rollbacks, openTransactions } = stats;
+  const {
+    rounds,
+    runs,
+    kills,
+    facts,
+    crashes,
+    disconnects,
+    suspensions,
+    minorFaults,
+    dumps,
+    rollbacks,
+    openTransactions,
+  } = stats;
   const isLong = rounds >= fullCoverageRounds;
   const { tears, fullDisks, checkpoints, lost, periods } = stats;
   const replicaCounts = {

@@ -73,7 +73,10 @@ export function tear(directory: string, random: Seeded, durableBefore: number): 
     description(file, unsynced, random);
     const isMarkerTorn = random.chance(0.2) && tearSyncMarker(directory, random);
     const { start, end, durable } = unsynced;
-    return { description: `${description.name} of ${start} to ${end}${isMarkerTorn ? ", plus the sync marker" : ""}`, durable };
+    return {
+      description: `${description.name} of ${start} to ${end}${isMarkerTorn ? ", plus the sync marker" : ""}`,
+      durable,
+    };
   } finally {
     closeSync(file);
   }

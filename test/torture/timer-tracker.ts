@@ -127,7 +127,9 @@ export class TimerTracker {
       if (type === "TIMER_UPDATED") this.#markPreviousUncertain(period);
     this.#unacknowledged = [];
     this.history.onProcessExit();
-    const mayHaveChanged = this.#requests.open(this.id).some(({ action }) => action === "schedule" || action === "cancel");
+    const mayHaveChanged = this.#requests
+      .open(this.id)
+      .some(({ action }) => action === "schedule" || action === "cancel");
     if (mayHaveChanged) this.#uncertainPeriod ??= this.occurrences.begin(undefined, undefined);
   }
 

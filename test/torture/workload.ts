@@ -170,7 +170,10 @@ async function close(): Promise<void> {
 }
 
 function trouble(error: unknown): void {
-  reportFact({ kind: "unexpected-error", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
+  reportFact({
+    kind: "unexpected-error",
+    message: error instanceof Error ? (error.stack ?? error.message) : String(error),
+  });
 }
 
 function sleep(ms: number): Promise<void> {

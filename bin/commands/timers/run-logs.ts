@@ -169,9 +169,10 @@ async function findLatestRun(context: CommandContext, id: string, isFollowing: b
 }
 
 /**
- * Returns the IDs of a timer's unfinished runs, or none if no runtime is running. Rejects if the timer doesn't exist, unless `mayBeGone`.
+ * Returns the IDs of a timer's unfinished runs, or none if no runtime is running. Rejects if the timer doesn't exist, unless
+ * `allowMissing`.
  */
-async function unfinishedRunIds(context: CommandContext, id: string, mayBeGone: boolean): Promise<string[]> {
+async function unfinishedRunIds(context: CommandContext, id: string, allowMissing: boolean): Promise<string[]> {
   try {
     const { provenance, runs } = await query(context, async (client) => ({
       runs: await callOperation(client, "run.list", { timerId: id }),
@@ -179,7 +180,7 @@ async function unfinishedRunIds(context: CommandContext, id: string, mayBeGone: 
     const isRunning = provenance.runtime.state === "running" || provenance.runtime.state === "draining";
     return isRunning ? runs.map(({ runId }) => runId) : [];
   } catch (error) {
-    if (mayBeGone && isKronError(error, "KRON_TIMER_NOT_FOUND")) return [];
+    if (allowMissing && isKronError(error, "KRON_TIMER_NOT_FOUND")) return [];
     throw error;
   }
 }

@@ -264,7 +264,7 @@ function reportSkipped(skipped: SkippedDamage | undefined, isRedundancyLost: boo
   if (!isRedundancyLost) report.note("damage-skipped", message);
   else
     report.problem(
-      "spare-damaged",
+      "redundancy-lost",
       `${message}. Only the newest snapshot covers these entries now; run \`kron journal compact\` to create a second copy`,
     );
 }

@@ -908,8 +908,8 @@ export function takesRequestId(name: MethodName): boolean {
 }
 
 /**
- * Describes each `TimerOperationName` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, `does` is the lowercased summary, and
- * `options` lists the flags with their descriptions. `needsMore` is true if the command requires more than a timer ID, in which case
+ * Describes each `TimerOperationName` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, `does` is the lowercased summary,
+ * and `options` lists the flags with their descriptions. `needsMore` is true if the command requires more than a timer ID, in which case
  * `example` has sample arguments.
  */
 export const timerChanges = (Object.keys(operations) as OperationName[])

@@ -114,7 +114,7 @@ export async function shutdown(
 /** Writes a snapshot and deletes the journal segments that are no longer needed. */
 export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Promise<OutputOf<"journal.compact">> {
   const before = directorySizes(dataDir, disk);
-  await snapshots.compact({ writeOffMissing: true });
+  await snapshots.compact({ acceptMissingRows: true });
   return { asOfEntry: snapshots.snapshotIndex, before, after: directorySizes(dataDir, disk) };
 }
 

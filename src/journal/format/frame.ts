@@ -60,7 +60,7 @@ export const FRAME_KIND = {
   fetch: 38,
   chunk: 39,
   nodeCall: 40,
-  nodeAnswer: 41,
+  nodeResponse: 41,
   nodeReceipt: 42,
 } as const;
 

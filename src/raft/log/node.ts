@@ -278,7 +278,11 @@ export class ClusterNode {
       // Resume leading if a leadership transfer timed out.
       this.#notifyLeadership();
       if (this.#options.journal.isDiskFull && this.#hasNotifiedLeadership) this.#stepDown();
-      else if (this.#softState.raftState === "leader" && (hasComparedClocks || this.#isRetiring) && this.#isUnfit) {
+      else if (
+        this.#softState.raftState === "leader" &&
+        (hasComparedClocks || this.#isRetiring) &&
+        this.#shouldYieldLeadership
+      ) {
         this.#stepDown();
       }
       this.#processReady();
@@ -349,7 +353,7 @@ export class ClusterNode {
   }
 
   /** Whether another node should lead, because this one is shutting down or its clock is skewed. A sole voter always has to lead. */
-  get #isUnfit(): boolean {
+  get #shouldYieldLeadership(): boolean {
     return this.#members.confState.voters.length > 1 && (this.#isRetiring || this.peers.isOwnClockSkewed);
   }
 
@@ -455,7 +459,7 @@ export class ClusterNode {
   #notifyLeadership(): void {
     if (this.#hasNotifiedLeadership || this.#isStopped || this.#softState.raftState !== "leader") return;
     if (this.#appliedTerm !== this.#term || this.status().leadTransferee !== 0) return;
-    if (!this.#compareClocks() || this.#isUnfit) return;
+    if (!this.#compareClocks() || this.#shouldYieldLeadership) return;
     this.#hasNotifiedLeadership = true;
     this.#options.listener.leading();
   }

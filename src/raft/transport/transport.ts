@@ -215,7 +215,7 @@ export class Transport {
       }
       const disconnect = new AbortController();
       link.socket.once("close", () => disconnect.abort());
-      link.send(FRAME_KIND.nodeAnswer, packCopy([await this.#options.onCall(method, params, disconnect.signal)]));
+      link.send(FRAME_KIND.nodeResponse, packCopy([await this.#options.onCall(method, params, disconnect.signal)]));
     } catch (error) {
       sendRejection(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
     }
@@ -252,7 +252,7 @@ export async function callNode(
   const { link } = await dial(address, context, hello);
   try {
     link.send(FRAME_KIND.nodeCall, packCopy([method, params]));
-    return unpackFields(await nextFrame(link, context.clock, FRAME_KIND.nodeAnswer, rpcTimeoutMs))[0];
+    return unpackFields(await nextFrame(link, context.clock, FRAME_KIND.nodeResponse, rpcTimeoutMs))[0];
   } finally {
     link.destroy();
   }

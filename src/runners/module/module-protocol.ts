@@ -65,8 +65,8 @@ export type TaskResult =
   | { readonly kind: "declined" };
 
 /**
- * `line` and `progress` come from the running attempt. `stray-output` is any other output, and `uncaught-error` is an error caused by a finished
- * attempt.
+ * `line` and `progress` come from the running attempt. `stray-output` is any other output, and `uncaught-error` is an error caused by a
+ * finished attempt.
  */
 export type Output =
   | { kind: "line"; id: number; atMs: number; level: LogLevel; text: string; fields: object | undefined }
@@ -95,8 +95,8 @@ export function unusableModuleError(message: string, hint?: string): KronError {
 }
 
 /** The result for a task whose module didn't finish loading. `how` continues the sentence "Loading the file …". */
-export function loadFailure({ url }: Task, how: string, hint?: string): TaskResult {
-  return { kind: "unusable", error: toLoggedError(unusableModuleError(`Loading ${pathOf(url)} ${how}`, hint)) };
+export function loadFailure({ url }: Task, reason: string, hint?: string): TaskResult {
+  return { kind: "unusable", error: toLoggedError(unusableModuleError(`Loading ${pathOf(url)} ${reason}`, hint)) };
 }
 
 /** Returns the path of a thread's or host's entry point, or else `fallback`. Throws `KRON_MODULE_UNUSABLE` if a bundler left it out. */

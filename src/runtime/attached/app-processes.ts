@@ -12,7 +12,7 @@ import type { State } from "../../core/state/state.ts";
 import { appIdPrefix, isAppId } from "../../core/state/worker-table.ts";
 import type { Message } from "../../engine/execution/app-protocol.ts";
 import type { ProcessCondition, ProcessProbe } from "../../engine/execution/apps.ts";
-import { processSpace } from "../../ipc/process-space.ts";
+import { pidNamespaceId } from "../../ipc/pid-namespace.ts";
 import { ignoreErrors } from "../../journal/fs/files.ts";
 import { identifyProcess, isAlive, readBootId } from "../../journal/fs/lock.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
@@ -31,7 +31,7 @@ export function createAppId(): string {
 
 /** Identifies the set of processes that can query the OS about this one. */
 export function currentProcessNamespace(): string {
-  cachedNamespace ??= processSpace().slice(0, maxNamespaceChars);
+  cachedNamespace ??= pidNamespaceId().slice(0, maxNamespaceChars);
   return cachedNamespace;
 }
 

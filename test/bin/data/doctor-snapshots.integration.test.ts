@@ -181,7 +181,7 @@ test("reports a journal that ends before the snapshot, and needs the sync marker
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, "kron.aof"));
-    assert.is(startOf(runDoctor(copy, ["spare-damaged"])), "snapshot");
+    assert.is(startOf(runDoctor(copy, ["redundancy-lost"])), "snapshot");
   }
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);

@@ -178,7 +178,7 @@ test("commands and startup skip damaged entries that the snapshot covers, with a
   const { problems, start } = kronJson(["doctor", "--data-dir", directory], 6);
   assert.equal(
     (problems as { code: string }[]).map(({ code }) => code),
-    ["spare-damaged"],
+    ["redundancy-lost"],
   );
   assert.equal(start, { possible: true, from: "snapshot", afterEntry: last, reason: null });
   const warnings: unknown[] = [];

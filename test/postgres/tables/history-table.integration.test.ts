@@ -29,7 +29,7 @@ async function createLeader(table: LogTable, previousEpoch?: number, retention =
       lab.atMs += 1_000;
       lab.job(`job-${i}`, { task: `task-${i % 3}`, tags: [`customer:${i % 40}`], isDead: i % 25 === 0 });
       if (remaining % jobs !== 1) continue;
-      writer.cut();
+      writer.closeBlocks();
       await writer.flush(lab.state.historyCount);
     }
   };

@@ -5,7 +5,7 @@ import { hostname } from "node:os";
 import { readBootId } from "../journal/fs/lock.ts";
 
 /** Returns an identifier for the scope in which PIDs are unique: one boot of one container. */
-export function processSpace(): string {
+export function pidNamespaceId(): string {
   return `${readBootId()} ${namespaceOf("pid")}`;
 }
 
