@@ -82,6 +82,7 @@ export type {
   ClockEvent,
   KronEvents,
   MissedEvent,
+  NodeEvent,
   OutputEvent,
   PauseEvent,
   ProgressEvent,

@@ -281,6 +281,7 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   kron.on("pause", ({ type, tenant, untilMs, reason }) => {
     logger.warn(omitUndefined({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);
   });
+  kron.on("node", ({ type, node }) => logger[type === "NODE_LOST" ? "warn" : "info"]({ node }, type));
   kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The system clock changed, or the machine was suspended"));
   kron.on("writable", (isWritable) => {
     if (isWritable) logger.info({}, "The disk is writable again");

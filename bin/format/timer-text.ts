@@ -159,7 +159,7 @@ function eventFields(event: unknown): Readonly<Record<string, unknown>> {
 /** Formats everything about an event except its type, time and timer. */
 export function formatEventDetail(fields: Readonly<Record<string, unknown>>): string {
   const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = fields;
-  const parts: string[] = [];
+  const parts = typeof fields.node === "string" ? [fields.node] : [];
   const run = typeof runId === "string" ? [runId] : [];
   if (typeof attempt === "number" && attempt > 0) run.push(`attempt ${attempt}`);
   if (run.length > 0) parts.push(run.join(" "));

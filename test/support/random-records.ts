@@ -174,6 +174,18 @@ export class RandomRecords {
         return [kind, "application", draw.below(3) === 0 ? [] : rules];
       case Kind.DEADLINES_PASSED:
         return [kind, [timer], [draw.of(this.#runs)?.id ?? 0]];
+      case Kind.TOKEN_CREATED:
+        return [kind, [`token${draw.below(2)}`, String(draw.below(4)).repeat(64), "reader", null, null, null], 5];
+      case Kind.TOKEN_REVOKED:
+        return [kind, `token${draw.below(2)}`];
+      case Kind.TOKENS_IMPORTED:
+        return [kind, []];
+      case Kind.SYNC_MARKED:
+        return [kind, [[`t${draw.below(3)}`, `config${draw.below(2)}`, draw.below(2) === 0 ? "" : "f00d", ""]]];
+      case Kind.NODE_LOST:
+      case Kind.NODE_RECOVERED:
+      case Kind.NODE_REMOVED:
+        return [kind, `n${draw.below(2)}`];
       case Kind.REQUEST_RECORDED:
         return [kind, `r${draw.below(3)}`, draw.below(3)];
       default:
@@ -298,6 +310,12 @@ export class RandomRecords {
           return draw.of([[], ["mail", ""]]);
         case "rules":
           return draw.of([[], rules]);
+        case "token":
+          return [draw.of(["", "__proto__"]), "0".repeat(64), "admin", draw.of([null, ""]), null, draw.of(times)];
+        case "tokens":
+          return [];
+        case "marks":
+          return draw.of([[], [["__proto__", "", "", ""]], [["", "", "f00d", "f00d"]]]);
         case "lines":
           return draw.of([[], [[0, 1, "info", "", "{"]]]);
         case "limits":

@@ -1,7 +1,7 @@
 /** Defines the commands for servers, clusters, access tokens and the audit log. */
 
 import { Option } from "commander";
-import { roles } from "../../../src/server/auth/identity.ts";
+import { roles } from "../../../src/core/state/tokens.ts";
 import type { KronCommand } from "../../command.ts";
 import { addConfigOptions, configureShutdown } from "../process/group.ts";
 

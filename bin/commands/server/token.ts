@@ -3,13 +3,13 @@
 import { fchmodSync, fstatSync } from "node:fs";
 import { join } from "node:path";
 import { checkDirectory } from "../../../src/admin/presence.ts";
+import type { Role } from "../../../src/core/state/tokens.ts";
 import { parseDuration } from "../../../src/core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../../src/core/time/instant.ts";
 import { prepareDirectory } from "../../../src/journal/fs/directory.ts";
 import { openLocked } from "../../../src/journal/fs/lock.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
-import type { Role } from "../../../src/server/auth/identity.ts";
 import {
   checkName,
   createSecret,

@@ -258,7 +258,7 @@ export interface TestNotification {
 // Events that a server streams to clients. Each client reads at its own pace, and is told how many events it missed.
 
 /** The event types that the API reports. */
-export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause">;
+export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "node">;
 
 /** A durable event. */
 export interface ApiEvent {
@@ -267,7 +267,7 @@ export interface ApiEvent {
   readonly type: ApiEventType;
   readonly atMs: number;
   readonly tenant: Tenant;
-  /** Absent from worker and pause events. */
+  /** Absent from worker, pause and node events. */
   readonly timerId?: string;
   readonly runId?: string;
   readonly attempt?: number;
@@ -285,6 +285,8 @@ export interface ApiEvent {
   readonly count?: number;
   readonly firstAtMs?: number;
   readonly lastAtMs?: number;
+  /** The cluster node that the event is about. */
+  readonly node?: string;
   /** The worker that the event is about, or that holds the run. */
   readonly workerId?: string;
   readonly fencingToken?: number;

@@ -56,6 +56,7 @@ export const event = object({
   firstAtMs: optional(instant()),
   lastAtMs: optional(instant()),
   termination: optional(string()),
+  node: optional(string()),
   workerId: optional(string()),
   fencingToken: optional(integer()),
 });

@@ -25,7 +25,7 @@ export type JournalEvent =
   | { readonly kind: "event"; readonly index: number; readonly event: LoggedEvent }
   | { readonly kind: "dropped"; readonly firstIndex: number; readonly lastIndex: number };
 
-type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause"][0];
+type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause" | "node"][0];
 
 /** The entries to replay, with both ends included. */
 export interface ReplayRange {
@@ -268,6 +268,7 @@ function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolea
 
 /** Converts an event for clients, with tenant-relative IDs and no undefined properties. */
 function viewEvent(id: string, event: LoggedEvent): ApiEvent {
+  if ("node" in event) return { id, ...event, tenant: null };
   if (!("timerId" in event)) {
     if (!("workerId" in event)) return { id, ...event, tenant: event.tenant ?? null };
     const { type, atMs, workerId } = event;

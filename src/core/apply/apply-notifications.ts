@@ -1,8 +1,8 @@
 /**
  * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
- * A *subject* is what gets a line in a message: a timer, or all of a tenant's jobs for one task. A *group* is a series of notifications
- * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `batchWindow`,
+ * A *subject* is what gets a line in a message: a timer, all of a tenant's jobs for one task, or a cluster node. A *group* is a series of
+ * notifications about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `batchWindow`,
  * and later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither hidden nor
  * delayed.
  *
@@ -128,8 +128,8 @@ function subjectOf(timer: NotifiedTimer): string {
   return timer.isTask ? `task ${lookupId(timer.tenant ?? null, "")}${timer.task}` : timerSubjectOf(timer);
 }
 
-function timerSubjectOf({ tenant, timerId }: NotifiedTimer): string {
-  return `timer ${lookupId(tenant ?? null, timerId)}`;
+function timerSubjectOf({ tenant, timerId, isNode }: NotifiedTimer): string {
+  return isNode ? `node ${timerId}` : `timer ${lookupId(tenant ?? null, timerId)}`;
 }
 
 // Recovery.
@@ -155,6 +155,11 @@ export function cancelRecovering({ state }: ApplyContext, timer: NotifiedTimer):
   for (const [key, { recovery, ...incident }] of incidentsOf(state, timer)) {
     if (recovery !== undefined) state.alerts.recordIncident(key, incident);
   }
+}
+
+/** Stops waiting for the recovery of a subject that no longer exists. */
+export function closeIncidents({ state }: ApplyContext, timer: NotifiedTimer): void {
+  for (const [key] of incidentsOf(state, timer)) state.alerts.incidents.delete(key);
 }
 
 function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, incident: Incident]> {

@@ -39,8 +39,10 @@ import { appLeaseMs, isAppId } from "../state/worker-table.ts";
 import { type Accepted, type Applied, type Outcome, type Rejection, rejected } from "./applied.ts";
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, trackProvisional } from "./apply-clock.ts";
+import { applyNode } from "./apply-nodes.ts";
 import { applyRun, endAttempt, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
 import { applyTimer, checkCreations, evictTimers } from "./apply-timer.ts";
+import { applyToken } from "./apply-tokens.ts";
 
 const accepted: Accepted = { kind: "accepted" };
 
@@ -236,6 +238,19 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.DEADLINES_PASSED:
       applyDeadlines({ state, atMs, applied }, record);
       return accepted;
+    case Kind.TOKEN_CREATED:
+    case Kind.TOKEN_REVOKED:
+    case Kind.TOKENS_IMPORTED:
+      return applyToken(state, atMs, record);
+    case Kind.SYNC_MARKED: {
+      const [, marks] = record;
+      for (const mark of marks) state.syncMarks.set(mark);
+      return accepted;
+    }
+    case Kind.NODE_LOST:
+    case Kind.NODE_RECOVERED:
+    case Kind.NODE_REMOVED:
+      return applyNode({ state, atMs, applied }, record);
     // `applyRequest` applies the records that this one covers. A nested request covers none.
     case Kind.REQUEST_RECORDED:
       return accepted;

@@ -14,10 +14,18 @@ import type { TimerDefinition } from "./definition.ts";
 import { type MissReason, missReasons } from "./record.ts";
 
 /** An event that a notification rule can subscribe to. */
-export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "recovered";
+export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "quorum-lost" | "recovered";
 
 /** Every `NotifyEvent`. */
-export const notifyEvents: readonly NotifyEvent[] = ["dead", "missed", "late", "slow", "recovered"];
+export const notifyEvents: readonly NotifyEvent[] = [
+  "dead",
+  "missed",
+  "late",
+  "slow",
+  "node-lost",
+  "quorum-lost",
+  "recovered",
+];
 
 /**
  * Where rules were declared: in `new Kron()`, or in the configuration of a runtime, supervisor, or server. Each source replaces only its
@@ -28,14 +36,14 @@ export type RuleSource = "application" | "configuration";
 /** The ID prefix for notification jobs. */
 export const notificationPrefix = "kron:notify:";
 
-/** A timer or job mentioned in a notification. Times are in epoch milliseconds. */
+/** A timer, job, or cluster node mentioned in a notification. Times are in epoch milliseconds. */
 export interface NotifiedTimer {
   readonly timerId: string;
   readonly tenant?: string;
   readonly task?: string;
   /** Set for `dead` and `slow`. */
   readonly runId?: string;
-  /** The due time for `dead`, `missed`, and `late`, the attempt's start for `slow`, and the start of the problem for `recovered`. */
+  /** The due time for `dead`, `missed`, and `late`, the attempt's start for `slow`, and otherwise the start of the problem. */
   readonly sinceMs: number;
   /** For `late`, the timer's `expect.within`. */
   readonly withinMs?: number;
@@ -43,6 +51,8 @@ export interface NotifiedTimer {
   readonly longestMs?: number;
   /** Set if this entry represents the jobs of `task` as a group. `timerId` is then the first job's ID. */
   readonly isTask?: true;
+  /** Set if this entry is about a cluster node. `timerId` is then the node's name. */
+  readonly isNode?: true;
   /** How many times it happened, if more than once. */
   readonly count?: number;
   /** For `dead`, this entry's first error, if it differs from the notification's. */
@@ -100,6 +110,8 @@ const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: st
     "are taking much longer than usual",
     "runs are taking much longer than usual",
   ],
+  "node-lost": ["is unreachable", "", "cluster nodes are unreachable"],
+  "quorum-lost": ["has lost its quorum", "", ""],
   recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
 };
 /** Errors shown next to a timer's name are truncated to this length. */
@@ -131,7 +143,8 @@ function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer): s
 }
 
 function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedTimer[]): string[] {
-  const [, , many] = headlines[event];
+  const isNodeRecovery = event === "recovered" && timers.every(({ isNode }) => isNode);
+  const many = isNodeRecovery ? "cluster nodes have recovered" : headlines[event][2];
   const lineOf = (timer: NotifiedTimer): string => {
     const { count: timerCount = 1, isTask, error } = timer;
     const ownError =
@@ -150,7 +163,8 @@ function formatError({ name, message }: ErrorInfo): string {
   return `${name}: ${message}`;
 }
 
-function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask }: NotifiedTimer): string {
+function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask, isNode }: NotifiedTimer): string {
+  if (isNode) return `node ${timerId}`;
   if (isTask && event === "recovered") return `task ${task}${tenantSuffix(tenant)}`;
   if (task === undefined) return `${timerId}${tenantSuffix(tenant)}`;
   return `${timerId} (task ${task}${tenant === undefined ? "" : `, tenant ${tenant}`})`;
@@ -173,6 +187,8 @@ function detailOf(event: NotifyEvent, { runId, sinceMs, withinMs, longestMs = 0 
     missed: `due ${since}`,
     late: `due ${since}, ${expected}`,
     slow: `started ${since}, ${runId}; the longest success took ${formatShortDuration(Math.max(1_000, longestMs))}`,
+    "node-lost": `since ${since}`,
+    "quorum-lost": `no leader since ${since}; nothing runs on it until it can reach a majority of the nodes`,
     recovered: `the problem started ${since}`,
   }[event];
 }

@@ -7,6 +7,7 @@ import { describe } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { isTaskLimit } from "../policy/task-limit.ts";
+import { roles } from "../state/tokens.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { decodeDefinition } from "./definition-codec.ts";
 import { maxFormat, newerVersionError, requireFormat } from "./format.ts";
@@ -67,6 +68,9 @@ const fieldTypes = {
   lines: rule("log lines, each [atMs, attempt, level, message] with optional fields", listOf(isStoredLine)),
   limits: rule("task limits, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
   tags: rule("task tags, each [task, tag, …]", listOf(listOf(isWellFormedString))),
+  token: rule("[name, digest, role, tenant, notBeforeMs, expiresAtMs]", isLoggedToken),
+  tokens: rule("an array of tokens", listOf(isLoggedToken)),
+  marks: rule("sync marks, each [id, source, settled, pending]", listOf(isLoggedMark)),
   rules: rule("notification rules, each [definition, on, batchWindowMs, repeatMs, match, name]", listOf(isNotifyRule)),
 };
 
@@ -182,6 +186,13 @@ const format1Shapes = parseShapes({
   REQUEST_RECORDED: ["id: text", "count: count"],
   RULES_DECLARED: ["source: text", "rules: rules"],
   DEADLINES_PASSED: ["timers: counts", "runs: counts"],
+  TOKEN_CREATED: ["token: token", "keepOldMs?: count"],
+  TOKEN_REVOKED: ["name: text"],
+  TOKENS_IMPORTED: ["tokens: tokens"],
+  SYNC_MARKED: ["marks: marks"],
+  NODE_LOST: ["node: text"],
+  NODE_RECOVERED: ["node: text"],
+  NODE_REMOVED: ["node: text"],
 });
 
 /** A kind's fields and their validators. The validators are resolved up front, because looking one up costs more than running it. */
@@ -271,6 +282,21 @@ export function isNotifyRule(value: unknown): value is NotifyRule {
     value.length === types.length &&
     types.every((type, at) => fieldTypes[type].isValid(value[at]));
   return hasShape && !isNonNegativeInteger(value[0]) && decodeDefinition(value[0]).notification !== undefined;
+}
+
+/** Whether a value from disk or from another process is a valid `LoggedToken`. */
+export function isLoggedToken(value: unknown): boolean {
+  if (!Array.isArray(value) || value.length !== 6) return false;
+  const [name, digest, role, tenant, ...limits] = value as unknown[];
+  const isDigest = typeof digest === "string" && /^[0-9a-f]{64}$/.test(digest);
+  const isRole = roles.some((known) => known === role);
+  const hasLimits = limits.every((ms) => ms === null || isTime(ms));
+  return isWellFormedString(name) && isDigest && isRole && isStringOrNull(tenant) && hasLimits;
+}
+
+/** Whether a value from disk or from another process is a valid `LoggedMark`. */
+export function isLoggedMark(value: unknown): boolean {
+  return Array.isArray(value) && value.length === 4 && value.every(isWellFormedString);
 }
 
 /** Throws for a newer format instead of returning false, because that isn't corruption. */

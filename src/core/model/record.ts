@@ -12,6 +12,8 @@
  */
 
 import type { TaskLimit } from "../policy/task-limit.ts";
+import type { LoggedMark } from "../state/sync-marks.ts";
+import type { LoggedToken } from "../state/tokens.ts";
 import type { Termination } from "./outcome.ts";
 import type { StoredLine } from "./run-details.ts";
 import type { TaskTags } from "./tags.ts";
@@ -81,6 +83,13 @@ export const Kind = {
   REQUEST_RECORDED: 50,
   RULES_DECLARED: 70,
   DEADLINES_PASSED: 71,
+  TOKEN_CREATED: 80,
+  TOKEN_REVOKED: 81,
+  TOKENS_IMPORTED: 82,
+  SYNC_MARKED: 83,
+  NODE_LOST: 84,
+  NODE_RECOVERED: 85,
+  NODE_REMOVED: 86,
 } as const;
 
 /** The user-facing name of a record kind. */
@@ -379,6 +388,24 @@ export type DeadlinesPassed = readonly [
   timers: readonly number[],
   runs: readonly number[],
 ];
+/**
+ * Creates an access token. An unexpired token with the same name is a conflict, unless `keepOldMs` is set. It then expires within that time.
+ */
+export type TokenCreated = readonly [kind: typeof Kind.TOKEN_CREATED, token: LoggedToken, keepOldMs?: number];
+/** Removes every access token with this name. */
+export type TokenRevoked = readonly [kind: typeof Kind.TOKEN_REVOKED, name: string];
+/** Sets the initial access tokens. Rejected if the log has ever had any. */
+export type TokensImported = readonly [kind: typeof Kind.TOKENS_IMPORTED, tokens: readonly LoggedToken[]];
+/** Sets or removes the marks that say which config declared a timer. See `SyncMarks`. */
+export type SyncMarked = readonly [kind: typeof Kind.SYNC_MARKED, marks: readonly LoggedMark[]];
+/**
+ * The leader has lost contact with a cluster node, or a lost node has come back or been removed from the cluster. `node` is its name rather
+ * than its Raft ID, which changes when it rejoins with a blank disk.
+ */
+export type NodeChanged = readonly [
+  kind: typeof Kind.NODE_LOST | typeof Kind.NODE_RECOVERED | typeof Kind.NODE_REMOVED,
+  node: string,
+];
 
 /** Any log record. */
 export type LogRecord =
@@ -416,6 +443,11 @@ export type LogRecord =
   | WorkerLost
   | RequestRecorded
   | RulesDeclared
+  | TokenCreated
+  | TokenRevoked
+  | TokensImported
+  | SyncMarked
+  | NodeChanged
   | DeadlinesPassed;
 
 /** The record types for the given kind names. */

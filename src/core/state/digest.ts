@@ -6,6 +6,7 @@
  */
 
 import type { AttemptRecord, Run } from "../model/run.ts";
+import { adminListsOf } from "./admin-lists.ts";
 import { untrustedClockFields } from "./clock-history.ts";
 import type { State } from "./state.ts";
 
@@ -31,6 +32,8 @@ export function digest(state: State): string {
   hasher.number(state.format);
   hasher.value(state.timers.freeIndexes);
   if (state.untrustedClock !== undefined) hasher.value(untrustedClockFields(state.untrustedClock));
+  const adminLists = adminListsOf(state);
+  if (adminLists !== undefined) hasher.value(adminLists);
   return hasher.end();
 }
 

@@ -12,7 +12,9 @@ import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { Restarts } from "./restarts.ts";
+import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
+import type { Token } from "./tokens.ts";
 import { Tombstones } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
@@ -41,6 +43,11 @@ export class State {
   readonly restarts = new Restarts();
   readonly pauses = new Pauses();
   readonly alerts = new Alerts();
+  /** The access tokens. Undefined until the first one is created, which is when a server stops accepting the cluster token. */
+  tokens: readonly Token[] | undefined;
+  readonly syncMarks = new SyncMarks();
+  /** The cluster nodes that the leader has lost contact with, by name, and when it recorded that. */
+  readonly lostNodes = new Map<string, number>();
   readonly changes = new Changes();
   readonly evictable = new EvictableTimers();
   readonly tombstones = new Tombstones();

@@ -123,6 +123,14 @@ export interface PauseEvent {
   readonly reason?: string;
 }
 
+/** The cluster's leader has lost contact with a node, or a lost node has come back or been removed from the cluster. */
+export interface NodeEvent {
+  readonly type: TypesOf<"node">;
+  /** The node's name, or its address if it has none. */
+  readonly node: string;
+  readonly atMs: number;
+}
+
 /** The wall clock jumped relative to the monotonic clock, because it was set or the machine was suspended. */
 export interface ClockEvent {
   /** When the jump was detected, according to the new time. */
@@ -174,6 +182,8 @@ export interface KronEvents {
   worker: [event: WorkerEvent];
   /** All timers, or all of a tenant's timers, were paused or resumed. */
   pause: [event: PauseEvent];
+  /** A cluster node was lost, or a lost node has come back or been removed. */
+  node: [event: NodeEvent];
   /** The wall clock was set, or the machine was suspended. */
   clock: [event: ClockEvent];
   /** A handler or module wrote a line with `log`. */
@@ -269,6 +279,13 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
       sink.emit("pause", { type: kindName(kind), ...(tenant !== "" && { tenant }), atMs, ...pauseFields });
       break;
     }
+    case Kind.NODE_LOST:
+    case Kind.NODE_RECOVERED:
+    case Kind.NODE_REMOVED: {
+      const [kind, node] = record;
+      sink.emit("node", { type: kindName(kind), node, atMs });
+      break;
+    }
     case Kind.CLOCK_STEPPED: {
       const [, deltaMs] = record;
       if (deltaMs !== 0) sink.emit("clock", { atMs, deltaMs });
@@ -285,7 +302,7 @@ function timerIdOf({ timers }: State, outcome: Outcome): string {
 
 /** Records that emit no event. Clock corrections, which rewind timers, are reported separately. */
 type WithoutEvent =
-  | RecordsOf<"RUNTIME_">
+  | RecordsOf<"RUNTIME_" | "TOKEN" | "SYNC_">
   | RecordOf<
       | "FORMAT_RAISED"
       | "CLOCK_DISTRUSTED"

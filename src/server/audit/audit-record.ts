@@ -9,11 +9,11 @@
 import { isUtf8 } from "node:buffer";
 import { hash } from "node:crypto";
 import { join } from "node:path";
+import type { Role } from "../../core/state/tokens.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { readFully } from "../../journal/fs/files.ts";
 import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import type { Role } from "../auth/identity.ts";
 
 /** How an audited request turned out. */
 export type AuditOutcome = "ok" | "forbidden" | "unauthorized" | "error";

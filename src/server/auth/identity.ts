@@ -9,11 +9,7 @@
  *     raft       raft
  */
 
-/** A token's role. */
-export type Role = "reader" | "worker" | "operator" | "admin" | "raft";
-
-/** All roles. */
-export const roles: readonly Role[] = ["admin", "operator", "reader", "worker", "raft"];
+import { type Role, roles } from "../../core/state/tokens.ts";
 
 /** Who a valid token belongs to. */
 export interface Identity {

@@ -9,13 +9,13 @@ import { hash } from "node:crypto";
 import { lstatSync } from "node:fs";
 import { parseTimerId } from "../../core/model/ids.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
+import { type Role, roles } from "../../core/state/tokens.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
 import { readSmallFile, replaceFile } from "../../journal/fs/files.ts";
 import { currentUid } from "../../journal/fs/ownership.ts";
 import type { Disk, Random } from "../../ports.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
-import { type Role, roles } from "./identity.ts";
 
 /** A parsed token entry. Only the secret's digest is retained. */
 export interface TokenEntry {

@@ -5,9 +5,10 @@
 
 import { isIP, type Socket } from "node:net";
 import type { Route } from "../../api/contract/routes.ts";
+import type { Role } from "../../core/state/tokens.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { addressKey } from "../../system/net/address-key.ts";
-import { type Authenticator, type AuthFailure, allows, type Identity, type Role } from "../auth/identity.ts";
+import { type Authenticator, type AuthFailure, allows, type Identity } from "../auth/identity.ts";
 import type { RateLimiter } from "../auth/rate-limit.ts";
 import { HttpError, type OpenSession } from "./call.ts";
 import { markAuthenticated } from "./connection-limits.ts";

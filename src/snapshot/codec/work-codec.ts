@@ -8,13 +8,15 @@
  *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
  *     alerts        the result of `Alerts.lists`, or null
  *     [stoppedAtMs, restart, …]   see `Restarts`
- *     untrustedClock?  see `UntrustedClockFields`
+ *     untrustedClock?  see `UntrustedClockFields`, or null
+ *     admin?        see `AdminLists`
  *
  * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
 
 import type { TaskTags } from "../../core/model/tags.ts";
 import type { TaskLimit } from "../../core/policy/task-limit.ts";
+import { type AdminLists, adminListsOf, restoreAdminLists } from "../../core/state/admin-lists.ts";
 import type { AlertLists } from "../../core/state/alerts.ts";
 import { type Span, type UntrustedClockFields, untrustedClockFields } from "../../core/state/clock-history.ts";
 import { type Pause, pauseOf } from "../../core/state/pauses.ts";
@@ -44,6 +46,7 @@ export interface FrozenWork {
   readonly alerts: AlertLists | undefined;
   readonly restarts: readonly [stoppedAtMs: number, ...all: Restart[]];
   readonly untrustedClock: UntrustedClockFields | undefined;
+  readonly admin: AdminLists | undefined;
 }
 
 /** Copies that state, so it can be encoded later while the engine keeps running. */
@@ -57,6 +60,7 @@ export function freezeWork(state: State): FrozenWork {
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
     untrustedClock: untrustedClock && untrustedClockFields(untrustedClock),
+    admin: adminListsOf(state),
     starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
       return [task, { withinMs, timesMs: [...timesMs] }];
     }),
@@ -73,9 +77,11 @@ export function encodeWork({
   alerts,
   restarts,
   untrustedClock,
+  admin,
 }: FrozenWork): Uint8Array | undefined {
   const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
-  if (listedCount === 0 && alerts === undefined && untrustedClock === undefined) return undefined;
+  if (listedCount === 0 && alerts === undefined && untrustedClock === undefined && admin === undefined)
+    return undefined;
   return packCopy([
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
@@ -89,7 +95,8 @@ export function encodeWork({
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
     alerts ?? null,
     restarts,
-    ...(untrustedClock === undefined ? [] : [untrustedClock]),
+    ...(untrustedClock === undefined && admin === undefined ? [] : [untrustedClock ?? null]),
+    ...(admin === undefined ? [] : [admin]),
   ]);
 }
 
@@ -110,7 +117,7 @@ type RequestFields = [string, number, readonly number[]];
 /** The inverse of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if the counts don't match `meta`. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum matched, so we can trust the value's shape.
-  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], untrustedClock] = (
+  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], untrustedClock, admin] = (
     bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
   ) as [
     WorkerFields[],
@@ -120,7 +127,8 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     Parameters<typeof pauseOf>[]?,
     (AlertLists | null)?,
     [number, ...Restart[]]?,
-    UntrustedClockFields?,
+    (UntrustedClockFields | null)?,
+    AdminLists?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
     throw incompleteSnapshotError("some workers or requests");
@@ -147,7 +155,8 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   if (alerts) state.alerts.restore(alerts);
   [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;
   state.clockHistory.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
-  if (untrustedClock === undefined) return;
+  if (admin) restoreAdminLists(state, admin);
+  if (!untrustedClock) return;
   const [untilMs, shiftMs, timers, runs] = untrustedClock;
   state.untrustedClock = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
 }

@@ -58,6 +58,13 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.WORKER_HEARTBEAT, 1],
   [Kind.WORKER_LOST, 1],
   [Kind.REQUEST_RECORDED, "r", 2],
+  [Kind.TOKEN_CREATED, ["ci", "a".repeat(64), "reader", null, null, 5], 0],
+  [Kind.TOKEN_REVOKED, "ci"],
+  [Kind.TOKENS_IMPORTED, []],
+  [Kind.SYNC_MARKED, [["a", "main", "", "f00d"]]],
+  [Kind.NODE_LOST, "n1"],
+  [Kind.NODE_RECOVERED, "n1"],
+  [Kind.NODE_REMOVED, "n1"],
 ];
 
 function assertRejects(

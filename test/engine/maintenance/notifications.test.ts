@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { DeadJob, Notification } from "../../../src/core/model/notification.ts";
-import { Kind } from "../../../src/core/model/record.ts";
+import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import type { NotifyOptions } from "../../../src/core/options/notify-options.ts";
 import { Alerts } from "../../../src/core/state/alerts.ts";
 import { digest } from "../../../src/core/state/digest.ts";
@@ -87,6 +87,22 @@ test("reports a dead run after its last attempt, and a recovery after the next s
     "due 2026-01-01 02:00:00 UTC, RUN",
   ]);
   assert.equal(recovered, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
+  rig.assertConsistent();
+});
+
+test("reports a lost node once, and its recovery unless it was removed", async () => {
+  const rig = Rig.with();
+  const write = async (record: LogRecord): Promise<void> => {
+    await rig.settle(rig.engine.logWriter.submit(record));
+    await rig.clock.advance("1h");
+  };
+  await write([Kind.NODE_LOST, "n2"]);
+  await write([Kind.NODE_LOST, "n2"]);
+  await write([Kind.NODE_RECOVERED, "n2"]);
+  await write([Kind.NODE_LOST, "n3"]);
+  await write([Kind.NODE_REMOVED, "n3"]);
+  assert.equal(rig.lines, ["00:00:10 node-lost 1 n2", "02:00:10 recovered 1 n2", "03:00:10 node-lost 1 n3"]);
+  assert.equal([rig.engine.data.lostNodes.size, rig.engine.data.alerts.incidents.size], [0, 0]);
   rig.assertConsistent();
 });
 

@@ -227,6 +227,16 @@ const entries: Entry[] = [
     [Kind.TIMER_CREATED, "provisional", [every, [0], ...policies, ...unset], 100, 1_100, null],
   ],
   [4_100, [Kind.CLOCK_TRUSTED, 4_000]],
+  [
+    4_200,
+    [Kind.TOKENS_IMPORTED, [["ci", "a".repeat(64), "operator", "shop", 1_000, 9_000]]],
+    [Kind.TOKEN_CREATED, ["ci", "b".repeat(64), "admin", null, null, null], 100],
+    [Kind.TOKEN_CREATED, ["old", "c".repeat(64), "reader", null, null, null]],
+    [Kind.TOKEN_REVOKED, "old"],
+    [Kind.SYNC_MARKED, [["watched", "shop", "0123456789abcdef", ""]]],
+  ],
+  [4_201, [Kind.NODE_LOST, "n2"], [Kind.NODE_LOST, "n3"]],
+  [4_202, [Kind.NODE_RECOVERED, "n2"], [Kind.NODE_REMOVED, "n3"]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
-import { allows, type Role, roles } from "../../../src/server/auth/identity.ts";
+import { type Role, roles } from "../../../src/core/state/tokens.ts";
+import { allows } from "../../../src/server/auth/identity.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("roles");

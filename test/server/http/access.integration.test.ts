@@ -3,7 +3,7 @@
 import { request } from "node:http";
 import * as assert from "uvu/assert";
 import { type Route, routes } from "../../../src/api/contract/routes.ts";
-import { type Role, roles } from "../../../src/server/auth/identity.ts";
+import { type Role, roles } from "../../../src/core/state/tokens.ts";
 import { suite } from "../../support/suite.ts";
 import { startRig } from "./http-rig.ts";
 import { openTestApi } from "./test-api.ts";

@@ -5,7 +5,7 @@ import { Ajv, type ValidateFunction } from "ajv";
 import * as assert from "uvu/assert";
 import { type Operation as ListedOperation, operations } from "../../../src/api/contract/operations.ts";
 import { routes } from "../../../src/api/contract/routes.ts";
-import { roles } from "../../../src/server/auth/identity.ts";
+import { roles } from "../../../src/core/state/tokens.ts";
 import { fc } from "../../support/fast-check.ts";
 import { seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
