@@ -32,8 +32,6 @@ export type LifecycleEvent =
   | "openFailed"
   /** The start has failed, and won't be retried. */
   | "startFailed"
-  /** The process we were attached to has exited, and this one has become the leader. */
-  | "promoted"
   | "shutdown"
   | "drained"
   | "closed";
@@ -47,10 +45,6 @@ export type LifecycleAction =
   | "cleanUp"
   /** Aborts the start and waits for it to settle, then repeats the event. */
   | "abortStart"
-  /** Switches to the new runtime. */
-  | "adopt"
-  /** Closes the new runtime. It was only needed to record this process's last results. */
-  | "stepDown"
   /** Drains the runtime, then closes it. */
   | "close";
 
@@ -63,7 +57,6 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
     opened: ["new"],
     openFailed: ["new"],
     startFailed: ["new"],
-    promoted: ["new", "stepDown"],
     shutdown: ["new"],
     drained: ["new"],
     closed: ["new"],
@@ -73,7 +66,6 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
     opened: ["open"],
     openFailed: ["starting", "cleanUp"],
     startFailed: ["new"],
-    promoted: ["starting", "stepDown"],
     shutdown: ["starting", "abortStart"],
     drained: ["starting"],
     closed: ["starting"],
@@ -83,7 +75,6 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
     opened: ["open"],
     openFailed: ["starting", "cleanUp"],
     startFailed: ["open"],
-    promoted: ["open", "adopt"],
     shutdown: ["draining", "close"],
     drained: ["open"],
     closed: ["open"],
@@ -94,7 +85,6 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
     // The shutdown closes the runtime, so there is nothing to clean up.
     openFailed: ["draining"],
     startFailed: ["draining"],
-    promoted: ["draining", "adopt"],
     shutdown: ["draining"],
     drained: ["closing"],
     closed: ["stopped"],
@@ -104,7 +94,6 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
     opened: ["closing"],
     openFailed: ["closing"],
     startFailed: ["closing"],
-    promoted: ["closing", "stepDown"],
     shutdown: ["closing"],
     drained: ["closing"],
     closed: ["stopped"],
@@ -114,7 +103,6 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
     opened: ["stopped"],
     openFailed: ["stopped"],
     startFailed: ["stopped"],
-    promoted: ["stopped", "stepDown"],
     shutdown: ["stopped"],
     drained: ["stopped"],
     closed: ["stopped"],

@@ -22,7 +22,6 @@ import type { Callback } from "../runners/callback-context.ts";
 import { joinSupervision } from "../supervisor/supervision.ts";
 import { trackHttpActivity } from "../system/net/http-activity.ts";
 import { shutDownOnSignals } from "../system/process/stop-signals.ts";
-import type { Successor } from "./attached/remote-runtime.ts";
 import { BeforeStart, type ChangeScope } from "./before-start.ts";
 import {
   parseStartOptions,
@@ -35,7 +34,6 @@ import {
 import { drain, InFlightCalls } from "./drain.ts";
 import { type CallSite, findCallSite, openWithHotReload } from "./hot-reload.ts";
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
-import type { OnReplay } from "./local/engine-host.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
 import type { Outbox } from "./modes/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
@@ -65,7 +63,7 @@ export interface LifecycleDeps {
   readonly outbox: Outbox | undefined;
 }
 
-/** Owns the current runtime, which changes when this process becomes the leader. */
+/** Owns the runtime, from the start until the shutdown. */
 export class Lifecycle {
   /** Calls that a shutdown waits for. */
   readonly calls = new InFlightCalls();
@@ -284,7 +282,7 @@ export class Lifecycle {
           const wasAttached = this.#runtime !== undefined && startSettings.shouldAttach && this.#canLead;
           // The next attempt resends the changes whose outcome is unknown.
           const shouldResend = isKronError(error, "KRON_OUTCOME_UNKNOWN") && retriesLeft-- > 0;
-          const attachModule = wasAttached || shouldResend ? await import("./attached/attach-or-lead.ts") : undefined;
+          const attachModule = wasAttached || shouldResend ? await import("./election/attach-or-lead.ts") : undefined;
           if (this.#step("openFailed") === "cleanUp") await this.#cleanUp();
           // Any other error might prompt the application to start again.
           if (this.#isStopping) throw stoppedEarlyError(error);
@@ -306,6 +304,7 @@ export class Lifecycle {
     this.#dataDir = dataDir;
     if (store !== undefined) this.#runtime = await this.#joinStore(store);
     else this.#runtime = shouldAttach ? await this.#joinDirectory(dataDir) : await this.#openLocal(dataDir);
+    if (!(this.#runtime instanceof LocalRuntime)) this.#forwardListenerChanges();
     this.#step("opened");
     tasks.registerWith(this.#runtime);
     if (outbox !== undefined) await outbox.open();
@@ -315,10 +314,13 @@ export class Lifecycle {
     if (!this.#isStopping) outbox?.start();
   }
 
-  async #openLocal(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<LocalRuntime> {
+  async #openLocal(
+    dataDir: string,
+    handover?: Pick<LocalRuntimeDeps, "successor" | "onReplay">,
+  ): Promise<LocalRuntime> {
     if (!this.#isService) checkNotReserved(dataDir);
     return openWithHotReload(dataDir, { callSite: this.#startCallSite, runtime: this.#deps.kron }, () =>
-      LocalRuntime.open(dataDir, { ...this.#runtimeDeps(), successor, onReplay }),
+      LocalRuntime.open(dataDir, { ...this.#runtimeDeps(), ...handover }),
     );
   }
 
@@ -331,20 +333,24 @@ export class Lifecycle {
         "Remove the store option, or run the app under systemd or another process manager",
       );
     }
-    const { StoreRuntime } = await import("./modes/store-runtime.ts");
-    const runtime = await StoreRuntime.open(store, this.#runtimeDeps(), this.#startAbort.signal);
-    this.#dataDir = runtime.directory;
-    this.#forwardListenerChanges();
+    const { joinStore } = await import("./election/store-election.ts");
+    const { runtime, directory } = await joinStore(store, this.#runtimeDeps(), this.#startAbort.signal);
+    this.#dataDir = directory;
     return runtime;
   }
 
   async #joinDirectory(dataDir: string): Promise<Runtime> {
-    if (!this.#canLead) return this.#attach(dataDir);
-    const { attachOrLead } = await import("./attached/attach-or-lead.ts");
-    const strategies = { attach: () => this.#attach(dataDir), lead: () => this.#openLocal(dataDir) };
-    return attachOrLead(strategies, this.#startAbort.signal);
+    if (!this.#canLead || dataDir === supervision?.dataDir) return this.#attach(dataDir);
+    const [{ ElectedRuntime }, { directoryElection }] = await Promise.all([
+      import("./election/elected-runtime.ts"),
+      import("./election/directory-election.ts"),
+    ]);
+    const deps = this.#runtimeDeps();
+    const election = directoryElection(dataDir, deps, (handover) => this.#openLocal(dataDir, handover));
+    return ElectedRuntime.open(election, deps, this.#startAbort.signal);
   }
 
+  /** Attaches without ever becoming the leader. */
   async #attach(dataDir: string): Promise<Runtime> {
     const [{ RemoteRuntime }, { RemoteEvents }] = await Promise.all([
       import("./attached/remote-runtime.ts"),
@@ -352,33 +358,7 @@ export class Lifecycle {
     ]);
     const { events } = this.#deps;
     const remoteEvents = RemoteEvents.withLog(events, this.#settings.logger, { dataDir });
-    const runtime = await RemoteRuntime.open(dataDir, {
-      settings: this.#settings,
-      events,
-      remoteEvents,
-      supervision,
-      promote: this.#canLead
-        ? async (successor) =>
-            this.#onPromoted(await this.#openLocal(dataDir, successor, remoteEvents.onReplay), successor)
-        : undefined,
-    });
-    this.#forwardListenerChanges();
-    return runtime;
-  }
-
-  async #onPromoted(runtime: LocalRuntime, successor: Successor): Promise<Runtime> {
-    if (this.#step("promoted") === "stepDown") {
-      await runtime.stepDown();
-      return runtime;
-    }
-    await runtime.register(successor.callbacks);
-    this.#deps.tasks.registerWith(runtime);
-    this.#runtime = runtime;
-    this.#settings.logger.warn({ dataDir: this.#dataDir }, "The leader exited, so this process is now the leader");
-    // A shutdown in progress is already waiting for this process's runs, so there is no need to await the drain.
-    if (this.#state === "open") await runtime.ready();
-    else void runtime.drain();
-    return runtime;
+    return RemoteRuntime.open(dataDir, { settings: this.#settings, events, remoteEvents, supervision });
   }
 
   #runtimeDeps(): LocalRuntimeDeps {
@@ -440,7 +420,6 @@ export class Lifecycle {
       });
       await this.#deps.outbox?.close();
       this.#step("drained");
-      // Look the runtime up again, since this process may have become the leader during the drain.
       await this.requireRuntime().close(remainingMs);
     } finally {
       this.#stopMetrics?.();

@@ -20,20 +20,21 @@ import type { Callback } from "../../runners/callback-context.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
 import { processName } from "../../system/process/process-name.ts";
 import { systemClock } from "../../system/system.ts";
-import { type Route, startAppHeartbeat } from "../heartbeat.ts";
+import { startAppHeartbeat } from "../heartbeat.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import type { AppAttempts } from "./app-attempts.ts";
 
-/** A socket to the leader, and the route that another thread can use to open its own. */
+/** A socket to a leader that may be on another machine. */
 export interface DialedSocket {
   readonly socket: Socket;
-  readonly route: Route;
+  /** Keeps the app's lease alive while its event loop is blocked. Returns a function that stops the heartbeat. */
+  readonly startHeartbeat: (appId: string) => () => void;
 }
 
 /** Options for `AppConnection.open`. */
 export interface AppConnectionOptions {
   readonly dataDir: string;
-  /** Connects to a store's leader instead of the process that holds `dataDir`. */
+  /** Connects to a store's or cluster's leader instead of the process that holds `dataDir`. */
   readonly dial?: (() => Promise<DialedSocket>) | undefined;
   readonly supervision: Supervision | undefined;
   readonly settings: KronSettings;
@@ -81,7 +82,10 @@ export class AppConnection implements AppCalls {
       keepAlive,
       report: (err, message) => logger.error({ err }, message),
     };
-    const { socket, route = { kind: "directory", dataDir } }: Partial<DialedSocket> = (await dial?.()) ?? {};
+    const {
+      socket,
+      startHeartbeat = (appId: string) => startAppHeartbeat(appId, { kind: "directory", dataDir }, logger),
+    }: Partial<DialedSocket> = (await dial?.()) ?? {};
     const client = await (socket === undefined
       ? IpcClient.connect(dataDir, session)
       : IpcClient.overSocket(socket, session));
@@ -98,7 +102,7 @@ export class AppConnection implements AppCalls {
       const isRemote = isPlainObject(reply) && reply.isRemote === true;
       let stopHeartbeat: (() => void) | undefined;
       const ensureHeartbeat = (): void => {
-        if (isRemote) stopHeartbeat ??= startAppHeartbeat(id, route, logger);
+        if (isRemote) stopHeartbeat ??= startHeartbeat(id);
       };
       client.onClose(() => stopHeartbeat?.());
       if (attempts.isExecuting) ensureHeartbeat();

@@ -1,5 +1,5 @@
 /**
- * The runtime for an engine in another process: a supervisor, a server, the holder of the data directory, or a store's leader. Calls go
+ * The runtime for an engine in another process: a supervisor, a server, the holder of the data directory, or an elected leader. Calls go
  * over a connection, and handlers run here.
  *
  * If the connection is lost, this process reconnects and registers its handlers again. Calls wait for that, since a deploy may be replacing
@@ -52,7 +52,7 @@ export interface RemoteRuntimeDeps {
    * process holds the directory or store.
    */
   readonly promote?: ((successor: Successor) => Promise<Runtime>) | undefined;
-  /** Connects to a store's leader. If set, `dataDir` is only a label for messages. */
+  /** Connects to a store's or cluster's leader. If set, `dataDir` is only a label for messages. */
   readonly dial?: (() => Promise<DialedSocket>) | undefined;
   /** This process's attempts, if they predate this runtime and may outlive it. */
   readonly attempts?: AppAttempts | undefined;
@@ -250,7 +250,7 @@ export class RemoteRuntime implements Runtime {
       target.kind === "disconnected"
         ? target.fatalError === undefined
         : target.kind === "connected" && attempts.results.length > 0;
-    // With a store, there's no shared directory to spool results to.
+    // With a store or cluster, there's no shared directory to spool results to.
     if (isUnrecorded && this.#deps.dial === undefined)
       spoolResults(this.#dataDir, attempts.id, [...attempts.results, [FromApp.LEAVE]]);
     await this.#connection?.close();

@@ -1,6 +1,6 @@
 import { is } from "uvu/assert";
 import { KronError } from "../../../src/primitives/errors.ts";
-import { attachOrLead } from "../../../src/runtime/attached/attach-or-lead.ts";
+import { attachOrLead } from "../../../src/runtime/election/attach-or-lead.ts";
 import type { Runtime } from "../../../src/runtime/runtime.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { codeOf } from "../../support/runtimes.ts";

@@ -1,6 +1,6 @@
 /**
- * Starts an instance when another process may hold the data directory: either attach to that process, or become the leader once the
- * directory is free. Neither is possible while the other process is starting or stopping, so we keep trying both.
+ * Starts an instance when another process may be the leader: either attach to that process, or become the leader once the log
+ * is free. Neither is possible while the other process is starting or stopping, so we keep trying both.
  */
 
 import type { Clock } from "../../ports.ts";
@@ -19,7 +19,7 @@ const defaultTimeoutMs = 30_000;
  * the error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
  */
 export async function attachOrLead<Follower extends Runtime, Leader extends Runtime>(
-  strategies: { readonly attach: () => Promise<Follower>; readonly lead: () => Promise<Leader> },
+  strategies: { readonly attach: () => Promise<Follower>; readonly lead: (() => Promise<Leader>) | undefined },
   signal: AbortSignal,
   timeoutMs = defaultTimeoutMs,
   clock: Clock = systemClock(),
@@ -35,7 +35,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
       lastError = error;
     }
     try {
-      return await strategies.lead();
+      if (strategies.lead !== undefined) return await strategies.lead();
     } catch (error) {
       if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_LOCKED")) throw error;
       // Prefer this error, which names the service that isn't running.

@@ -5,7 +5,8 @@ import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import type { PostgresJournal } from "../../../src/postgres/postgres-journal.ts";
 import { StoreNode } from "../../../src/postgres/store-node.ts";
-import { StoreRuntime } from "../../../src/runtime/modes/store-runtime.ts";
+import { ElectedRuntime } from "../../../src/runtime/election/elected-runtime.ts";
+import { StoreElection } from "../../../src/runtime/election/store-election.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { until } from "../../support/deadline.ts";
@@ -51,7 +52,7 @@ test("doesn't become the leader if it's closed while deferring to the standby", 
     return 3_600_000;
   };
   Object.assign(node, { offerAsStandby: () => ({ takeHeadStartMs }) });
-  is(await codeOf(() => StoreRuntime.leadOrJoin(node, deps, closing.signal)), "KRON_STOPPED");
+  is(await codeOf(() => ElectedRuntime.open(new StoreElection(node, deps), deps, closing.signal)), "KRON_STOPPED");
   await node.close();
 });
 
@@ -66,7 +67,7 @@ test("reacquires leadership if the lease is lost during startup", async () => {
     return journal;
   };
   Object.assign(node, { lockJournal: openLate });
-  const runtime = await StoreRuntime.leadOrJoin(node, deps, new AbortController().signal);
+  const runtime = await ElectedRuntime.open(new StoreElection(node, deps), deps, new AbortController().signal);
   await until(() => openCount === 2 && runtime.hasEngine, "the runtime is the leader again");
   await runtime.closeNow();
   is(logged.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
