@@ -3,18 +3,17 @@
  * certificates are needed. The server sends a one-line greeting, and then the session starts.
  */
 
-import { createHmac } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, createServer, type Server } from "node:tls";
 import { formatAddress, type NetworkAddress } from "../core/options/option-parser.ts";
 import type { Clock } from "../ports.ts";
 import { codeOf, KronError } from "../primitives/errors.ts";
+import { pskClientOptions, pskServerOptions } from "../system/net/pre-shared-key.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { systemClock } from "../system/system.ts";
 import { resolvesWithin } from "../system/waiting.ts";
 import { prepareRemote } from "./endpoint.ts";
 
-const suite = { ciphers: "TLS_AES_128_GCM_SHA256", minVersion: "TLSv1.3" } as const;
 const backlog = 511;
 
 /** A connection whose greeting has been received. */
@@ -34,13 +33,10 @@ export async function dialSecure(
   deadlineMs: number,
 ): Promise<GreetedSocket> {
   const socket = connect({
-    ...suite,
+    ...pskClientOptions(token),
     host,
     port,
-    // Only called if the server presents a certificate instead of using the pre-shared key.
-    checkServerIdentity: () => new Error("The server doesn't have the shared key"),
     ...(isIP(host) === 0 && { servername: host }),
-    pskCallback: () => ({ psk: derivePsk(token), identity: "kron" }),
   });
   prepareRemote(socket);
   let received = Buffer.alloc(0);
@@ -72,7 +68,7 @@ export function listenSecure(
   accept: (socket: Socket) => void,
 ): Promise<Server> {
   const unauthenticated = new UnauthenticatedConnections(systemClock());
-  const server = createServer({ ...suite, pskCallback: () => derivePsk(token) }, (socket) => {
+  const server = createServer(pskServerOptions(token), (socket) => {
     unauthenticated.markAuthenticated(socket);
     prepareRemote(socket);
     socket.on("error", () => socket.destroy());
@@ -90,9 +86,4 @@ export function listenSecure(
     });
     server.listen({ ...address, backlog, exclusive: true }, () => resolve(server));
   });
-}
-
-/** Derives the TLS pre-shared key from the token. */
-function derivePsk(token: Uint8Array): Buffer {
-  return createHmac("sha256", token).update("kron tls").digest();
 }

@@ -51,14 +51,14 @@ test("nodes with the same CA form a cluster, and other nodes are rejected with a
 
   match(await stderrOfFailedJoin("stranger", first.raft), /isn't valid for the cluster's CA/);
   await first.run.waitForStderr(/isn't valid for the cluster's CA.*Rejected a connection/);
-  match(await stderrOfFailedJoin(undefined, first.raft), /certificates from the same CA or none at all/);
+  match(await stderrOfFailedJoin(undefined, first.raft), /TLS handshake with \S+ failed/);
 
-  const plaintext = await start(undefined);
-  await plaintext.run.waitForStdout(/listening on (.+)\n/);
-  match(await stderrOfFailedJoin("any", plaintext.raft), /TLS handshake with \S+ failed/);
-  await plaintext.run.waitForStderr(/Rejected a connection/);
+  const withoutCertificate = await start(undefined);
+  await withoutCertificate.run.waitForStdout(/listening on (.+)\n/);
+  match(await stderrOfFailedJoin("any", withoutCertificate.raft), /TLS handshake with \S+ failed/);
+  await withoutCertificate.run.waitForStderr(/Rejected a connection/);
 
-  for (const { run } of [second, first, plaintext]) {
+  for (const { run } of [second, first, withoutCertificate]) {
     run.child.kill("SIGTERM");
     is((await run.exited()).exitCode, 0, run.stderr);
   }

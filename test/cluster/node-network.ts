@@ -3,6 +3,9 @@
  * network namespaces where they're available.
  */
 
+/** The secret that all test clusters use. */
+export const clusterSecret = "shared-by-all-nodes-in-the-cluster";
+
 /** A node's addresses, and how to launch it. */
 export interface NodeEndpoints {
   /** The `host:port` to listen on for clients. `raft` is the one for other nodes. */

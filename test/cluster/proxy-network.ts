@@ -1,16 +1,20 @@
 /**
  * A loopback network in which each node sits behind a TCP proxy that can delay or block traffic. Nodes use a separate connection for each
- * direction, so a link can be cut one way.
+ * direction, so a link can be cut one way. The proxy terminates TLS, to find out who is calling.
  */
 
-import { connect, createServer, type Server, type Socket } from "node:net";
+import type { Server, Socket } from "node:net";
+import { connect, createServer } from "node:tls";
 import { unpackValue } from "../../src/journal/format/codec.ts";
 import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
+import { clusterKey } from "../../src/runtime/node/cluster-key.ts";
+import { pskClientOptions, pskServerOptions } from "../../src/system/net/pre-shared-key.ts";
 import { freePort } from "../support/free-port.ts";
 import { SlowLink } from "../support/link.ts";
-import type { NodeEndpoints, NodeNetwork } from "./node-network.ts";
+import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";
 
 const host = "127.0.0.1";
+const key = clusterKey(clusterSecret);
 
 /** Allocates loopback addresses for a node with no proxy in front of it. */
 export async function allocateEndpoints(): Promise<NodeEndpoints> {
@@ -41,10 +45,15 @@ export class ProxyNetwork implements NodeNetwork {
 
   /** Starts a proxy to the node listening on `raft`, and returns the address that other nodes should use. */
   async #startProxy(raft: string): Promise<string> {
-    const proxy = createServer((clientSocket) => {
+    const proxy = createServer(pskServerOptions(key), (clientSocket) => {
       clientSocket.on("error", ignore);
       clientSocket.once("data", (hello: Buffer) => {
-        this.#join(clientSocket, hello, connect({ host, port: Number(raft.split(":")[1]) }), addressOf(proxy));
+        this.#join(
+          clientSocket,
+          hello,
+          connect({ ...pskClientOptions(key), host, port: Number(raft.split(":")[1]) }),
+          addressOf(proxy),
+        );
       });
     });
     // The proxy never needs closing, because its connections end when the nodes exit.

@@ -7,11 +7,11 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import type { NodeEndpoints, NodeNetwork } from "./node-network.ts";
+import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";
 import { ProxyNetwork } from "./proxy-network.ts";
 
 /** The token that all nodes and clients use. */
-export const token = "shared-by-all-nodes";
+export const token = clusterSecret;
 
 interface ServerOptions {
   readonly dataDir: string;

@@ -36,12 +36,13 @@ export class FrameSocket {
   #bytes = 0;
   #error: Error | undefined;
   #isClosed = false;
+  readonly #onData = (chunk: Buffer): void => this.#read(chunk);
 
   constructor(socket: Socket) {
     this.socket = socket;
     socket.setNoDelay(true);
     socket.setKeepAlive(true, 10_000);
-    socket.on("data", (chunk: Buffer) => this.#read(chunk));
+    socket.on("data", this.#onData);
     socket.on("error", (error) => {
       this.#error ??= error;
     });
@@ -77,6 +78,11 @@ export class FrameSocket {
     header.kind = kind;
     writeFrame(bytes, 0, header, body);
     return this.#isClosed ? false : this.socket.write(bytes);
+  }
+
+  /** Stops reading frames, and returns the socket for use with another protocol. The peer must not be sending anything yet. */
+  release(): Socket {
+    return this.socket.off("data", this.#onData);
   }
 
   /** Closes the connection after flushing what has been sent. */

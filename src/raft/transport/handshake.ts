@@ -1,17 +1,18 @@
 /**
  * The handshake between two nodes. The dialer states who it is, which node it wants, and why. Both sides then prove that they know the
- * cluster key, as in docs/internals/ipc-protocol.md. With TLS, each certificate must also name its node. See
+ * cluster key, as in docs/internals/ipc-protocol.md. Connections use TLS with a pre-shared key, or else with certificates, and each certificate must also name its node. See
  * docs/internals/raft-protocol.md for the frames.
  */
 
-import { connect as connectTcp, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { connect as connectTls, type SecureContextOptions, TLSSocket } from "node:tls";
 import { maxFormat, newerVersionError, newerVersionHint } from "../../core/model/format.ts";
 import { isNonNegativeInteger, parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Clock, Random } from "../../ports.ts";
-import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { codeOf, isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { isWrongSecret, pskClientOptions } from "../../system/net/pre-shared-key.ts";
 import { isSameProof, proofOf } from "../../system/net/proof.ts";
 import { FrameSocket, maxAuthenticatedBodyBytes, type NodeFrame, unpackFields } from "./frame-socket.ts";
 
@@ -21,8 +22,8 @@ const protocolName = "kron-raft";
 const nonceBytes = 32;
 const minKeyBytes = 32;
 
-/** What a connection is for: Raft messages, a snapshot transfer, or an RPC. */
-export type ConnectionPurpose = "raft" | "fetch" | "call";
+/** What a connection is for: Raft messages, a snapshot transfer, an RPC, or an app that attaches to the leader. */
+export type ConnectionPurpose = "raft" | "fetch" | "call" | "app";
 
 /** Returns a node's certificate, key, and CA. It's called for every connection, so renewed certificates are picked up. */
 export type NodeTls = () => SecureContextOptions;
@@ -36,7 +37,7 @@ export interface Credentials {
   readonly incarnation: string;
   /** The cluster's shared secret, at least 32 bytes. */
   readonly key: Uint8Array;
-  /** Used for both incoming and outgoing connections. Undefined disables encryption. */
+  /** Used for both incoming and outgoing connections. If undefined, the TLS key is derived from `key`. */
   readonly tls: NodeTls | undefined;
 }
 
@@ -95,7 +96,7 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
     !isNonNegativeInteger(format)
   )
     throw handshakeError("an invalid challenge");
-  const fault = checkCertificate(link, context.credentials, id);
+  const fault = id === 0 ? undefined : checkCertificate(link, context.credentials, id);
   if (fault !== undefined) throw fault;
   link.send(FRAME_KIND.nodeProof, packCopy([proofOf(key, "client", helloMessage, challengeBody, protocolName)]));
   await nextFrame(link, context.clock, FRAME_KIND.nodeWelcome);
@@ -212,7 +213,7 @@ export function nextFrame(
 function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = unpackFields(frame);
   if (version !== protocolVersion) throw handshakeError(`unsupported protocol version ${String(version)}`);
-  const isValidPurpose = purpose === "raft" || purpose === "fetch" || purpose === "call";
+  const isValidPurpose = purpose === "raft" || purpose === "fetch" || purpose === "call" || purpose === "app";
   const strings = [cluster, incarnation, address];
   if (!isValidPurpose || !strings.every((text) => typeof text === "string")) throw handshakeError("an invalid hello");
   if (
@@ -252,9 +253,7 @@ function connectionClosedError(error: Error | undefined, isOpen: boolean): KronE
     const reason = error?.message ?? "it closed the connection";
     return new KronError("KRON_DISCONNECTED", `Lost the connection to the other node: ${reason}`, { cause: error });
   }
-  return new KronError("KRON_UNAUTHORIZED", "The other node closed the connection during the handshake", {
-    hint: "All nodes need the same cluster token, and either certificates from the same CA or none at all. Check the other node's log for details",
-  });
+  return new KronError("KRON_UNREACHABLE", "The other node closed the connection during the handshake");
 }
 
 /** Throws `KRON_OPTION_INVALID` if the key is short enough to guess. */
@@ -289,23 +288,28 @@ export async function dial(address: string, context: HandshakeContext, hello: No
     return { link, ...(await clientHandshake(link, context, hello)) };
   } catch (error) {
     link.destroy();
-    if (isKronError(error, "KRON_FRAME_INVALID"))
-      throw unreachableError(address, new Error("something other than a Kron node is listening there"));
+    if (isKronError(error, "KRON_FRAME_INVALID")) throw notANodeError(address);
     // A suspended process accepts connections but never responds.
     throw isKronError(error, "KRON_DEADLINE") ? unreachableError(address, error) : error;
   }
 }
 
-function connectSocket(address: string, { credentials: { tls }, clock }: HandshakeContext): Promise<Socket> {
+function connectSocket(
+  address: string,
+  { credentials: { tls, key }, clock, signal }: HandshakeContext,
+): Promise<Socket> {
   const { host, port } = parseAddress(address, "a node address");
   return new Promise((resolve, reject) => {
     // Certificates name a node ID rather than a host, so the handshake verifies the identity instead.
     const socket =
       tls === undefined
-        ? connectTcp({ host, port })
+        ? connectTls({ host, port, ...pskClientOptions(key) })
         : connectTls({ host, port, ...tls(), minVersion: "TLSv1.3", checkServerIdentity: () => undefined });
+    const onAbort = (): void => fail(unreachableError(address, new Error("the connection was cancelled")));
+    signal?.addEventListener("abort", onAbort);
     const fail = (error: KronError): void => {
       cancel();
+      signal?.removeEventListener("abort", onAbort);
       socket.destroy();
       reject(error);
     };
@@ -321,8 +325,9 @@ function connectSocket(address: string, { credentials: { tls }, clock }: Handsha
       // TCP is connected, so any error from here on is a TLS failure.
       createError = tlsError;
     });
-    socket.once(tls === undefined ? "connect" : "secureConnect", () => {
+    socket.once("secureConnect", () => {
       cancel();
+      signal?.removeEventListener("abort", onAbort);
       socket.off("error", onError);
       resolve(socket);
     });
@@ -333,7 +338,20 @@ function unreachableError(address: string, cause: Error): KronError {
   return new KronError("KRON_UNREACHABLE", `Cannot reach a node at ${address}: ${cause.message}`, { cause });
 }
 
+function notANodeError(address: string): KronError {
+  return unreachableError(address, new Error("something other than a Kron node is listening there"));
+}
+
 function tlsError(address: string, cause: Error): KronError {
+  if (isWrongSecret(cause)) {
+    return new KronError("KRON_UNAUTHORIZED", `The node at ${address} has a different cluster secret`, {
+      cause,
+      hint: "Give every node the same cluster.secret or KRON_CLUSTER_TOKEN",
+    });
+  }
+  const code = String(codeOf(cause));
+  if (code === "ECONNRESET" || code === "EPIPE") return unreachableError(address, cause);
+  if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code)) return notANodeError(address);
   return new KronError("KRON_UNAUTHORIZED", `The TLS handshake with ${address} failed: ${cause.message}`, {
     cause,
     hint: "Either give every node a certificate from the same CA, or give none of them one",

@@ -3,30 +3,27 @@
  * snapshot transfers and RPCs such as joining. See docs/internals/raft-protocol.md for the wire format.
  */
 
-import { BlockList, createServer as createTcpServer, isIP, type Server, type Socket } from "node:net";
-import { createServer as createTlsServer, TLSSocket } from "node:tls";
+import type { Socket } from "node:net";
 import { formatAddress, parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { Clock, Logger } from "../../ports.ts";
-import { KronError, messageOf } from "../../primitives/errors.ts";
-import { UnauthenticatedConnections } from "../../system/net/unauthenticated-connections.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { memberIds } from "../core/membership.ts";
 import type { Message } from "../core/message.ts";
 import type { Members } from "../log/members.ts";
-import { FrameSocket, type NodeFrame, unpackFields } from "./frame-socket.ts";
+import { Acceptor } from "./acceptor.ts";
+import { type FrameSocket, type NodeFrame, unpackFields } from "./frame-socket.ts";
 import {
   decodeRejection,
   dial,
   type HandshakeContext,
   isFatalRejection,
   type NodeHello,
-  type NodeTls,
   nextFrame,
   outdatedError,
   replacedError,
   sendRejection,
-  serverHandshake,
 } from "./handshake.ts";
 import { decodeMessages } from "./message-codec.ts";
 import { PeerLink, receiptIntervalMs } from "./peer-link.ts";
@@ -54,6 +51,8 @@ export interface TransportOptions extends HandshakeContext {
   readonly onReplaced: (error: KronError) => void;
   /** Handles an RPC from another node. Errors are sent back to the caller. `signal` aborts when the connection closes. */
   readonly onCall: (method: string, params: unknown, signal: AbortSignal) => Promise<unknown>;
+  /** Returns the function that takes over an app's connection, or undefined while this node doesn't accept apps. */
+  readonly appListener?: () => ((socket: Socket) => void) | undefined;
   readonly snapshots: SnapshotSource;
 }
 
@@ -173,6 +172,10 @@ export class Transport {
     if (purpose === "call" && from === 0) return outdated;
     if (cluster !== credentials.cluster)
       return new KronError("KRON_UNAUTHORIZED", "This node belongs to a different cluster");
+    if (purpose === "app") {
+      const isAccepted = this.#options.appListener?.() !== undefined;
+      return isAccepted ? outdated : new KronError("KRON_NOT_LEADER", "This node isn't the leader");
+    }
     if (to !== 0 && to !== credentials.id) {
       return new KronError("KRON_UNAUTHORIZED", `This is node ${credentials.id}, not ${to}`);
     }
@@ -183,10 +186,14 @@ export class Transport {
   }
 
   #onLink(link: FrameSocket, { purpose, from, address }: NodeHello): void {
-    const { credentials, onMessages, snapshots, onReplaced } = this.#options;
+    const { credentials, onMessages, snapshots, onReplaced, onCall, appListener } = this.#options;
     if (purpose === "fetch") serveSnapshot(link, snapshots);
-    else if (purpose === "call") link.onFrame((frame) => void this.#handleCall(link, frame));
-    else {
+    else if (purpose === "call") link.onFrame((frame) => void serveCall(link, frame, onCall));
+    else if (purpose === "app") {
+      const admit = appListener?.();
+      if (admit === undefined) link.destroy();
+      else admit(link.release());
+    } else {
       this.#reportedAddresses.set(from, address);
       this.refresh();
       this.#links.get(from)?.dialNow();
@@ -206,19 +213,24 @@ export class Transport {
       });
     }
   }
+}
 
-  async #handleCall(link: FrameSocket, frame: NodeFrame): Promise<void> {
-    try {
-      const [method, params] = unpackFields(frame);
-      if (frame.kind !== FRAME_KIND.nodeCall || typeof method !== "string") {
-        throw new KronError("KRON_FRAME_INVALID", "Expected an RPC request frame");
-      }
-      const disconnect = new AbortController();
-      link.socket.once("close", () => disconnect.abort());
-      link.send(FRAME_KIND.nodeResponse, packCopy([await this.#options.onCall(method, params, disconnect.signal)]));
-    } catch (error) {
-      sendRejection(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
+/** Responds to the RPC in `frame` with the result of `onCall`, or with its error. */
+export async function serveCall(
+  link: FrameSocket,
+  frame: NodeFrame,
+  onCall: TransportOptions["onCall"],
+): Promise<void> {
+  try {
+    const [method, params] = unpackFields(frame);
+    if (frame.kind !== FRAME_KIND.nodeCall || typeof method !== "string") {
+      throw new KronError("KRON_FRAME_INVALID", "Expected an RPC request frame");
     }
+    const disconnect = new AbortController();
+    link.socket.once("close", () => disconnect.abort());
+    link.send(FRAME_KIND.nodeResponse, packCopy([await onCall(method, params, disconnect.signal)]));
+  } catch (error) {
+    sendRejection(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
   }
 }
 
@@ -256,145 +268,4 @@ export async function callNode(
   } finally {
     link.destroy();
   }
-}
-
-const maxConnections = 1_024;
-/** Rejected nodes keep retrying, so we rate-limit the log message. */
-const logEveryMs = 10_000;
-
-interface AcceptorContext extends HandshakeContext {
-  readonly logger: Logger;
-  /** Returns the error to reject an authenticated node with, or undefined to accept it. */
-  readonly authorize: (hello: NodeHello, format: number) => KronError | undefined;
-  readonly onLink: (link: FrameSocket, hello: NodeHello) => void;
-}
-
-class Acceptor {
-  readonly #context: AcceptorContext;
-  readonly #server: Server;
-  readonly #links = new Set<FrameSocket>();
-  readonly #unauthenticated: UnauthenticatedConnections;
-  #muteLogUntilMs = 0;
-
-  private constructor(context: AcceptorContext) {
-    this.#context = context;
-    const { tls } = context.credentials;
-    const onSocket = (socket: Socket): void => void this.#accept(socket);
-    this.#server = tls === undefined ? createTcpServer(onSocket) : createNodeTlsServer(tls, onSocket);
-    this.#server.maxConnections = maxConnections;
-    this.#unauthenticated = new UnauthenticatedConnections(context.clock);
-    this.#server.on("connection", (socket) => this.#unauthenticated.add(socket));
-    this.#server.on("tlsClientError", (error, socket: Socket) => {
-      this.#logRejection(socket.remoteAddress, error.message);
-      socket.destroy();
-    });
-  }
-
-  /**
-   * Listens on `address` (`host:port`). Without TLS, only loopback and private addresses are allowed. Rejects with `KRON_OPTION_INVALID`,
-   * or with `KRON_UNREACHABLE` if the address is unavailable.
-   */
-  static async listen(address: string, context: AcceptorContext): Promise<Acceptor> {
-    const { host, port } = parseAddress(address, "a node address");
-    if (context.credentials.tls === undefined && isPublicHost(host)) {
-      const message = `TLS is required to listen on ${address}, because it may be publicly reachable`;
-      throw new KronError("KRON_OPTION_INVALID", message, {
-        hint: "Listen on a private IP address, or configure certificates with --raft-cert, --raft-key, and --raft-ca",
-      });
-    }
-    const acceptor = new Acceptor(context);
-    await new Promise<void>((resolve, reject) => {
-      acceptor.#server.once("error", (cause) => {
-        reject(new KronError("KRON_UNREACHABLE", `Cannot listen on ${address}: ${cause.message}`, { cause }));
-      });
-      acceptor.#server.listen({ host, port }, resolve);
-    });
-    return acceptor;
-  }
-
-  /** The bound port, which the OS picks if port 0 was requested. */
-  get port(): number {
-    const address = this.#server.address();
-    return address === null || typeof address === "string" ? 0 : address.port;
-  }
-
-  /** Closes all connections and stops listening. */
-  close(): Promise<void> {
-    this.#unauthenticated.closeAll();
-    for (const link of this.#links) link.destroy();
-    return new Promise((resolve) => this.#server.close(() => resolve()));
-  }
-
-  async #accept(socket: Socket): Promise<void> {
-    const link = new FrameSocket(socket);
-    this.#links.add(link);
-    socket.once("close", () => this.#links.delete(link));
-    const { remoteAddress } = socket;
-    try {
-      requireAuthorized(link);
-      const hello = await serverHandshake(link, this.#context, this.#context.authorize);
-      this.#unauthenticated.markAuthenticated(socket);
-      this.#context.onLink(link, hello);
-    } catch (error) {
-      // A peer that knows the key or has an untrusted certificate has already been told why. Anyone else gets no explanation.
-      this.#logRejection(remoteAddress, messageOf(error));
-      link.end();
-      link.socket.destroySoon();
-    }
-  }
-
-  #logRejection(address: string | undefined, reason: string): void {
-    const { clock, logger } = this.#context;
-    const nowMs = clock.monotonicMs();
-    if (nowMs < this.#muteLogUntilMs) return;
-    this.#muteLogUntilMs = nowMs + logEveryMs;
-    logger.warn({ address, reason }, "Rejected a connection from another node");
-  }
-}
-
-/** Completes the TLS handshake even for an invalid certificate, so that we can tell the peer why it's rejected. */
-function createNodeTlsServer(tls: NodeTls, onSocket: (socket: Socket) => void): Server {
-  let current = tls();
-  const options = { requestCert: true, rejectUnauthorized: false, minVersion: "TLSv1.3" } as const;
-  const server = createTlsServer({ ...current, ...options }, onSocket);
-  server.prependListener("connection", () => {
-    const renewed = tls();
-    if (renewed !== current) server.setSecureContext({ ...renewed, minVersion: "TLSv1.3" });
-    current = renewed;
-  });
-  return server;
-}
-
-function requireAuthorized(link: FrameSocket): void {
-  const { socket } = link;
-  if (!(socket instanceof TLSSocket) || socket.authorized) return;
-  const reason = String(socket.authorizationError);
-  const error = new KronError("KRON_UNAUTHORIZED", `The certificate isn't valid for the cluster's CA: ${reason}`, {
-    hint: "Every node needs a certificate signed by the same CA",
-  });
-  sendRejection(link, error);
-  throw error;
-}
-
-const privateRanges = new BlockList();
-for (const [net, prefix] of [
-  ["127.0.0.0", 8],
-  ["10.0.0.0", 8],
-  ["172.16.0.0", 12],
-  ["192.168.0.0", 16],
-  ["100.64.0.0", 10],
-  ["169.254.0.0", 16],
-] as const) {
-  privateRanges.addSubnet(net, prefix, "ipv4");
-}
-privateRanges.addAddress("::1", "ipv6");
-privateRanges.addSubnet("fc00::", 7, "ipv6");
-privateRanges.addSubnet("fe80::", 10, "ipv6");
-
-/** Whether `host` may be public, meaning it isn't loopback, link-local, or in a private range (RFC 1918, 4193, 6598). */
-function isPublicHost(host: string): boolean {
-  if (host === "localhost") return false;
-  const version = isIP(host);
-  // Treat host names as public, since they can resolve to a different address later.
-  return version === 0 || !privateRanges.check(host, version === 4 ? "ipv4" : "ipv6");
 }
