@@ -16,6 +16,7 @@ const programEntries = [
   "src/runners/module/module-thread.js",
   "src/runners/module/module-host-main.js",
   "src/runtime/heartbeat-thread.js",
+  "src/runtime/node/node-thread-main.js",
   "src/snapshot/backends/lmdb-thread.js",
   "src/snapshot/backends/lmdb-probe-process.js",
   "src/snapshot/backends/lmdb-verify-process.js",

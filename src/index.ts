@@ -29,6 +29,7 @@ export type { SearchQuery } from "./api/contract/search-query.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
+export type { ClusterOptions } from "./config/cluster-options.ts";
 export type { CheckpointOptions, KronOptions, OutputOptions } from "./config/kron-options.ts";
 export {
   type DeclaredTimerOptions,

@@ -1,5 +1,6 @@
 /** Wires a Raft node to this directory's journal and to the transport, and presents the result to the engine as a `Log`. */
 
+import type { Socket } from "node:net";
 import type { Entry } from "../core/model/record.ts";
 import type { ClusterView, NodeView } from "../core/views/cluster-view.ts";
 import type { ClusterControl, RequestHandler } from "../engine/cluster-control.ts";
@@ -15,6 +16,7 @@ import { ReplicatedLog, type RoleListener } from "../raft/log/replicated-log.ts"
 import { type Credentials, validateClusterKey } from "../raft/transport/handshake.ts";
 import { callNode, Transport } from "../raft/transport/transport.ts";
 import { clusterView } from "./cluster-view.ts";
+import { describeNode } from "./discovery.ts";
 import { callLeader } from "./leader-rpc.ts";
 import { type ClusterSettings, createCredentials, Membership } from "./membership.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
@@ -62,6 +64,10 @@ export class ClusterLog implements Log, ClusterControl {
   readonly #transport: Transport;
   readonly #credentials: Credentials;
   readonly #handlers = new Map<string, RequestHandler>();
+  /** Whether `roles` has been told that this node leads. */
+  #isLeading = false;
+  #admitApp: ((socket: Socket) => void) | undefined;
+  #onLeaderChange: () => void = () => undefined;
 
   private constructor(deps: ClusterLogDeps, transport: Transport, credentials: Credentials) {
     const { settings, journal, clock, random, sink, roles, members } = deps;
@@ -73,10 +79,18 @@ export class ClusterLog implements Log, ClusterControl {
       journal,
       clock,
       sink,
-      roles,
+      roles: {
+        leading: () => this.#leadIfFormed(),
+        following: (leader) => {
+          this.#isLeading = false;
+          roles.following(leader);
+          this.#onLeaderChange();
+        },
+        replaced: (snapshot) => roles.replaced(snapshot),
+      },
       members,
       timing: settings.timing,
-      self: { ...self, http: settings.http },
+      self: { ...self, http: settings.http, name: settings.name },
       random: () => randomFraction(random),
       send: (messages) => this.#send(messages),
       snapshot: () => this.#snapshot(),
@@ -93,14 +107,25 @@ export class ClusterLog implements Log, ClusterControl {
         // Followers don't talk to each other until the leader fails, but then they need those connections immediately.
         transport.dialAll();
         deps.onMembers(this.membership.members);
+        this.#leadIfFormed();
       },
     });
   }
 
-  /** Starts listening for peers. Call `start` to begin participating. See `Transport.listen` for errors. */
+  #leadIfFormed(): void {
+    const { settings, roles } = this.#deps;
+    const expectedSize = Object.keys(settings.peers ?? {}).length;
+    if (this.#isLeading || !this.#log.node.isLeading || this.membership.isForming(expectedSize)) return;
+    this.#isLeading = true;
+    roles.leading();
+    this.#onLeaderChange();
+  }
+
+  /** Starts listening for peers. Call `start` to begin participating. Rejects with `KRON_NODE_CLONED`, or like `Transport.listen`. */
   static async open(deps: ClusterLogDeps): Promise<ClusterLog> {
     const { settings, journal, clock, random, onReplaced } = deps;
     validateClusterKey(settings.key);
+    requireOwnDirectory(settings.name, deps.members.nodes.get(journal.identity.id)?.name);
     const credentials = createCredentials(settings, journal.identity);
     let log: ClusterLog | undefined;
     let node: ClusterNode | undefined;
@@ -118,7 +143,9 @@ export class ClusterLog implements Log, ClusterControl {
       onMessages: (messages) => log?.receive(messages),
       onUnreachable: (to) => node?.reportUnreachable(to),
       onGone: (id) => node?.reportGone(id),
+      appListener: () => (log?.isLeading === true ? log.#admitApp : undefined),
       onCall: (method, params, signal) => {
+        if (method === "describe") return Promise.resolve(describeNode(settings, credentials.cluster, true));
         if (log === undefined) return Promise.reject(new KronError("KRON_NOT_STARTED", "The node is still starting"));
         return log.#handleCall(method, params, signal);
       },
@@ -149,6 +176,23 @@ export class ClusterLog implements Log, ClusterControl {
     return this.#transport.address;
   }
 
+  /** The address of the node that's accepting changes. Undefined while there's no known leader. */
+  get leaderAddress(): string | undefined {
+    const { leader } = this.#log.node;
+    if (leader !== this.#credentials.id) return this.#transport.addressOf(leader);
+    return this.#isLeading ? this.address : undefined;
+  }
+
+  /** Sets the listener that's called when `leaderAddress` may have changed. */
+  onLeaderChange(listener: () => void): void {
+    this.#onLeaderChange = listener;
+  }
+
+  /** Passes connections from apps to `admit` whenever this node is the leader. */
+  acceptApps(admit: (socket: Socket) => void): void {
+    this.#admitApp = admit;
+  }
+
   /** Returns the newest format that every other member can read, or 0 if that's unknown. */
   readableFormat(): number {
     return this.#transport.readableFormat();
@@ -176,7 +220,7 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   get isLeading(): boolean {
-    return this.#log.node.isLeading;
+    return this.#isLeading;
   }
 
   async request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown> {
@@ -225,7 +269,9 @@ export class ClusterLog implements Log, ClusterControl {
 
   /** Handles an RPC from a peer or from this node itself. */
   async #handleCall(method: string, params: unknown, signal: AbortSignal): Promise<unknown> {
-    if (this.isLeading && method === "view") return ["done", this.view()];
+    if (this.#log.node.isLeading && method === "view") return ["done", this.view()];
+    // The cluster is still forming.
+    if (this.#log.node.isLeading && !this.isLeading && method === "request") return ["redirect", null];
     const [name, args] = Array.isArray(params) ? (params as unknown[]) : [];
     if (method !== "query" && !(this.isLeading && method === "request")) {
       return this.membership.handleRequest(method, params, this.#credentials.cluster);
@@ -344,6 +390,19 @@ export class ClusterLog implements Log, ClusterControl {
     const term = Math.max(1, journal.term(index));
     return { data: new Uint8Array(0), metadata: { index, term, confState: this.#log.node.members.confState } };
   }
+}
+
+/** Two nodes that share an identity could both vote in the same term. */
+function requireOwnDirectory(name: string | undefined, storedName: string | undefined): void {
+  if (name === undefined || storedName === undefined || name === storedName) return;
+  throw new KronError(
+    "KRON_NODE_CLONED",
+    `This is node ${name}, but its data directory belongs to node ${storedName}`,
+    {
+      hint: "If the directory or disk image was copied from that node, delete the data directory here and start again",
+      details: { name, storedName },
+    },
+  );
 }
 
 function isSafeToRetry(error: unknown): boolean {

@@ -31,6 +31,7 @@ export function clusterView(
     const isBehind = peerProgress?.state === "snapshot" || (lag ?? 0) > maxHealthyLag;
     return {
       id: node,
+      ...(member?.name !== undefined && { name: member.name }),
       address: member?.address ?? "",
       http: member?.http ?? "",
       role: roleOf(node, lead, confState),

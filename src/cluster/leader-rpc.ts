@@ -71,7 +71,7 @@ export async function callLeaderAsNonMember(
   let consecutiveRejections = 0;
   const shouldRetry = (err: unknown, attempts: number): boolean => {
     context.signal?.throwIfAborted();
-    // A proxy in front of a dead node looks just like a rejected handshake, so only give up early once every address has rejected us.
+    // One misconfigured node proves nothing about this one, so only give up early once every address has rejected us.
     const isRejected = isKronError(err, "KRON_UNAUTHORIZED") || isKronError(err, "KRON_DATA_VERSION");
     if (isRejected) rejection = err;
     consecutiveRejections = isRejected ? consecutiveRejections + 1 : 0;
@@ -104,6 +104,7 @@ export async function discoverClusterId(
   const fetchClusterId = async (address: string): Promise<string> => {
     const { link, cluster } = await dial(address, { ...context, credentials }, hello);
     link.destroy();
+    if (cluster === "") throw new KronError("KRON_NOT_STARTED", "The node hasn't joined a cluster yet");
     return cluster;
   };
   return Promise.any(settings.join.map(fetchClusterId)).catch(() => undefined);

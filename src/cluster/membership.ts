@@ -97,7 +97,7 @@ export class Membership {
   }
 
   /**
-   * Adds a node as a learner. Idempotent. An existing member with the same address must have lost its disk, so we remove it first rather
+   * Adds a node as a learner. Idempotent. An existing member with the same address or name must have lost its disk, so we remove it first rather
    * than keep counting it as a voter that's down.
    */
   async addLearner(node: Omit<Member, "id">): Promise<Member> {
@@ -105,10 +105,13 @@ export class Membership {
     const nodes = [...this.members.nodes.values()];
     const existing = nodes.find(({ incarnation }) => incarnation === node.incarnation);
     if (existing !== undefined) return existing;
-    const previous = nodes.find(({ address }) => address === node.address);
+    const previous = nodes.find(
+      ({ address, name }) => address === node.address || (name !== undefined && name === node.name),
+    );
     if (previous !== undefined) {
       await this.#waitUntilDown(previous);
       await this.remove(previous.id);
+      return this.addLearner(node);
     }
     const member = { ...node, id: this.members.lastId + 1 };
     await this.#change("ConfChangeAddLearnerNode", member.id, member);
@@ -125,6 +128,15 @@ export class Membership {
     await this.#change("ConfChangeRemoveNode", id);
   }
 
+  /**
+   * Whether the cluster is still too small to accept changes. A new one starts with a single voter, and an acknowledged change must not
+   * live on one disk. A cluster that has had a member removed is past that stage, however small it's become.
+   */
+  isForming(expectedSize: number): boolean {
+    const { confState, lastId } = this.members;
+    return confState.voters.length <= expectedSize / 2 && memberIds(confState).length === lastId;
+  }
+
   /** Returns the first index that an active node still needs, or Infinity if this node isn't the leader. */
   firstNeededIndex(): number {
     const active = [...this.status.progress.values()].filter(({ recentActive }) => recentActive);
@@ -133,7 +145,7 @@ export class Membership {
 
   /** Handles an RPC from another node. Resolves to `["done", …]`, or to `["redirect", leaderAddress]` if this node isn't the leader. */
   async handleRequest(method: string, params: unknown, cluster: string): Promise<unknown> {
-    const [firstParam, address, http] = Array.isArray(params) ? (params as unknown[]) : [];
+    const [firstParam, address, http, name] = Array.isArray(params) ? (params as unknown[]) : [];
     // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before then.
     const isLeading = method === "snapshot" ? this.status.state === "leader" : this.#node.isLeading;
     if (!isLeading) {
@@ -146,7 +158,12 @@ export class Membership {
       typeof address === "string" &&
       typeof http === "string"
     ) {
-      const { id } = await this.addLearner({ incarnation: firstParam, address, http });
+      const { id } = await this.addLearner({
+        incarnation: firstParam,
+        address,
+        http,
+        ...(typeof name === "string" && { name }),
+      });
       return ["done", id, cluster];
     }
     if (method === "lastIndex") return ["done", await this.#confirmedLastIndex()];
@@ -217,10 +234,10 @@ export class Membership {
   }
 
   /** Waits for a member to count as down, which takes a while if it has only just stopped. */
-  async #waitUntilDown({ id, address }: Member): Promise<void> {
+  async #waitUntilDown({ id, address, name }: Member): Promise<void> {
     if (await pollUntil(this.#clock, () => !this.#isUp(id), 3 * this.#timing.electionMs)) return;
-    throw new KronError("KRON_CONFLICT", `${address} is already in use by node ${id}, which is still running`, {
-      hint: "Use --raft to give this node its own address",
+    throw new KronError("KRON_CONFLICT", `Node ${name ?? id} is still running at ${address}`, {
+      hint: "Give this node its own address and ID",
     });
   }
 
@@ -272,6 +289,10 @@ export class Membership {
 
 /** A node's cluster configuration. */
 export interface ClusterSettings {
+  /** The ID that the operator gave this node. Required with `peers`. */
+  readonly name?: string | undefined;
+  /** Every node's address by name, including this one's. With this, a new node decides for itself whether to join or bootstrap. */
+  readonly peers?: Readonly<Record<string, string>> | undefined;
   /** The `host:port` to listen on for peers. */
   readonly listen: string;
   /** The address advertised to peers, if it differs from `listen`. */
@@ -280,9 +301,9 @@ export interface ClusterSettings {
   readonly http: string;
   /** The cluster's shared secret, at least 32 bytes. */
   readonly key: Uint8Array;
-  /** Addresses of existing nodes, used if the directory doesn't belong to a cluster yet. Leave it empty to bootstrap a new cluster. */
+  /** Addresses of existing nodes, used if the directory doesn't belong to a cluster yet. See `discovery.ts` for when it is empty. */
   readonly join: readonly string[];
-  /** Undefined disables encryption between nodes. */
+  /** Certificates for connections between nodes. If undefined, the TLS key is derived from `key`. */
   readonly tls: NodeTls | undefined;
   readonly timing: Timing;
   /** Logs connection problems and leadership changes. */

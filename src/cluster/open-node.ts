@@ -12,10 +12,11 @@ import { acquireLock } from "../journal/fs/lock.ts";
 import { createReplica } from "../journal/replica/replica.ts";
 import { type NodeIdentity, readVote } from "../journal/replica/vote-file.ts";
 import type { Disk } from "../ports.ts";
-import { isKronError, KronError } from "../primitives/errors.ts";
+import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import { isFatalRejection } from "../raft/transport/handshake.ts";
 import { sleep } from "../system/waiting.ts";
 import { ClusteredJournal } from "./clustered-journal.ts";
+import { discoverCluster } from "./discovery.ts";
 import { callLeaderAsNonMember, discoverClusterId } from "./leader-rpc.ts";
 import type { ClusterSettings } from "./membership.ts";
 import {
@@ -43,6 +44,7 @@ export async function openNode<Opened>(
   const { disk } = context;
   const lockJournal: LockRuntimeJournal = (options) => ClusteredJournal.lock(settings, options);
   await prepareNode(directory, settings, context);
+  if (readVote(directory, disk) === undefined) await joinUnlessFirst(directory, settings, context);
   try {
     return await open(lockJournal);
   } catch (error) {
@@ -58,6 +60,34 @@ export async function openNode<Opened>(
     await waitForState(directory, settings, context, vote.identity);
   }
   return await open(lockJournal);
+}
+
+const joinRetryDelayMs = 1_000;
+/** Errors that another attempt to join won't fix. */
+const permanentJoinCodes: readonly KronErrorCode[] = ["KRON_DIR_UNUSABLE", "KRON_DIR_LOCKED", "KRON_DATA_VERSION"];
+
+/** For a new node with no `join` addresses. Resolves once it has joined a cluster, or once it's safe for it to bootstrap one. */
+async function joinUnlessFirst(directory: string, settings: ClusterSettings, context: ReplaceContext): Promise<void> {
+  const { disk, signal } = context;
+  const hasData = !disk.exists(join(directory, joiningFileName)) && findJournalFile(directory, disk) !== undefined;
+  // A directory with data can't be a replacement for a lost disk.
+  if (hasData && settings.peers === undefined) return;
+  for (let lastLoggedReason = ""; ; ) {
+    const addresses = await discoverCluster(settings, context, hasData);
+    // Having seen a cluster once, don't take its silence as permission to bootstrap.
+    if (addresses.length === 0 && lastLoggedReason !== "" && settings.peers === undefined) continue;
+    if (addresses.length === 0) return;
+    try {
+      return await joinCluster(directory, { ...settings, join: addresses }, context);
+    } catch (error) {
+      signal?.throwIfAborted();
+      if (!isKronError(error) || permanentJoinCodes.includes(error.code)) throw error;
+      if (error.message !== lastLoggedReason)
+        settings.logger.warn({ err: error }, "Cannot join the cluster yet. Retrying");
+      lastLoggedReason = error.message;
+    }
+    await sleep(context.clock, joinRetryDelayMs, signal);
+  }
 }
 
 /** Delay before retrying when no node could provide the state. */
@@ -141,7 +171,7 @@ async function requireSameCluster(
 async function joinCluster(directory: string, settings: ClusterSettings, context: ReplaceContext): Promise<void> {
   const { disk } = context;
   const incarnation = loadOrCreateIncarnation(directory, context);
-  const joinParams = [hex(incarnation), settings.address ?? settings.listen, settings.http];
+  const joinParams = [hex(incarnation), settings.address ?? settings.listen, settings.http, settings.name ?? null];
   const [, id, cluster] = await callLeaderAsNonMember(settings, context, "join", joinParams);
   if (typeof id !== "number" || typeof cluster !== "string") throw invalidResponseError();
   const identity = { id, uuid: Buffer.from(cluster, "hex"), incarnation };
@@ -190,8 +220,12 @@ async function tryReplaceState(
   }
 }
 
+function findJournalFile(directory: string, disk: Disk): string | undefined {
+  return disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
+}
+
 function requireEmpty(directory: string, disk: Disk): void {
-  const existingFile = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
+  const existingFile = findJournalFile(directory, disk);
   if (existingFile === undefined) return;
   const message = `Cannot join a cluster: ${directory} already contains data (found ${existingFile})`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {

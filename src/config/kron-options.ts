@@ -30,6 +30,7 @@ import { type Middleware, parseMiddleware } from "../runners/middleware.ts";
 import { parseLogger } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
+import { type ClusterOptions, type EmbeddedNodeSettings, parseCluster } from "./cluster-options.ts";
 import type { TargetChoice } from "./schedule-call.ts";
 import {
   type OutboxOptions,
@@ -49,6 +50,11 @@ export interface KronOptions {
    * so that only one of them runs each occurrence. See [PostgreSQL](docs/operations/postgres.md).
    */
   readonly store?: string | StoreOptions | undefined;
+  /**
+   * Replicates the data directory across several machines with Raft, with no server or database. Handlers run on every node, and `start()`
+   * waits for a majority of them. See [Clusters](docs/operations/cluster.md).
+   */
+  readonly cluster?: ClusterOptions | undefined;
   /**
    * Your app's PostgreSQL database, as a connection URL or `OutboxOptions`. Required for `kron.within` when Kron uses a data directory.
    * With `store`, it defaults to the store's database.
@@ -141,6 +147,7 @@ export interface OutputOptions {
 export interface KronSettings {
   readonly dataDir: string | undefined;
   readonly store: StoreSettings | undefined;
+  readonly cluster: EmbeddedNodeSettings | undefined;
   /** Defaults to the `store` database. */
   readonly outbox: OutboxSettings | undefined;
   readonly durability: Durability;
@@ -173,6 +180,7 @@ export interface KronSettings {
 export const kronOptionNames: ReadonlySet<string> = new Set([
   "dataDir",
   "store",
+  "cluster",
   "outbox",
   "durability",
   "profile",
@@ -217,6 +225,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
   return {
     dataDir: raw.dataDir === undefined ? undefined : parseNonEmptyString(raw.dataDir, labelFor("dataDir")),
     store,
+    cluster: "cluster" in raw ? parseExclusiveCluster(raw) : undefined,
     outbox: raw.outbox === undefined ? store : parseOutbox(raw.outbox),
     durability: parseDurability(raw.durability, labelFor("durability")),
     profile,
@@ -264,6 +273,18 @@ function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
   if (dataDir === undefined) return settings;
   const hint = "Use new Kron(url ? { store: url } : { dataDir })";
   throw optionError("store", "Pass either dataDir or store, not both", hint);
+}
+
+/** `cluster: undefined` is an error for the same reason. A custom clock or disk can't be shared with the node's thread. */
+function parseExclusiveCluster(raw: RawOptions): EmbeddedNodeSettings {
+  const other = ["store", "clock", "disk"].find((name) => raw[name] !== undefined);
+  if (other !== undefined) throw optionError("cluster", `Pass either cluster or ${other}, not both`);
+  if (raw.cluster !== undefined) return parseCluster(raw.cluster);
+  throw optionError(
+    "cluster",
+    "Expected cluster to be an object, got undefined",
+    "Use new Kron(cluster ? { cluster } : {})",
+  );
 }
 
 function parseMetricsAddress(value: unknown, label: string): NetworkAddress {

@@ -249,6 +249,12 @@ export const ERROR_CODES = {
    */
   KRON_NODE_BEHIND: "a cluster node fell too far behind, and is loading the full state",
   /**
+   * - **When**: A node's data directory belongs to a node with a different ID, or another node with the same ID is running. This usually
+   *   means that a disk image was copied after the node had started.
+   * - **What to do**: Give the node its own ID, delete its data directory, and start it again. It joins the cluster automatically.
+   */
+  KRON_NODE_CLONED: "a cluster node has another node's ID or data directory",
+  /**
    * - **When**: The node was removed from the cluster, or its files were lost and re-created. It no longer knows how it voted, so it can't
    *   safely vote as the old node.
    * - **What to do**: Rejoin as a new node with an empty directory. Remove the old node if it's still listed.
@@ -291,6 +297,11 @@ export const ERROR_CODES = {
    *   KiB. Convert a `Date` to a string or number.
    */
   KRON_PAYLOAD_INVALID: "a payload isn't plain data, is too large, or doesn't match its task's schema",
+  /**
+   * - **When**: The nodes of a new cluster were given different peer lists, or a node isn't at the address that the list has for it.
+   * - **What to do**: Give every node the same `cluster.peers` or `--peers`.
+   */
+  KRON_PEERS_MISMATCH: "a cluster node's peer list doesn't match the other nodes",
   /**
    * - **When**: You import Kron or run any command.
    * - **What to do**: Install Node.js 20.19+, 22.13+, or 24+.
@@ -421,7 +432,8 @@ export const ERROR_CODES = {
    */
   KRON_TOKEN_INVALID: "a token file is missing, damaged, owned by another user, or accessible to other users",
   /**
-   * - **When**: A program connects to the socket with the wrong token, or a server's client has no valid token.
+   * - **When**: A program connects to the socket with the wrong token, a server's client has no valid token, or a cluster node has a
+   *   different secret than its peers.
    * - **What to do**: For the socket, run the command as the user who owns the data directory. For a server, check `KRON_TOKEN` and [the
    *   server's tokens](docs/operations/tokens.md).
    */

@@ -12,14 +12,13 @@ import type { LeaderRoute } from "../postgres/store-node.ts";
 import { RenewalTime } from "../postgres/tables/leader-lease.ts";
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
+import { watchTicks } from "./event-loop-ticks.ts";
 import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat, Route } from "./heartbeat.ts";
 
 /** No runs start anywhere while the leader is blocked, so after this many lease periods we allow a failover. */
 const maxBlockedLeases = 30;
 /** The thread steps in when this fraction of the lease has passed without a renewal. The main thread renews after a quarter. */
 const lateFraction = 0.4;
-/** The event loop counts as blocked when it has missed this many ticks in a row. */
-const minMissedTicks = 2;
 const deadlineMs = 3_000;
 /** The lookup has to fail early enough to leave time for the heartbeat itself. */
 const lookupTimeouts = { connectionTimeoutMillis: 2_000, query_timeout: 1_000 };
@@ -55,22 +54,14 @@ async function keepLeaderLease(heartbeat: LeaderHeartbeat, signal: AbortSignal):
   await pool?.end().catch(ignore);
 }
 
-async function keepAppLease({ appId, route, ticks, tickMs }: AppHeartbeat, signal: AbortSignal): Promise<void> {
+async function keepAppLease({ appId, route, ticks }: AppHeartbeat, signal: AbortSignal): Promise<void> {
   let client: IpcClient | undefined;
   const disconnect = async (): Promise<void> => {
     await client?.close();
     client = undefined;
   };
-  let lastTick = 0;
-  let missedTicks = 0;
-  for (; !signal.aborted; await sleep(clock, tickMs, signal)) {
-    const tick = Atomics.load(ticks, 0);
-    missedTicks = tick === lastTick ? missedTicks + 1 : 0;
-    lastTick = tick;
-    if (missedTicks < minMissedTicks) {
-      await disconnect();
-      continue;
-    }
+  await watchTicks(ticks, signal, async (isBlocked) => {
+    if (!isBlocked) return disconnect();
     try {
       client ??= await connect(route);
       await client.call("app.alive", { id: appId }, { deadlineMs });
@@ -78,7 +69,7 @@ async function keepAppLease({ appId, route, ticks, tickMs }: AppHeartbeat, signa
       // Reconnect on the next tick. The main thread reports an unreachable runtime once it's free again.
       await disconnect();
     }
-  }
+  });
   await disconnect();
 }
 

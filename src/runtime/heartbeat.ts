@@ -16,7 +16,7 @@ import type { ThreadConnection } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
 import { leaveDeletedDirectory, ownFile } from "../system/process/package-files.ts";
-import { systemClock } from "../system/system.ts";
+import { startTicking } from "./event-loop-ticks.ts";
 
 /** How the thread reaches a runtime, as plain data. */
 export type Route =
@@ -34,9 +34,8 @@ export interface AppHeartbeat {
   readonly kind: "app";
   readonly appId: string;
   readonly route: Route;
-  /** A counter in shared memory that the main thread increments every `tickMs`. It stops when the event loop is blocked. */
+  /** See `startTicking`. */
   readonly ticks: Int32Array;
-  readonly tickMs: number;
 }
 
 /** Starts the heartbeat with this key, or stops it if `heartbeat` is absent. */
@@ -45,7 +44,6 @@ export interface HeartbeatMessage {
   readonly heartbeat?: LeaderHeartbeat | AppHeartbeat;
 }
 
-const tickMs = 1_000;
 const moduleHint = "Move CPU-bound work to a module, which runs in its own thread";
 
 const active = new Map<number, { readonly heartbeat: LeaderHeartbeat | AppHeartbeat; readonly logger: Logger }>();
@@ -85,16 +83,10 @@ export function startLeaderHeartbeat(
 
 /** Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that stops the heartbeat. */
 export function startAppHeartbeat(appId: string, route: Route, logger: Logger): () => void {
-  const ticks = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  let cancelTick = (): void => undefined;
-  const tick = (): void => {
-    Atomics.add(ticks, 0, 1);
-    cancelTick = systemClock().wakeAfter(tickMs, tick, false);
-  };
-  tick();
-  const stop = start({ kind: "app", appId, route, ticks, tickMs }, logger);
+  const { ticks, stop: stopTicking } = startTicking();
+  const stop = start({ kind: "app", appId, route, ticks }, logger);
   return () => {
-    cancelTick();
+    stopTicking();
     stop();
   };
 }

@@ -1,7 +1,7 @@
 /**
  * Starts and stops the runtime behind a `Kron` instance, and routes calls to it. `lifecycle-table.ts` has the state transitions.
  *
- * A start opens the data directory in this process, attaches to the process that holds it, or joins a PostgreSQL store. If it finds the
+ * A start opens the data directory in this process, attaches to the process that holds it, or joins a store or cluster. If it finds the
  * directory locked, a later start with `attach` makes this process a follower, which becomes the leader when the holder exits.
  */
 
@@ -9,6 +9,7 @@ import { EventEmitter } from "node:events";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
+import type { EmbeddedNodeSettings } from "../config/cluster-options.ts";
 import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
@@ -300,9 +301,10 @@ export class Lifecycle {
 
   async #open({ dataDir, shouldAttach }: StartSettings): Promise<void> {
     const { tasks, outbox } = this.#deps;
-    const { store, metrics } = this.#settings;
+    const { store, cluster, metrics } = this.#settings;
     this.#dataDir = dataDir;
     if (store !== undefined) this.#runtime = await this.#joinStore(store);
+    else if (cluster !== undefined) this.#runtime = await this.#joinCluster(dataDir, cluster, shouldAttach);
     else this.#runtime = shouldAttach ? await this.#joinDirectory(dataDir) : await this.#openLocal(dataDir);
     if (!(this.#runtime instanceof LocalRuntime)) this.#forwardListenerChanges();
     this.#step("opened");
@@ -337,6 +339,20 @@ export class Lifecycle {
     const { runtime, directory } = await joinStore(store, this.#runtimeDeps(), this.#startAbort.signal);
     this.#dataDir = directory;
     return runtime;
+  }
+
+  async #joinCluster(dataDir: string, cluster: EmbeddedNodeSettings, shouldAttach: boolean): Promise<Runtime> {
+    if (supervision !== undefined) {
+      const message =
+        "The cluster option can't be used with kron supervise, whose reloads run two copies of the app at once";
+      throw optionError("cluster", message, "Run the app under systemd instead: kron install-service --node app.js");
+    }
+    if (shouldAttach) throw optionError("attach", "Pass either cluster or attach, not both");
+    checkNotReserved(dataDir);
+    const { joinCluster } = await import("./election/raft-election.ts");
+    return openWithHotReload(dataDir, { callSite: this.#startCallSite, runtime: this.#deps.kron }, () =>
+      joinCluster(dataDir, cluster, this.#runtimeDeps(), this.#startAbort.signal),
+    );
   }
 
   async #joinDirectory(dataDir: string): Promise<Runtime> {

@@ -52,6 +52,7 @@ function addStartCommands(server: KronCommand): void {
   addServerOptions(server.command("start"))
     .description("Start a server for remote clients and workers")
     .optionsGroup("Options:")
+    .option("--peers <list>", "Run as a cluster node, given every node's ID and address: n1=10.0.0.1:7380,n2=…")
     .repeatableOption(
       "--join <address>",
       "Join a cluster, like `kron server join`; useful in service files (repeatable)",
@@ -67,8 +68,8 @@ function addStartCommands(server: KronCommand): void {
     )
     .example("kron server start --node-id n1 --cluster-token-file cluster.token", "Use your own admin token")
     .example(
-      "kron server start --http 10.0.0.1:7379 --raft 10.0.0.1:7380 --tls-cert node.pem --tls-key node.key.pem",
-      "Start the first node of a cluster",
+      "kron server start --node-id n1 --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380",
+      "Start a cluster node (the same command on every node, apart from the ID)",
     )
     .withoutServiceDetection()
     .handler(loadServerStart, "serverStart");
@@ -93,7 +94,7 @@ function addStartCommands(server: KronCommand): void {
 /** Adds the options shared by `server start` and `server join`. */
 function addServerOptions(command: KronCommand): KronCommand {
   command
-    .option("--node-id <name>", "Node name (default: n1, or n<number> in a cluster)")
+    .option("--node-id <name>", "Node name (default: n1, n<number> in a cluster, or the hostname with --peers)")
     .option("--http <address>", "Address to listen on for clients and workers (default: 127.0.0.1:7379)")
     .option(
       "--raft <address>",

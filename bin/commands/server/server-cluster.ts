@@ -72,8 +72,8 @@ function printNodes(output: CommandContext["output"], { nodeId, nodes }: Cluster
   const headings = ["NODE", "ROLE", "HEALTH", "TERM", "MATCH", "LAG", "CLOCK", "ADDRESS", "HTTP"];
   printTable(output, {
     columns: headings.map((heading) => ({ heading })),
-    rows: nodes.map(({ id, role, health, term, match, lag, clockOffsetMs, address, http }) => [
-      id === nodeId ? `${id} (this node)` : String(id),
+    rows: nodes.map(({ id, role, health, term, match, lag, clockOffsetMs, address, http, name }) => [
+      `${name === undefined ? id : printable(name)}${id === nodeId ? " (this node)" : ""}`,
       role,
       health === null ? "" : [health, healthTones[health]],
       ...[term, match, lag].map((count) => (count === null ? "" : String(count))),
@@ -86,27 +86,30 @@ function printNodes(output: CommandContext["output"], { nodeId, nodes }: Cluster
 
 /** Transfers leadership to the given node, or to the most up-to-date one. */
 export function serverTransfer(context: CommandContext, node?: string): Promise<void> {
-  const request = node === undefined ? {} : { node: parseNodeId(node) };
   return withConnection(context, "runtime", async ({ client }) => {
+    const request = node === undefined ? {} : { node: findNodeId(await client.call("cluster.status"), node) };
     const { leaderId: nodeId } = await client.call("cluster.transfer", request);
-    printResult(context, { nodeId }, () => context.output.line(`node ${nodeId} is now the leader`));
+    printResult(context, { nodeId }, () =>
+      context.output.line(`node ${printable(node ?? String(nodeId))} is now the leader`),
+    );
   });
 }
 
 /** Permanently removes the given node, or this one, from the cluster. */
 export function serverLeave(context: CommandContext, node?: string): Promise<void> {
-  const requestedNode = node === undefined ? undefined : parseNodeId(node);
   return withConnection(context, "runtime", async ({ client }) => {
-    const nodeId = requestedNode ?? (await client.call("cluster.status")).nodeId;
+    const cluster = await client.call("cluster.status");
+    const nodeId = node === undefined ? cluster.nodeId : findNodeId(cluster, node);
     await client.call("cluster.remove", { node: nodeId });
-    const text = `node ${nodeId} has left the cluster; it can only rejoin as a new node, with an empty data directory`;
+    const text = `node ${printable(node ?? String(nodeId))} has left the cluster; it can only rejoin as a new node, with an empty data directory`;
     printResult(context, { nodeId }, () => context.output.line(text));
   });
 }
 
-function parseNodeId(text: string): number {
-  const node = Number(text);
+/** Resolves a node's name, or else its number. */
+function findNodeId({ nodes }: ClusterView, text: string): number {
+  const node = nodes.find(({ name }) => name === text)?.id ?? Number(text);
   if (Number.isSafeInteger(node) && node > 0) return node;
-  const message = `Expected a node number, got ${printable(text)}`;
+  const message = `Expected a node's name or number, got ${printable(text)}`;
   throw new CommandError(ExitCode.USAGE, message, "Run `kron server nodes` to list the nodes");
 }

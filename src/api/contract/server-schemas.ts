@@ -22,6 +22,7 @@ const reason = nullable(string("Why the server isn't accepting writes"));
 
 const clusterNode = object({
   id: integer("The node's ID in the cluster"),
+  name: optional(string("The node's `--node-id` or `cluster.id`, if it has one")),
   address: string("The address that other nodes connect to"),
   http: string("The address that clients connect to"),
   role: oneOf(["leader", "voter", "learner"]),

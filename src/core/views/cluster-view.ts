@@ -3,6 +3,8 @@
 /** One node's status. Fields that only the leader knows are null when another node responds. */
 export interface NodeView {
   readonly id: number;
+  /** Its `cluster.id` or `--node-id`, if it has one. */
+  readonly name?: string;
   /** Its Raft address, or "" if it hasn't reported one yet. */
   readonly address: string;
   readonly http: string;

@@ -18,6 +18,8 @@ export interface Member {
   readonly address: string;
   /** The HTTP address, or an empty string if there is none. */
   readonly http: string;
+  /** The ID that the operator gave it, such as `n1`. Unlike `id`, it stays the same when a disk is replaced. */
+  readonly name?: string | undefined;
 }
 
 /** The cluster's membership as of a log index. */
@@ -62,7 +64,11 @@ export function applyMemberChange(members: Members, change: Required<ConfChange>
 
 /** Encodes the nodes that are being added or updated, for use as a change's `context`. */
 export function packMembers(members: Iterable<Member>): Uint8Array {
-  return packCopy([...members].map(({ id, incarnation, address, http }) => [id, incarnation, address, http]));
+  return packCopy([...members].map(toFields));
+}
+
+function toFields({ id, incarnation, address, http, name }: Member): readonly unknown[] {
+  return name === undefined ? [id, incarnation, address, http] : [id, incarnation, address, http, name];
 }
 
 function unpackMembers(bytes: Uint8Array): Member[] {
@@ -73,16 +79,16 @@ function unpackMembers(bytes: Uint8Array): Member[] {
 }
 
 function parseMember(fields: unknown): Member {
-  const [id, incarnation, address, http] = Array.isArray(fields) ? (fields as unknown[]) : [];
+  const [id, incarnation, address, http, name] = Array.isArray(fields) ? (fields as unknown[]) : [];
   if (!isId(id) || typeof incarnation !== "string" || typeof address !== "string" || typeof http !== "string") {
     throw invalidMembersError();
   }
-  return { id, incarnation, address, http };
+  return { id, incarnation, address, http, ...(typeof name === "string" && { name }) };
 }
 
 /** Encodes the membership for a snapshot, as `[voters, learners, [], [], false, nodes, lastId]`. */
 export function encodeMembers({ confState, nodes, lastId }: Members): Uint8Array {
-  const list = [...nodes.values()].map(({ id, incarnation, address, http }) => [id, incarnation, address, http]);
+  const list = [...nodes.values()].map(toFields);
   return packCopy([...confStateToFields(confState), list, lastId]);
 }
 

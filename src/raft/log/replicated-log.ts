@@ -112,7 +112,9 @@ export class ReplicatedLog implements Log, NodeListener {
     this.#cancelPublishAddress = undefined;
     const { self, clock, timing } = this.#options;
     const published = this.node.members.nodes.get(self.id);
-    if (!this.node.isLeading || (published?.address === self.address && published.http === self.http)) return;
+    const isCurrent =
+      published?.address === self.address && published.http === self.http && published.name === self.name;
+    if (!this.node.isLeading || isCurrent) return;
     // This change is ignored if another one is pending, so check again later.
     this.#cancelPublishAddress = clock.wakeAfter(timing.electionMs, () => this.#publishAddress(), false);
     const context = packMembers([self]);

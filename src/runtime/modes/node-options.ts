@@ -3,6 +3,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { AllowedTarget } from "../../api/handlers/engine-api.ts";
+import { type PeerList, parsePeerList } from "../../config/cluster-options.ts";
 import { parseTimerId } from "../../core/model/ids.ts";
 import {
   formatAddress,
@@ -32,6 +33,7 @@ export interface NodeFlags {
   readonly advertiseHttp?: string;
   readonly advertiseRaft?: string;
   readonly join?: readonly string[];
+  readonly peers?: string;
   readonly raftCert?: string;
   readonly raftKey?: string;
   readonly raftCa?: string;
@@ -62,7 +64,9 @@ export interface NodeSettings {
   readonly isClustered: boolean;
   /** Nodes to contact if the directory isn't part of a cluster yet. */
   readonly join: readonly string[];
-  /** Certificates for connections between nodes. If undefined, those connections don't use TLS. */
+  /** Every node's address by ID, as an alternative to `join`. */
+  readonly peers: PeerList["peers"] | undefined;
+  /** Certificates for connections between nodes. If undefined, the TLS key is derived from the cluster token. */
   readonly raftFiles: CredentialFiles | undefined;
   /** If undefined, the stored token is used, or a new one is generated. */
   readonly clusterToken: string | undefined;
@@ -80,6 +84,7 @@ export interface NodeSettings {
 }
 
 const allowableTargets = ["http", "command", "module"] as const;
+const wildcardPattern = /^(0\.0\.0\.0|\[::\]):/;
 const minTokenLength = 16;
 const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
 
@@ -88,9 +93,11 @@ const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:
  * `KRON_ID_INVALID` for the node ID, or `KRON_DURATION_INVALID` for the lease.
  */
 export function parseNodeFlags(
-  flags: NodeFlags,
+  given: NodeFlags,
   environment: Readonly<Record<string, string | undefined>>,
 ): NodeSettings {
+  const list = parsePeers(given);
+  const flags = list === undefined ? given : withPeerDefaults(given, list);
   const { KRON_CLUSTER_TOKEN: variable = "", KRON_WORKER_LEASE_SECONDS: seconds = "" } = environment;
   const token = tokenFromFlags(flags) ?? (variable === "" ? undefined : variable);
   const [lease, leaseName] =
@@ -111,6 +118,7 @@ export function parseNodeFlags(
     },
     isClustered,
     join: parseJoin(flags),
+    peers: list?.peers,
     raftFiles: parseRaftFiles(flags),
     clusterToken: token === undefined ? undefined : validateToken(token),
     credentialFiles: parseTlsFiles(flags),
@@ -121,6 +129,33 @@ export function parseNodeFlags(
     maxConnectionsPerAddress: parseInteger(connections, "--connections-per-address", 1, httpLimits.maxConnections),
     maxAuditBytes: parseSize(flags.auditSize ?? "1GB", "--audit-size"),
   };
+}
+
+function parsePeers({ peers, nodeId, join, advertiseRaft }: NodeFlags): PeerList | undefined {
+  if (peers === undefined) return undefined;
+  if (join !== undefined || advertiseRaft !== undefined)
+    throw optionError(
+      "--peers",
+      `Pass either --peers or ${join === undefined ? "--advertise-raft" : "a node to join"}, not both`,
+    );
+  const entries = peers.split(",").map((entry) => entry.trim().split("="));
+  const byName = Object.fromEntries(entries);
+  if (entries.every(({ length }) => length === 2) && Object.keys(byName).length === entries.length)
+    return parsePeerList(nodeId, "--node-id", byName, "--peers");
+  const hint = "For example: --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380";
+  throw optionError("--peers", `Expected --peers to list each node once as id=host:port, got "${peers}"`, hint);
+}
+
+/** Fills in whatever the peer list says about this node, so that every node can run the same command. */
+function withPeerDefaults(flags: NodeFlags, { name, address }: PeerList): NodeFlags {
+  const { http = "" } = flags;
+  const advertiseHttp = wildcardPattern.test(http) && {
+    advertiseHttp: formatAddress({
+      host: parseAddress(address, "--peers").host,
+      port: parseAddress(http, "--http").port,
+    }),
+  };
+  return { raft: address, ...advertiseHttp, ...flags, nodeId: name, advertiseRaft: address };
 }
 
 /** A joining node needs an explicit address at which the others can reach it. */
@@ -138,7 +173,7 @@ function checkIsReachable({ raft, advertiseRaft, http, advertiseHttp }: NodeFlag
     ["http", http, advertiseHttp],
   ] as const;
   for (const [name, listen = "", advertised] of listeners) {
-    if (advertised !== undefined || !/^(0\.0\.0\.0|\[::\]):/.test(listen)) continue;
+    if (advertised !== undefined || !wildcardPattern.test(listen)) continue;
     const message = `--${name} ${listen} is a wildcard address, so --advertise-${name} is required`;
     throw optionError(
       `--advertise-${name}`,

@@ -1,6 +1,5 @@
-/** A server node: an engine, an HTTP API for remote clients and workers, and `kron.sock` for local CLI commands. */
+/** A server: an `EngineNode`, plus an HTTP API for remote clients and workers. */
 
-import { createHash } from "node:crypto";
 import type { EventEmitter } from "node:events";
 import { rmSync } from "node:fs";
 import type { RequestListener } from "node:http";
@@ -11,15 +10,12 @@ import { clusterOf, type RuntimePhase, type ServedRuntime } from "../../api/hand
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
 import type { ApiStatus } from "../../api/telemetry/server-stats.ts";
 import type { ClusterSettings } from "../../cluster/membership.ts";
-import { openNode } from "../../cluster/open-node.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import { formatAddress, type NetworkAddress, optionError } from "../../core/options/option-parser.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { KronEvents } from "../../engine/events/events.ts";
 import type { InterruptedRun } from "../../engine/execution/attempt.ts";
-import { Recurrences } from "../../engine/scheduling/recurrences.ts";
-import type { LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import { writePrivateFile } from "../../ipc/endpoint.ts";
 import type { IpcMethod } from "../../ipc/methods.ts";
 import { voteName } from "../../journal/fs/files.ts";
@@ -44,11 +40,10 @@ import {
 import { lazily } from "../../system/process/package-files.ts";
 import { packageVersion } from "../../system/version.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
-import { systemZones } from "../../system/zone-source.ts";
-import { EngineHost } from "../local/engine-host.ts";
-import { createLocalService, createOutputEmitter } from "../local/local-service.ts";
+import type { EngineHost } from "../local/engine-host.ts";
 import { serveRuntimeMetrics } from "../local/metrics-server.ts";
-import { serveRuntime } from "../local/serve.ts";
+import { clusterKey } from "../node/cluster-key.ts";
+import { EngineNode } from "../node/engine-node.ts";
 import { httpFileName, reserve } from "../storage/service-files.ts";
 import { type ClusterToken, clusterToken, hasWeakToken, type NodeSettings } from "./node-options.ts";
 
@@ -116,35 +111,23 @@ export class ServerNode {
     if (hasWeakToken(settings, settings.isClustered ? [ip, await resolveHost(settings.raft.host)] : [ip]))
       runtime.logger.warn({}, "The cluster token is short enough to guess. Only use it on this machine");
     const events = createEventHub(deps.events, deps.wantsRoutineRuns);
-    const output = createOutputEmitter(events, runtime.logger);
-    const open = (lockJournal?: LockRuntimeJournal): Promise<EngineHost> =>
-      EngineHost.open(dataDir, {
-        // Run modules in separate processes, so that they can't crash the server.
-        settings: { ...runtime, hostModules: true },
-        recurrences: new Recurrences(systemZones()),
-        events,
-        output,
-        waitsForApps: true,
-        lockJournal,
-      });
-    const cluster = clusterSettings(dataDir, settings, runtime);
-    const { disk = nodeDisk } = runtime;
-    const context = { ...runtime, disk, signal: deps.signal };
-    const host = await (cluster === undefined ? open() : openNode(dataDir, cluster, context, open));
-    reserve(dataDir, "kron server start");
-    const node = new ServerNode(deps, host);
-    host.onRecreated(() => events.emit("error", filesLostError(dataDir)));
-    const service = createLocalService(host, {
+    const engineNode = await EngineNode.open({
       dataDir,
+      settings: runtime,
+      cluster: clusterSettings(dataDir, settings, runtime),
       mode: "server",
       events,
-      disk: runtime.disk,
+      signal: deps.signal,
       phase: () => node.phase,
       drainMs: () => deps.drainMs,
       shutdown: (timeoutMs) => deps.onStopRequested(timeoutMs),
     });
+    const { host } = engineNode;
+    reserve(dataDir, "kron server start");
+    const node: ServerNode = new ServerNode(deps, host);
+    host.onRecreated(() => events.emit("error", filesLostError(dataDir)));
     try {
-      await node.#serve(service, ip);
+      await node.#serve(engineNode, ip);
       return node;
     } catch (error) {
       await node.#close(() => host.closeNow());
@@ -224,7 +207,8 @@ export class ServerNode {
     );
   }
 
-  async #serve(service: Required<ServedRuntime>, ip: string): Promise<void> {
+  async #serve(engineNode: EngineNode, ip: string): Promise<void> {
+    const { service } = engineNode;
     const { dataDir, runtime, node, replay } = this.#deps;
     const api = openApi(service, { leaseMs: node.leaseMs, targets: node.targets, replay });
     const raft = formatAddress(node.advertised.raft ?? node.raft);
@@ -235,8 +219,7 @@ export class ServerNode {
         return nodeStatus(api, { nodeId: this.#name, url: this.url, raft, version: packageVersion(), cluster });
       },
     };
-    const socket = await serveRuntime(service, runtime.logger, runtime.random, [["server.status", status]]);
-    this.#host.beforeClosing(() => socket.close());
+    const socket = await engineNode.serve([["server.status", status]]);
     const server = await this.#listen(service, api, socket.methods, ip);
     // Respond to waiting workers and event subscribers before closing their connections.
     this.#closers.push(() => api.close());
@@ -362,12 +345,13 @@ function clusterSettings(
     throw optionError("--cluster-token", message, "Set KRON_CLUSTER_TOKEN to the same value on every node");
   }
   return {
+    name: node.nodeId,
+    peers: node.peers,
     listen: formatAddress(node.raft),
     join: node.join,
     address: node.advertised.raft && formatAddress(node.advertised.raft),
     http: formatAddress(node.advertised.http ?? node.http),
-    // Use a hash, because the token itself is sent with HTTP requests.
-    key: new Uint8Array(createHash("sha256").update(`kron-raft\n${node.clusterToken}`).digest()),
+    key: clusterKey(node.clusterToken),
     tls: node.raftFiles && currentCredentials(node.raftFiles, { clock, logger }),
     timing: timings[profile],
     logger,

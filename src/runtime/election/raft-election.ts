@@ -1,0 +1,156 @@
+/**
+ * Follows the leader of a Raft cluster. This process runs a node in a thread, and the app always attaches to the leader, even when that's
+ * its own node. To the app, a failover is therefore just a reconnect, and leases, fencing tokens and request IDs do the rest.
+ */
+
+import type { Replay } from "../../api/telemetry/event-feeds.ts";
+import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
+import { EventHub } from "../../engine/events/event-hub.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { dial } from "../../raft/transport/handshake.ts";
+import { sleep } from "../../system/waiting.ts";
+import type { DialedSocket } from "../attached/app-connection.ts";
+import { RemoteEvents } from "../attached/remote-events.ts";
+import { stoppedEarlyError, stoppedError } from "../call-arguments.ts";
+import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
+import { clusterKey } from "../node/cluster-key.ts";
+import type { KnownLeader } from "../node/node-messages.ts";
+import { NodeThread } from "../node/node-thread.ts";
+import { ElectedRuntime } from "./elected-runtime.ts";
+import type { Election } from "./election.ts";
+
+const minRedialMs = 10;
+const maxRedialMs = 1_000;
+
+/**
+ * Starts this process's node, and resolves once the app is attached to the leader. It waits indefinitely for a quorum, because giving up
+ * would turn a power outage into a crash loop. Rejects with the node's error, or with `KRON_STOPPED` when `signal` is aborted.
+ */
+export async function joinCluster(
+  dataDir: string,
+  cluster: EmbeddedNodeSettings,
+  deps: LocalRuntimeDeps,
+  signal: AbortSignal,
+): Promise<ElectedRuntime> {
+  const election = new RaftElection(dataDir, cluster, deps);
+  const giveUp = (): void => election.stopDialing();
+  signal.addEventListener("abort", giveUp);
+  try {
+    const runtime = await ElectedRuntime.open(election, deps, signal);
+    if (!deps.settings.keepAlive) election.thread.unref();
+    return runtime;
+  } catch (error) {
+    await election.close(0).catch(() => undefined);
+    throw signal.aborted ? stoppedEarlyError() : error;
+  } finally {
+    signal.removeEventListener("abort", giveUp);
+  }
+}
+
+class RaftElection implements Election {
+  readonly location = "the cluster";
+  readonly callTimeoutMs = 30_000;
+  readonly startTimeoutMs = Number.POSITIVE_INFINITY;
+  readonly remoteEvents: RemoteEvents;
+  readonly thread: NodeThread;
+  failure: KronError | undefined;
+  readonly #cluster: EmbeddedNodeSettings;
+  readonly #deps: LocalRuntimeDeps;
+  #leader: KnownLeader | undefined;
+  /** Aborted and replaced when the leader changes, which closes the connection to the previous one. */
+  #tenure = new AbortController();
+  #isDialing = true;
+  #onFailed: (() => void) | undefined;
+
+  constructor(dataDir: string, cluster: EmbeddedNodeSettings, deps: LocalRuntimeDeps) {
+    const { primary } = deps.events;
+    this.#cluster = cluster;
+    this.#deps = deps;
+    this.thread = new NodeThread(dataDir, cluster, deps, {
+      onLeader: (leader) => this.#setLeader(leader),
+      onFailed: (error) => this.#fail(error),
+    });
+    // Events that a failover made us miss are in this node's own journal.
+    const replay: Replay = async (...args) => {
+      const [{ replayInChildProcess }] = await Promise.all([
+        import("../storage/replay-events.ts"),
+        this.thread.catchUp(),
+      ]);
+      return replayInChildProcess({ dataDir })(...args);
+    };
+    // An `error` means that this instance has failed, and the leader's failure is no such thing.
+    const withoutErrors = new EventHub({
+      has: (name, isRoutine) => name !== "error" && primary.has(name, isRoutine),
+      emit: (name, event) => primary.emit(name, event),
+    });
+    this.remoteEvents = new RemoteEvents(withoutErrors, deps.settings.logger, replay);
+  }
+
+  get isLeading(): boolean {
+    return this.#leader?.isLocal === true && this.failure === undefined;
+  }
+
+  get unreachable(): KronError {
+    const reason =
+      this.#leader === undefined ? "The cluster has no leader" : `Cannot reach the leader at ${this.#leader.address}`;
+    return new KronError("KRON_UNREACHABLE", reason, {
+      hint: "A majority of the nodes must be running and able to reach each other. Check with `kron server nodes`",
+    });
+  }
+
+  /** Waits for as long as it takes, so that the app reconnects the moment there's a leader. */
+  readonly dial = async (): Promise<DialedSocket> => {
+    const { clock, random, logger } = this.#deps.settings;
+    const { secret, address, listen } = this.#cluster;
+    const credentials = { cluster: "", id: 0, incarnation: "", key: clusterKey(secret), tls: undefined };
+    for (let delayMs = minRedialMs; this.#isDialing && this.failure === undefined; ) {
+      const [leader, { signal }] = [this.#leader, this.#tenure];
+      if (leader !== undefined) {
+        const hello = { purpose: "app", cluster: leader.cluster, from: 0, incarnation: "", to: 0, address } as const;
+        try {
+          // Behind NAT, a node may be unable to reach its own advertised address.
+          const target = leader.isLocal
+            ? listen.replace(/^0\.0\.0\.0:/, "127.0.0.1:").replace("[::]", "[::1]")
+            : leader.address;
+          const { link } = await dial(target, { clock, random, credentials, signal }, hello);
+          return { socket: link.release(), startHeartbeat: (appId) => this.thread.startHeartbeat(appId) };
+        } catch (err) {
+          logger.debug({ err }, "Cannot attach to the leader yet");
+        }
+      }
+      await sleep(clock, delayMs, signal);
+      delayMs = signal.aborted ? minRedialMs : Math.min(2 * delayMs, maxRedialMs);
+    }
+    throw this.failure ?? stoppedError();
+  };
+
+  onFailed(listener: () => void): void {
+    this.#onFailed = listener;
+  }
+
+  stopDialing(): void {
+    this.#isDialing = false;
+    this.#tenure.abort();
+  }
+
+  close(timeoutMs: number): Promise<void> {
+    this.stopDialing();
+    return this.thread.stop(timeoutMs);
+  }
+
+  #setLeader(leader: KnownLeader | undefined): void {
+    if (leader?.address === this.#leader?.address) return;
+    const previous = this.#tenure;
+    this.#leader = leader;
+    this.#tenure = new AbortController();
+    previous.abort();
+  }
+
+  #fail(error: KronError): void {
+    this.failure = error;
+    // During the start, `dial` reports the failure instead.
+    if (this.#onFailed === undefined) return;
+    this.#onFailed();
+    this.#deps.events.emit("error", error);
+  }
+}

@@ -1,0 +1,142 @@
+/** The entry point of the thread that `node-thread.ts` starts. It runs the node until it's told to stop or it fails. */
+
+import { once } from "node:events";
+import { parentPort, workerData } from "node:worker_threads";
+import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
+import { EventHub } from "../../engine/events/event-hub.ts";
+import { errorBody, toKronError } from "../../ipc/protocol.ts";
+import { isKronError, type KronError } from "../../primitives/errors.ts";
+import { timings } from "../../raft/log/node.ts";
+import { type LogLine, neverThrowing } from "../../system/logger.ts";
+import { systemClock, systemRandom } from "../../system/system.ts";
+import { watchTicks } from "../event-loop-ticks.ts";
+import { clusterKey } from "./cluster-key.ts";
+import { EngineNode } from "./engine-node.ts";
+import type { FromNode, NodeThreadData, ToNode } from "./node-messages.ts";
+
+const catchUpTimeoutMs = 5_000;
+
+const data = workerData as NodeThreadData;
+const post = (message: FromNode): void => parentPort?.postMessage(message);
+const ignore = (): undefined => undefined;
+const isLevelEnabled = (level: LogLine["level"]): boolean => data.logLevels.includes(level);
+const logAt = (level: LogLine["level"]) => (allFields: object, message: string) => {
+  if (!isLevelEnabled(level)) return;
+  const { err, ...fields } = allFields as { readonly err?: unknown };
+  post({
+    kind: "log",
+    level,
+    message,
+    ...(isKronError(err) ? { fields, error: errorBody(err) } : { fields: allFields }),
+  });
+};
+const logger = neverThrowing({
+  debug: logAt("debug"),
+  info: logAt("info"),
+  warn: logAt("warn"),
+  error: logAt("error"),
+  isLevelEnabled,
+});
+const settings = {
+  ...data.settings,
+  logger,
+  clock: systemClock(),
+  random: systemRandom(),
+  middleware: [],
+  outbox: undefined,
+};
+const { secret, ...addresses } = data.cluster;
+const cluster = {
+  ...addresses,
+  http: "",
+  join: [],
+  key: clusterKey(secret),
+  tls: undefined,
+  timing: timings[settings.profile],
+  logger,
+};
+
+const stopping = new AbortController();
+const stopped = once(stopping.signal, "abort").then(ignore);
+let drainMs = 0;
+let node: EngineNode | undefined;
+let heartbeat: AbortController | undefined;
+
+process.execArgv = [...data.execArgv];
+parentPort?.on("message", onMessage);
+void run();
+
+async function run(): Promise<void> {
+  try {
+    // A node that has fetched a snapshot closes and reopens to load it.
+    while (!stopping.signal.aborted) await openUntilClosed();
+  } catch (error) {
+    // Stopping a node that's still opening causes errors of its own.
+    if (!stopping.signal.aborted || node !== undefined) post({ kind: "failed", error: errorBody(toKronError(error)) });
+  }
+  // This only ends the thread.
+  process.exit();
+}
+
+async function openUntilClosed(): Promise<void> {
+  let onError: (error: KronError) => void = ignore;
+  const failed = new Promise<KronError>((resolve) => {
+    onError = resolve;
+  });
+  const events = new EventHub({
+    has: (name) => name === "error" || name === "warning",
+    emit: (name, event) => {
+      if (name === "error") onError(event as KronError);
+      // The app already gets the leader's warnings, along with its other events.
+      else if (name === "warning" && node?.log?.isLeading !== true)
+        post({ kind: "warning", error: errorBody(event as KronError) });
+    },
+  });
+  let phase: RuntimePhase = "running";
+  node = undefined;
+  node = await EngineNode.open({
+    dataDir: data.dataDir,
+    settings,
+    cluster,
+    mode: "embedded",
+    events,
+    signal: stopping.signal,
+    phase: () => phase,
+    drainMs: () => data.drainMs,
+    shutdown: (drainMs) => post({ kind: "shutdownRequested", drainMs }),
+  });
+  const { host, log } = node;
+  const reportLeader = (): void => {
+    const address = log?.leaderAddress;
+    const isLocal = log?.isLeading === true;
+    post({ kind: "leader", leader: address === undefined ? undefined : { address, cluster: host.uuid, isLocal } });
+  };
+  await node.serve().catch(onError);
+  log?.onLeaderChange(reportLeader);
+  // After reopening, the app keeps its connection until this node has news.
+  if (log?.leaderAddress !== undefined) reportLeader();
+  const error = await Promise.race([failed, stopped]);
+  phase = "draining";
+  if (error === undefined) return await host.close(drainMs);
+  await host.close(0).catch(ignore);
+  if (error.code !== "KRON_NODE_BEHIND") throw error;
+}
+
+function onMessage(message: ToNode): void {
+  if (message.kind === "stop") {
+    drainMs = message.drainMs;
+    stopping.abort();
+  } else if (message.kind === "catchUp") {
+    const caughtUp = node?.log?.catchUp(catchUpTimeoutMs) ?? Promise.resolve();
+    void caughtUp.catch(ignore).then(() => post({ kind: "caughtUp" }));
+  } else {
+    const { app } = message;
+    heartbeat?.abort();
+    if (app === undefined) return;
+    heartbeat = new AbortController();
+    void watchTicks(app.ticks, heartbeat.signal, (isBlocked) => {
+      // Don't wait for a response, because an unresponsive leader would hold up the heartbeats to its successor.
+      if (isBlocked) node?.log?.request("app.alive", app.id).catch(ignore);
+    });
+  }
+}

@@ -1,0 +1,156 @@
+/** `new Kron({ cluster })`: forming a cluster, failing over, replacing a disk, and rejecting misconfigured nodes. */
+
+import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import type { ClusterView } from "../../src/core/views/cluster-view.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
+import { until } from "../support/deadline.ts";
+import { allocatePeers, createNode, isLeader, stopAll } from "../support/modes.ts";
+import { quiet } from "../support/quiet.ts";
+import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
+import type { Kron, KronError, KronOptions } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+import { clusterSecret as secret } from "./node-network.ts";
+
+const test = suite("embedded cluster node");
+const peers = await allocatePeers("n1", "n2", "n3");
+const directories = { n1: freshDirectory(), n2: freshDirectory(), n3: freshDirectory() };
+type Id = keyof typeof directories;
+const nodes = {} as Record<Id, Kron>;
+/** The `waitingFor` field of each node's latest warning. */
+const waitingFor = new Map<string, unknown>();
+
+function create(id: Id, options: KronOptions = {}): Kron {
+  const warn = (fields: { waitingFor?: unknown }): void =>
+    void (fields.waitingFor && waitingFor.set(id, fields.waitingFor));
+  waitingFor.delete(id);
+  nodes[id] = createNode(id, peers, { dataDir: directories[id], logger: { ...quiet, warn }, ...options });
+  nodes[id].task(`whoami:${id}`, () => id);
+  return nodes[id];
+}
+
+async function view(id: Id): Promise<ClusterView> {
+  const { stdout, stderr } = await kronAsync(["server", "nodes", "--json", "--data-dir", directories[id]]);
+  assert.notEqual(stdout, "", stderr);
+  return JSON.parse(stdout).cluster;
+}
+
+async function waitForVoters(names: string): Promise<void> {
+  const voters = async () => (await view("n3")).nodes.filter(({ role }) => role !== "learner").map(({ name }) => name);
+  await until(async () => (await voters()).sort().join() === names, `the voters are ${names}`);
+}
+
+const leaderId = (ids: readonly Id[] = ["n1", "n2", "n3"]): Promise<Id> =>
+  until(async () => {
+    const roles = await Promise.all(ids.map((id) => isLeader(nodes[id])));
+    return ids[roles.indexOf(true)];
+  }, "there is a leader");
+
+test("rejects invalid options", async () => {
+  const cluster = { id: "n1", peers, secret };
+  const invalid = [
+    { cluster: undefined },
+    { cluster: { ...cluster, id: "n4" } },
+    { cluster: { ...cluster, secret: "short" } },
+    { cluster: { ...cluster, secret: undefined } },
+    { cluster: { ...cluster, peers: { n1: "0.0.0.0:7380" } } },
+    { cluster: { ...cluster, peers: { n1: "a:1", n2: "a:1" } } },
+    { cluster, dataDir: undefined, store: "postgres://localhost/x" },
+  ];
+  for (const options of invalid) assert.equal(await codeOf(() => createKron(options)), "KRON_OPTION_INVALID");
+  assert.equal(await codeOf(() => createKron({ cluster }).start({ attach: true })), "KRON_OPTION_INVALID");
+});
+
+test("a new cluster waits for every node, and rejects one with the wrong secret or peers", async () => {
+  // The node with existing data bootstraps, even though it doesn't have the lowest ID.
+  const standalone = createKron({ dataDir: directories.n2 });
+  await standalone.start();
+  await standalone.enqueue("whoami:n3", null, { id: "from-before" });
+  await standalone.shutdown();
+  const started = Promise.all([create("n1").start(), create("n2").start()]);
+  await until(() => String(waitingFor.get("n1")) === "n3", "n1 reports that it's waiting for n3");
+  const wrongSecret = { id: "n3", peers, secret: secret.toUpperCase() };
+  assert.equal(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
+  const wrongPeers = { id: "n3", peers: { ...peers, n4: "127.0.0.1:1" }, secret };
+  assert.equal(await codeOf(() => create("n3", { cluster: wrongPeers }).start()), "KRON_PEERS_MISMATCH");
+  assert.equal(nodes.n1.state, "starting");
+  await Promise.all([started, create("n3").start()]);
+  assert.equal((await nodes.n1.finished("from-before")).result, "n3");
+  await waitForVoters("n1,n2,n3");
+});
+
+test("a run and its events survive the leader's shutdown", async () => {
+  const leader = await leaderId();
+  const follower = nodes[leader === "n1" ? "n2" : "n1"];
+  const events: string[] = [];
+  follower.on("run", ({ timerId, type }) => void (timerId === "held" && events.push(type)));
+  let finish: ((result: string) => void) | undefined;
+  follower.task("hold", () => new Promise((resolve) => (finish = resolve)));
+  const job = await follower.enqueue("hold", null, { id: "held" });
+  await until(() => finish, "the run has started");
+  await nodes[leader].shutdown();
+  finish?.("done");
+  assert.equal((await job.finished()).result, "done");
+  await until(() => events.includes("RUN_SUCCEEDED"), "the event arrives");
+  assert.equal(new Set(events).size, events.length);
+  assert.deepEqual(
+    (await follower.history("held")).map(({ attempts }) => attempts),
+    [1],
+  );
+  await create(leader).start();
+});
+
+test("a blocked event loop causes no election", async () => {
+  const { term } = await view("n3");
+  // All three apps share this event loop. The handler outlasts the longest election timeout.
+  nodes.n1.task("block", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3_000));
+  assert.equal((await (await nodes.n2.enqueue("block")).finished()).outcome, "SUCCEEDED");
+  assert.equal((await view("n3")).term, term);
+});
+
+test("a cloned directory is rejected, and a blank one rejoins", async () => {
+  await nodes.n1.shutdown();
+  const twin = { id: "n2", peers, secret, listen: peers.n1 };
+  assert.equal(await codeOf(() => createKron({ cluster: twin }).start()), "KRON_NODE_CLONED");
+  const clone = freshDirectory();
+  copyDirectory(directories.n1, clone);
+  assert.equal(await codeOf(() => createNode("n2", peers, { dataDir: clone }).start()), "KRON_NODE_CLONED");
+  rmSync(directories.n1, { recursive: true });
+  await create("n1").start();
+  assert.equal((await nodes.n1.finished("held")).result, "done");
+  await waitForVoters("n1,n2,n3");
+});
+
+test("a server can join as a fourth node, and a removed node fails", async () => {
+  const list = Object.entries({ ...peers, ...(await allocatePeers("n4")) }).map((entry) => entry.join("="));
+  const flags = ["--node-id", "n4", "--peers", list.join(), "--http", "127.0.0.1:0", "--data-dir", freshDirectory()];
+  const server = new KronProcess(["server", "start", ...flags], { env: { KRON_CLUSTER_TOKEN: secret } });
+  await waitForVoters("n1,n2,n3,n4");
+  const failed = new Promise<KronError>((resolve) => nodes.n1.once("error", resolve));
+  assert.equal((await kronAsync(["server", "leave", "n1", "--data-dir", directories.n3])).exitCode, 0);
+  await nodes.n1.shutdown();
+  nodes.n1 = create("n1");
+  const restarted = nodes.n1.start().then(
+    () => new Promise<KronError>((resolve) => nodes.n1.once("error", resolve)),
+    (error) => error,
+  );
+  assert.equal((await Promise.race([failed, restarted])).code, "KRON_NODE_REPLACED");
+  await nodes.n1.shutdown();
+  server.child.kill("SIGTERM");
+  await server.exited();
+});
+
+test("a member without a quorum reports it, and stops waiting on shutdown", async () => {
+  await nodes.n3.shutdown();
+  const wrongSecret = { id: "n3", peers: { n2: String(peers.n2), n3: String(peers.n3) }, secret: secret.toUpperCase() };
+  assert.equal(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
+  await nodes.n2.shutdown();
+  const started = codeOf(() => create("n3").start());
+  await until(() => String(waitingFor.get("n3")) === "n1,n2", "n3 reports what it's waiting for");
+  await nodes.n3.shutdown();
+  assert.equal(await started, "KRON_STOPPED");
+});
+
+test.after(() => stopAll(Object.values(nodes)));
+test.run();

@@ -1,0 +1,121 @@
+/** Opens a `Kron` instance in each deployment mode, so that one scenario can run against all of them. */
+
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
+import { clusterSecret } from "../cluster/node-network.ts";
+import { until } from "./deadline.ts";
+import { freePort } from "./free-port.ts";
+import { PostgresServer, postgresMissing } from "./postgres-server.ts";
+import { quiet } from "./quiet.ts";
+import { createKron, freshDirectory } from "./runtimes.ts";
+import { type ClusterOptions, Kron, type KronOptions } from "./shipped.ts";
+
+/** Where the engine is, relative to the instance under test. */
+export const modes = [
+  "embedded",
+  "attached",
+  "supervised",
+  "server",
+  "cluster leader",
+  "cluster follower",
+  "postgres leader",
+  "postgres follower",
+] as const;
+
+/** One of `modes`. */
+export type Mode = (typeof modes)[number];
+
+/** A started instance, and whatever it's attached to. Only `kron` has handlers. */
+export interface Deployment {
+  readonly kron: Kron;
+  /** The flags that point a CLI command at the same data. */
+  readonly cliFlags: readonly string[];
+  /** Shuts everything down. */
+  close(): Promise<void>;
+}
+
+/** Returns why `mode` can't run on this machine, or undefined if it can. */
+export function skipReasonOf(mode: Mode): string | undefined {
+  return mode.startsWith("postgres") ? postgresMissing : undefined;
+}
+
+/** Starts an instance in `mode`, on a real clock. `options` also apply to the other instances, but not to a supervisor or server. */
+export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Deployment> {
+  const dataDir = freshDirectory();
+  const cliFlags = ["--data-dir", dataDir];
+  const stop = (kron: Kron): Promise<void> => kron.shutdown({ drain: 0 });
+  if (mode === "cluster leader" || mode === "cluster follower") {
+    const peers = await allocatePeers("n1", "n2", "n3");
+    const kron = createNode("n1", peers, { ...options, dataDir });
+    const nodes = [kron, createNode("n2", peers, options), createNode("n3", peers, options)];
+    await Promise.all(nodes.map((node) => node.start()));
+    await until(async () => {
+      if ((await isLeader(kron)) === (mode === "cluster leader")) return true;
+      await kronAsync(["server", "transfer", mode === "cluster leader" ? "n1" : "n2", ...cliFlags]);
+      return false;
+    }, `n1 is the ${mode}`);
+    return { kron, cliFlags, close: () => stopAll(nodes) };
+  }
+  if (mode === "postgres leader" || mode === "postgres follower") {
+    const server = await PostgresServer.start("fsync=off");
+    const open = (): Kron => new Kron({ store: server.url, logger: quiet, snapshot: "file", ...options });
+    const kron = open();
+    const instances = mode === "postgres leader" ? [kron] : [open(), kron];
+    for (const instance of instances) await instance.start();
+    const close = async (): Promise<void> => {
+      await stopAll(instances.toReversed());
+      await server.remove();
+    };
+    return { kron, cliFlags: ["--store", server.url], close };
+  }
+  const kron = createKron({ ...options, dataDir });
+  if (mode === "embedded") {
+    await kron.start();
+    return { kron, cliFlags, close: () => stop(kron) };
+  }
+  if (mode === "attached") {
+    const leader = createKron({ ...options, dataDir });
+    await leader.start();
+    await kron.start({ attach: true });
+    return { kron, cliFlags, close: () => stopAll([kron, leader]) };
+  }
+  // The supervisor's own app only idles, so that the scenario's handlers can stay in this process.
+  const command =
+    mode === "server"
+      ? ["server", "start", "--http", "127.0.0.1:0", ...cliFlags]
+      : ["supervise", ...cliFlags, new URL("./idle-app.js", import.meta.url).pathname];
+  const service = new KronProcess(command);
+  await until(
+    () =>
+      kron.start({ attach: true }).then(
+        () => true,
+        () => false,
+      ),
+    () => `attached: ${service.stderr}`,
+  );
+  const close = async (): Promise<void> => {
+    await stop(kron);
+    service.child.kill("SIGTERM");
+    await service.exited();
+  };
+  return { kron, cliFlags, close };
+}
+
+/** Returns a peer list with a free loopback port for each ID. */
+export async function allocatePeers(...ids: readonly string[]): Promise<ClusterOptions["peers"]> {
+  return Object.fromEntries(await Promise.all(ids.map(async (id) => [id, `127.0.0.1:${await freePort()}`])));
+}
+
+/** Creates a cluster node, in a fresh directory by default. */
+export function createNode(id: string, peers: ClusterOptions["peers"], options: KronOptions = {}): Kron {
+  return createKron({ cluster: { id, peers, secret: clusterSecret }, ...options });
+}
+
+/** Whether the instance reports itself as the leader in its metrics. */
+export async function isLeader(kron: Kron): Promise<boolean> {
+  return /^kron_leader 1$/m.test(await kron.metrics({ maxTimers: 0 }));
+}
+
+/** Shuts the instances down in order, without waiting for their runs. */
+export async function stopAll(instances: readonly Kron[]): Promise<void> {
+  for (const kron of instances) await kron.shutdown({ drain: 0 });
+}
