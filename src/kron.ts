@@ -318,7 +318,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /**
    * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is durable, not when it
    * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled or has been pruned from
-   * the history.
+   * the history. Pass `after` or `at` to run the job later.
    *
    * Pass an array to enqueue up to 1,000 jobs atomically. Kron creates either all of them or none.
    *

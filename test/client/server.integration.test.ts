@@ -142,6 +142,9 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
   assert.is(await send("PATCH", "", { payload: 1 }), "updated");
   assert.is((await client.status("page"))?.nextRunAtMs, timer.nextRunAtMs);
   assert.is(await codeOf(() => client.enqueue("invoice", 1, { id: "page" })), "KRON_ID_TAKEN");
+  const at = new Date("2100-01-01T00:00Z");
+  const delayed = await client.enqueue("invoice", 1, { at, misfire: { within: "1h" } });
+  assert.is((await client.status(delayed.timerId))?.nextRunAtMs, at.getTime());
   assert.is(await codeOf(() => client.schedule("page", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
 });
 

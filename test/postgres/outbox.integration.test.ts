@@ -87,6 +87,22 @@ test("a virtual clock picks up committed jobs before it advances, including jobs
   await kron.shutdown();
 });
 
+test("a delayed job is still deduplicated by its ID, rather than rescheduled", async () => {
+  const clock = new VirtualClock(0);
+  const schema = newSchema();
+  const { kron, payloads } = await start({ clock, outbox: { url: server.url, schema } });
+  await inTransaction("commit", async (tx) => {
+    await kron.within(tx).enqueue("note", "first", { id: "a", after: "1m" });
+    await kron.within(tx).enqueue("note", "duplicate", { id: "a", after: "2m" });
+  });
+  await pool.query(`insert into ${schema}.outbox (job) values ('{"task": "note", "payload": "no ID", "after": "3m"}')`);
+  await clock.advance("59s");
+  equal(payloads, []);
+  await clock.advance("3m");
+  equal(payloads, ["first", "no ID"]);
+  await kron.shutdown();
+});
+
 test("creates a job exactly once if its transaction commits, and never if it rolls back", async () => {
   const schema = newSchema();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema } });

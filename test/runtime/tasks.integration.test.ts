@@ -43,6 +43,30 @@ test("an explicit ID still deduplicates after its job is evicted, even in a batc
   await kron.shutdown();
 });
 
+test("enqueue() delays a job with after or at, on the leader and in an attached app", async () => {
+  const dataDir = freshDirectory();
+  const [leader, app] = [createKron({ dataDir }), createKron({ dataDir })];
+  leader.task("mail", noop);
+  await leader.start();
+  await app.start({ attach: true });
+  const at = new Date("2100-01-01T00:00Z");
+  for (const kron of [leader, app]) {
+    const earliestMs = Date.now() + 3_600_000;
+    const [delayed, fixed, expired] = await kron.enqueue([
+      { task: "mail", after: "1h" },
+      { task: "mail", at },
+      { task: "mail", at: "2020-01-01T00:00Z", misfire: { within: "1h" } },
+    ]);
+    assert.is((await expired?.finished())?.outcome, "MISSED");
+    assert.ok(((await kron.status(delayed?.timerId ?? ""))?.nextRunAtMs ?? 0) >= earliestMs);
+    assert.is((await kron.enqueue("mail", 1, { id: fixed?.timerId, after: 0 })).action, "unchanged");
+    assert.is((await kron.status(fixed?.timerId ?? ""))?.nextRunAtMs, at.getTime());
+    assert.is(await codeOf(() => kron.enqueue("mail", 1, { after: "1h", at })), "KRON_OPTION_INVALID");
+  }
+  await app.shutdown();
+  await leader.shutdown();
+});
+
 test("a killed process's jobs run with the next process's handler", async () => {
   const dataDir = freshDirectory();
   const childPath = fileURLToPath(new URL("./job-leader.js", import.meta.url));
@@ -382,7 +406,7 @@ test("rejects invalid tasks and jobs up front", async () => {
     assert.throws(call, (error: KronError) => message.test(error.message) && error.hint !== undefined);
   }
   const invalidCalls = [
-    [() => kron.enqueue("mail", 1, { after: "2d" } as never), "KRON_OPTION_INVALID"],
+    [() => kron.enqueue("mail", 1, { every: "2d" } as never), "KRON_OPTION_INVALID"],
     [() => kron.enqueue([{ task: "mail", delay: 5 } as never]), "KRON_OPTION_INVALID"],
     [() => kron.enqueue([{} as never]), "KRON_OPTION_INVALID"],
     // biome-ignore lint/suspicious/noSparseArray: the hole is the invalid input under test

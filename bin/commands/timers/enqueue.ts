@@ -1,6 +1,6 @@
 /** `kron enqueue <task>`: enqueues a job. */
 
-import { parseJob } from "../../../src/core/options/job-options.ts";
+import { parseJob, toTimerOptions } from "../../../src/core/options/job-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { systemRandom } from "../../../src/system/system.ts";
 import { withConnection } from "../../connect/connect.ts";
@@ -27,7 +27,7 @@ export async function enqueue(
   // Validate locally first, so that errors are the same whether or not a runtime is running.
   const job = parseJob(task, payload, { ...options, id: flags.id }, systemRandom());
   const optionLabel = (option: string): string => (option === "payload" ? option : flagForOption(option));
-  const { id: timerId } = parseScheduleOptions(job.id, { ...job.options, after: 0 }, () => undefined, optionLabel);
+  const { id: timerId } = parseScheduleOptions(job.id, toTimerOptions(job.options), () => undefined, optionLabel);
   const access = timeoutMs === undefined ? "write" : "runtime";
   const { action, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
     const jobs = [{ ...options, task, payload, id: timerId }];

@@ -1,7 +1,7 @@
 /** Defines the commands for timers, jobs, runs and tasks. */
 
 import { selectionActions, timerChanges } from "../../../src/api/contract/operations.ts";
-import { cronOnlyNames, jobPolicies, policies } from "../../../src/core/options/option-table.ts";
+import { cronOnlyNames, jobOptions, policies } from "../../../src/core/options/option-table.ts";
 import { scheduleChoices } from "../../../src/core/options/options.ts";
 import { targetOptionNames } from "../../../src/core/options/target-options.ts";
 import { runStates, timerStates } from "../../../src/core/views/views.ts";
@@ -219,9 +219,10 @@ function addEnqueue(program: KronCommand): void {
       `kron enqueue charge '{"order":42}' --id charge:42`,
       "Deduplicate with an ID, so the command is safe to repeat",
     )
+    .example(`kron enqueue remind '{"to":"ada"}' --after 2d`, "Run a job in two days")
     .example("kron enqueue report --wait --wait-timeout 10m", "Wait up to ten minutes for the result")
     .handler(() => import("./enqueue.ts"), "enqueue");
-  const names = jobPolicies.map(({ name }) => name).filter((name) => name !== "payload");
+  const names = Object.keys(jobOptions).filter((name) => name !== "payload");
   addOptionFlags(enqueue.optionsGroup("Job options:"), names);
 }
 

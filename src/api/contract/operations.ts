@@ -488,7 +488,7 @@ export const operations = {
   },
   "job.enqueue": {
     ...change,
-    summary: "Enqueue jobs to run as soon as possible, skipping any whose ID already exists",
+    summary: "Enqueue jobs to run now or later, skipping any whose ID already exists",
     input: object({
       jobs: array(
         openObject(),

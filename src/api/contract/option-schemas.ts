@@ -1,7 +1,7 @@
 /** The HTTP schemas for timer and job options, derived from the options table. */
 
 import type { JobOptions } from "../../core/options/job-options.ts";
-import { jobPolicies, timerOptions } from "../../core/options/option-table.ts";
+import { jobOptions, timerOptions } from "../../core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../core/options/option-types.ts";
 import type { TimerOptions } from "../../core/options/options.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
@@ -35,7 +35,7 @@ export const timerSchemas = Object.fromEntries(
 
 /** The option schemas for a job's request body, other than `task` and `id`. */
 export const jobSchemas = Object.fromEntries(
-  jobPolicies.map((policy) => [policy.name, optionSchema(policy.name, policy)]),
+  Object.entries(jobOptions).map(([name, spec]) => [name, optionSchema(name, spec)]),
 ) as Schemas<Exclude<keyof JobOptions, "id"> | "payload">;
 
 function optionSchema(name: string, { type, help, requires }: OptionSpec): Optional<unknown> {

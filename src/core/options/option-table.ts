@@ -16,6 +16,7 @@ import {
   json,
   type OptionalField,
   type OptionSpec,
+  type OptionSpecs,
   oneOf,
   type PolicySpec,
   string,
@@ -63,7 +64,7 @@ export const policyOptions = {
     flag: false,
     inheritBit: retryInheritBits.maxAttempts,
   },
-  misfire: { ...misfire, help: "what to do about missed occurrences" },
+  misfire: { ...misfire, help: "what to do about missed occurrences", isJobOption: true },
   timeout: {
     type: duration,
     help: "how long an attempt may take (default: no limit)",
@@ -147,7 +148,15 @@ export const inheritedPolicies = policies.filter(
 );
 
 /** The options that `enqueue` accepts, besides `task` and `id`. */
-export const jobPolicies = policies.filter(({ inheritBit, isJobOption }) => inheritBit !== undefined || isJobOption);
+export const jobOptions: OptionSpecs = {
+  after: scheduleOptions.after,
+  at: scheduleOptions.at,
+  ...Object.fromEntries(
+    policies
+      .filter(({ inheritBit, isJobOption }) => inheritBit !== undefined || isJobOption)
+      .map((policy) => [policy.name, policy]),
+  ),
+};
 
 /** The options that are stored in `OptionalFields`. */
 export const optionalPolicies = policies

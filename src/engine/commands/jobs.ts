@@ -1,4 +1,4 @@
-/** Enqueues jobs. A job is stored as a one-time timer that targets a task and is due immediately. */
+/** Enqueues jobs. A job is stored as a one-time timer that targets a task. */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
@@ -8,6 +8,7 @@ import { Status } from "../../core/model/outcome.ts";
 import { checkPayload, toLoggedPayload } from "../../core/model/payload.ts";
 import { atomicBatch, Kind, type TimerCreated } from "../../core/model/record.ts";
 import { parseTags } from "../../core/model/tags.ts";
+import { toTimerOptions } from "../../core/options/job-options.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
@@ -34,12 +35,12 @@ export function parseJobRegistration(
   recurrences: Recurrences,
   nowMs: number,
 ): Registration {
-  const { task, payload, tags, group } = options as RawOptions;
-  const otherOptionsKey = optionsKey(options);
+  const { task, payload, tags, group, at } = options as RawOptions;
+  const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
   const cached = cacheKey === undefined ? undefined : definitionCache.get(cacheKey);
   if (cached === undefined) {
-    const registration = parseRegistration(id, { ...options, after: 0 }, recurrences, nowMs);
+    const registration = parseRegistration(id, toTimerOptions(options as RawOptions), recurrences, nowMs);
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });

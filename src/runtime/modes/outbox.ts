@@ -15,10 +15,10 @@ import type { KronSettings } from "../../config/kron-options.ts";
 import { type TargetChoice, withDefaultZone } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
-import { lookupId, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { lookupId, parseNewTimerId, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { type Job, type JobOptions, jobIdPrefix, parseEnqueueArguments } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
-import { type PlainData, type ScheduleOptions, scheduleChoices } from "../../core/options/options.ts";
+import type { PlainData, ScheduleOptions } from "../../core/options/options.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import type { TimerRow } from "../../core/views/views.ts";
@@ -149,7 +149,11 @@ export class Outbox {
       return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
     };
     const enqueue = async (...job: readonly unknown[]) => {
-      const rawJobs = parseEnqueueArguments(job, settings.random).map(({ id, options }) => ({ id, ...options }));
+      const rawJobs = parseEnqueueArguments(job, settings.random).map(({ id, options }) => ({
+        id,
+        ...options,
+        ...(isScheduleRow({ id, ...options }) && { unique: "ever" }),
+      }));
       const timers = rawJobs.map((item) => this.#parse(item, tenant));
       const jobOptions = (Array.isArray(job[0]) ? job[0] : [job[2]]) as readonly (JobOptions | undefined)[];
       const withIds = timers.filter((_, index) => jobOptions[index]?.id !== undefined);
@@ -163,7 +167,7 @@ export class Outbox {
     return {
       enqueue: enqueue as WithinTransaction["enqueue"],
       schedule: async (id, options) => {
-        const rawJob = { ...options, id };
+        const rawJob = { ...options, id: parseNewTimerId(id) };
         const timer = this.#parse(rawJob, tenant);
         const existing = (await this.#lookUp([timer])).get(timer.id);
         if (existing !== undefined) checkChange(existing.definition, timer);
@@ -337,14 +341,14 @@ export class Outbox {
       if (text === undefined) throw tooLargeError();
       const job = parseExactJson(text);
       if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
-      const isJob = !isScheduled(job);
+      const isJob = !isScheduleRow(job);
       const {
         tenant = null,
         traceparent,
         ...rawJob
       }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
       const timer = { ...this.#parse(rawJob, tenant as Tenant), traceparent: parseTraceparent(traceparent) };
-      if (isJob) return { timer, isJob };
+      if (isJob && rawJob.after === undefined) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
       if (waitedMs > timer.requestedAtMs) throw optionError("made", "The row's timestamp is before 1970");
@@ -374,7 +378,8 @@ export class Outbox {
   }
 
   /** Validates the arguments to `enqueue` or `schedule`, and throws the same errors. */
-  #parse({ id, ...rawJob }: RawOptions, tenant: Tenant): Registration {
+  #parse(row: RawOptions, tenant: Tenant): Registration {
+    const { id, ...rawJob } = row;
     const { settings, recurrences } = this.#deps;
     const nowMs = settings.clock.nowMs();
     if (typeof rawJob.task !== "string" || builtInTargets.some((name) => rawJob[name] !== undefined)) {
@@ -386,7 +391,7 @@ export class Outbox {
       throw optionError("heartbeat", "The heartbeat option can't be used in a transaction");
     if (rawJob.payload !== undefined) checkJsonPayload(rawJob.payload);
     const options = withDefaultZone(rawJob, settings.timezone) as RawOptions;
-    const parse = isScheduled(rawJob) ? parseRegistration : parseJobRegistration;
+    const parse = isScheduleRow(row) ? parseRegistration : parseJobRegistration;
     return scopeToTenant(tenant, parse(id, options, recurrences, nowMs));
   }
 }
@@ -426,8 +431,10 @@ function oneShotKey(row: Row): string | undefined {
   return `${row.timer.id}\n${taskOf(row.timer.definition)}`;
 }
 
-function isScheduled(options: RawOptions): boolean {
-  return scheduleChoices.some((name) => options[name] !== undefined);
+/** Whether a row stands for `schedule`. A delayed job that has an ID looks the same, so it's marked by spelling out `unique`. */
+function isScheduleRow(row: RawOptions): boolean {
+  if (row.cron !== undefined || row.every !== undefined) return true;
+  return (row.after ?? row.at) !== undefined && row.id !== undefined && row.unique === undefined;
 }
 
 function toJson(job: RawOptions): string {

@@ -37,7 +37,7 @@ test("hasNoIds() is true only if no job has a caller-supplied ID", () => {
 });
 
 test("rejects unsupported options and malformed jobs instead of ignoring them", () => {
-  assertRejects(() => parseJob("mail", 1, { after: "2d" }, random), /doesn't support the after option/, /schedule\(/);
+  assertRejects(() => parseJob("mail", 1, { every: "2d" }, random), /doesn't support the every option/, /schedule\(/);
   assertRejects(() => parseJob("mail", undefined, { payload: 1 }, random), /Unknown option: "payload"/);
   assertRejects(() => parseJob("mail", 1, { jobId: "a" }, random), /Unknown option: "jobId"/, /Did you mean id\?/);
   assertRejects(
