@@ -7,13 +7,14 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Token } from "../src/core/state/tokens.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Logger } from "../src/ports.ts";
 import type { AuditEvent } from "../src/server/audit/audit-record.ts";
 import { AuditWriter } from "../src/server/audit/audit-writer.ts";
 import { verifyAudit } from "../src/server/audit/read-audit.ts";
-import { hashToken, type TokenEntry } from "../src/server/auth/token-entries.ts";
-import { TokenIndex } from "../src/server/auth/token-file.ts";
+import { TokenIndex } from "../src/server/auth/authenticator.ts";
+import { hashToken } from "../src/server/auth/secrets.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
 import { formatNumber, printTable } from "./support/stats.ts";
 
@@ -46,14 +47,13 @@ async function recordRate(log: AuditWriter, callers: number): Promise<number> {
 }
 
 function lookUpRate(tokens: number): number {
-  const entries = Array.from({ length: tokens }, (_, number): TokenEntry => {
-    const limits = { notBeforeMs: Number.NEGATIVE_INFINITY, expiresAtMs: Number.POSITIVE_INFINITY };
+  const entries = Array.from({ length: tokens }, (_, number): Token => {
+    const limits = { notBeforeMs: null, expiresAtMs: null };
     return {
       name: `t${number}`,
       digest: hashToken(`kron_${number}`),
       role: "reader",
       tenant: null,
-      isPlaintext: false,
       ...limits,
     };
   });

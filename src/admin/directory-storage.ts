@@ -2,7 +2,6 @@
 
 import { existsSync, realpathSync } from "node:fs";
 import type { RuntimeClient } from "../api/contract/operations.ts";
-import type { MarkStore } from "../config/sync.ts";
 import type { State } from "../core/state/state.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
@@ -78,10 +77,6 @@ export class DirectoryStorage implements Storage {
   async backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup> {
     const { dataDir, progress } = this.#options;
     return (await import("./backup.ts")).backUpDirectory(dataDir, path, { progress, withUncommitted });
-  }
-
-  async openMarks(): Promise<MarkStore> {
-    return (await import("../config/sync.ts")).createFileMarkStore(this.#options.dataDir);
   }
 
   close(): Promise<void> {

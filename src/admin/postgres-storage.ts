@@ -5,7 +5,6 @@
 
 import type { RuntimeClient } from "../api/contract/operations.ts";
 import { parseStore } from "../config/store-options.ts";
-import { formatMarks, type MarkStore, parseMarks } from "../config/sync.ts";
 import { apply } from "../core/apply/apply.ts";
 import { unlimitedRetention } from "../core/model/history.ts";
 import { checkEntry, rejectNewerVersion } from "../core/model/record-shape.ts";
@@ -142,14 +141,6 @@ export class PostgresStorage implements Storage {
     const { backUpLoaded } = await import("./backup.ts");
     const offline = await this.read();
     return backUpLoaded(offline, path, this.#options.progress).finally(() => offline.close());
-  }
-
-  async openMarks(): Promise<MarkStore> {
-    const { table } = this.#node;
-    return {
-      read: async () => parseMarks(await table.readDeclared()),
-      write: (marks) => table.writeDeclared(formatMarks(marks)),
-    };
   }
 
   close(): Promise<void> {

@@ -5,7 +5,6 @@
 
 import type { RuntimeClient } from "../api/contract/operations.ts";
 import type { RuntimeStatus } from "../api/contract/results.ts";
-import type { MarkStore } from "../config/sync.ts";
 import type { State } from "../core/state/state.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
@@ -45,8 +44,6 @@ export interface Storage {
   scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined>;
   /** Writes a backup file. `withUncommitted` only matters for a cluster node. */
   backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup>;
-  /** Opens the store where `kron sync` records the timers that each configuration declared. */
-  openMarks(): Promise<MarkStore>;
   close(): Promise<void>;
 }
 

@@ -1,13 +1,14 @@
 /** The `TimerStore` implementations behind `kron sync` and `kron import`, backed by either a running scheduler or stored data. */
 
 import { callOperation } from "../api/contract/call-operation.ts";
-import type { Caller } from "../api/contract/operations.ts";
+import { type Caller, maxMarksPerCall } from "../api/contract/operations.ts";
 import type { DeclaredTimerOptions } from "../config/kron-options.ts";
 import type { TimerStore } from "../config/sync.ts";
 import { Status } from "../core/model/outcome.ts";
 import { fromLoggedPayload } from "../core/model/payload.ts";
 import type { StoredTimer } from "../core/plan/sync-plan.ts";
 import type { State } from "../core/state/state.ts";
+import type { LoggedMark } from "../core/state/sync-marks.ts";
 import type { TimerRow } from "../core/views/views.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 
@@ -17,6 +18,9 @@ export interface TimerCalls {
   find(id: string): Promise<StoredTimer | undefined>;
   schedule(id: string, options: DeclaredTimerOptions): Promise<ScheduleResult>;
   cancel(id: string): Promise<unknown>;
+  marks(): Promise<readonly LoggedMark[]>;
+  /** Takes at most `maxMarksPerCall` marks. */
+  mark(marks: readonly LoggedMark[]): Promise<unknown>;
 }
 
 /** A `TimerStore` that also exposes its client, for other operations. */
@@ -63,26 +67,37 @@ export function timerStore(calls: TimerCalls, concurrency = maxConcurrentChanges
       });
       return updated;
     },
+    marks: () => calls.marks(),
+    async mark(marks) {
+      for (let from = 0; from < marks.length; from += maxMarksPerCall)
+        await calls.mark(marks.slice(from, from + maxMarksPerCall));
+    },
   };
 }
 
 /** Creates a store backed by a running scheduler. */
 export function runtimeTimerStore(client: Caller): OpenStore {
-  return createOpenStore(client, createRemoteFinder(client), maxConcurrentRequests);
+  return createOpenStore(
+    client,
+    { find: createRemoteFinder(client), marks: () => client.call("sync.marks") },
+    maxConcurrentRequests,
+  );
 }
 
 /** Creates a store that reads `state` directly, so it can compare secrets. Without a `client`, it supports only dry runs. */
 export function offlineTimerStore(state: State, client: Caller = { call: rejectCall, stream: rejectCall }): OpenStore {
-  return createOpenStore(client, async (id) => findInState(state, id), maxConcurrentChanges);
+  const reads = { find: async (id: string) => findInState(state, id), marks: async () => state.syncMarks.all };
+  return createOpenStore(client, reads, maxConcurrentChanges);
 }
 
 function rejectCall(): never {
   throw new Error("A dry run must not change anything");
 }
 
-function createOpenStore(caller: Caller, find: TimerCalls["find"], concurrency: number): OpenStore {
+function createOpenStore(caller: Caller, reads: Pick<TimerCalls, "find" | "marks">, concurrency: number): OpenStore {
   const calls: TimerCalls = {
-    find,
+    ...reads,
+    mark: (marks) => caller.call("sync.mark", { marks }),
     schedule: (id, options) => caller.call("timer.schedule", { id, options: { ...options }, isDeclared: true }),
     cancel: (id) => caller.call("timer.cancel", { id }),
   };

@@ -1,13 +1,14 @@
-/** Reconciles the stored timers with a config file: read the marks, plan, apply the changes, and write the marks back. */
+/**
+ * Reconciles the stored timers with a config file: read the marks, plan, apply the changes, and update the marks.
+ *
+ * A mark says which config or crontab declared a timer, so that pruning only removes timers that it declared earlier. Marks are in the log.
+ * They're written before the timers change (`pending`), and again afterward (`settled`). An interrupted sync may leave too many, but a mark
+ * only counts if its fingerprint matches the stored timer.
+ */
 
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
-import { isPlainObject } from "../core/options/option-parser.ts";
 import { fingerprint, type Mark, planSync, type StoredTimer, type SyncStep } from "../core/plan/sync-plan.ts";
+import type { LoggedMark } from "../core/state/sync-marks.ts";
 import { redactedPlaceholder } from "../core/views/redact-text.ts";
-import { replaceFile } from "../journal/fs/files.ts";
-import { nodeDisk } from "../journal/fs/node-disk.ts";
-import { codeOf, KronError, messageOf } from "../primitives/errors.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 
@@ -17,6 +18,10 @@ export interface TimerStore {
   recorded(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, StoredTimer>>;
   /** Durably creates, updates, and prunes timers. Returns the IDs of the ones it updated. */
   apply(changes: readonly SyncChange[]): Promise<ReadonlySet<string>>;
+  /** Returns the marks of every source. */
+  marks(): Promise<readonly LoggedMark[]>;
+  /** Durably sets or removes marks. See `SyncMarks.set`. */
+  mark(marks: readonly LoggedMark[]): Promise<void>;
 }
 
 /** One change in a sync plan. */
@@ -26,7 +31,6 @@ export type SyncChange =
 
 /** The input to `syncTimers`. */
 export interface SyncRequest {
-  readonly markStore: MarkStore;
   /** Identifies the config that declares the timers. */
   readonly source: string;
   readonly timers: readonly ConfiguredTimer[];
@@ -46,19 +50,21 @@ export interface SyncResult {
 
 /** Plans and executes a sync. If `store` fails, this rejects, and the changes made so far stay in place. */
 export async function syncTimers(request: SyncRequest, store: TimerStore): Promise<SyncResult> {
-  const { markStore, source, timers, prune, adopt } = request;
-  const all = await markStore.read();
-  const marks = all.get(source) ?? new Map<string, Mark>();
-  const otherMarks = sourcesOfOtherTimers(all, source);
+  const { source, timers, prune, adopt } = request;
+  const marks = new Map<string, Mark>();
+  const otherMarks = new Map<string, string>();
+  for (const [id, markedBy, settled, pending] of await store.marks()) {
+    if (markedBy === source) marks.set(id, { settled, pending });
+    else otherMarks.set(id, markedBy);
+  }
   const recorded = await store.recorded(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
   const steps = planSync({ declared: timers, recorded, marks, otherMarks, prune, adopt });
   const hasRejections = steps.some(({ kind }) => kind === "reject");
   if (request.isDryRun || (hasRejections && request.onRejected === "stop")) return { steps, isDone: false };
-  const changes = changesOf(steps, timers);
-  if (changes.length > 0) await writeMarksIfChanged(markStore, all, withMarks(all, source, pendingMarks(steps, marks)));
-  const updated = await store.apply(changes);
-  const latest = await markStore.read();
-  await writeMarksIfChanged(markStore, latest, withMarks(latest, source, settledMarks(steps, marks)));
+  const pending = pendingMarks(steps, marks);
+  await store.mark(changedMarks(source, marks, pending));
+  const updated = await store.apply(changesOf(steps, timers));
+  await store.mark(changedMarks(source, pending, settledMarks(steps, marks)));
   return { steps: steps.map((step) => resolveUnsureStep(step, updated)), isDone: true };
 }
 
@@ -80,12 +86,6 @@ function changesOf(steps: readonly SyncStep[], timers: readonly ConfiguredTimer[
     const timer = isScheduled ? byId.get(step.id) : undefined;
     return timer === undefined ? [] : [{ kind: "schedule", timer, options: timer.options }];
   });
-}
-
-function sourcesOfOtherTimers(all: Marks, source: string): ReadonlyMap<string, string> {
-  return new Map(
-    [...all].filter(([name]) => name !== source).flatMap(([name, ids]) => [...ids.keys()].map((id) => [id, name])),
-  );
 }
 
 /** Returns marks that stay valid even if the sync is interrupted partway. */
@@ -110,94 +110,15 @@ function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
   return marks;
 }
 
-/** Replaces the marks for `source`. A timer can only be marked by one source. */
-function withMarks(all: Marks, source: string, sourceMarks: ReadonlyMap<string, Mark>): Marks {
-  const marks = new Map(
-    [...all].map(([name, ids]) => [name, new Map([...ids].filter(([id]) => !sourceMarks.has(id)))]),
-  );
-  marks.set(source, new Map(sourceMarks));
-  return new Map([...marks].filter(([, ids]) => ids.size > 0));
-}
-
-async function writeMarksIfChanged(markStore: MarkStore, before: Marks, after: Marks): Promise<void> {
-  if (marksKey(before) !== marksKey(after)) await markStore.write(after);
-}
-
-function marksKey(marks: Marks): string {
-  return JSON.stringify([...marks].map(([source, ids]) => [source, [...ids]]));
-}
-
-// `kron.declared.json`, in the data directory, tracks which timers each config file or crontab has declared, so that pruning only removes
-// timers that were previously declared. A timer's fingerprints in this file are its "mark".
-//
-//     { "version": 1, "sources": { "/etc/kron.config.mjs": { "backup": { "settled": "872d…" } } } }
-//
-// The file isn't part of the journal. It's written and synced before timers change (`pending`), and again afterward (`settled`). After a
-// crash it may list too many timers, but a mark only counts if its fingerprint matches the stored timer. If the file is missing, as in a
-// restored backup, nothing is pruned until the next sync has written it. Concurrent syncs can lose marks, but never timers.
-
-/** All marks, keyed by source and then by timer ID. */
-export type Marks = ReadonlyMap<string, ReadonlyMap<string, Mark>>;
-
-/** Persists marks, either in `kron.declared.json` or as the same JSON in PostgreSQL. */
-export interface MarkStore {
-  read(): Promise<Marks>;
-  /** Durably replaces all marks. */
-  write(marks: Marks): Promise<void>;
-}
-
-/** The name of the marks file. */
-export const marksFileName = "kron.declared.json";
-
-const version = 1;
-
-/** Reads a data directory's marks, which are empty if the file doesn't exist. Throws `KRON_DIR_UNUSABLE` if it's unreadable. */
-export function readMarks(dataDir: string): Marks {
-  const path = join(dataDir, marksFileName);
-  try {
-    return parseMarks(readFileSync(path, "utf8"));
-  } catch (cause) {
-    if (codeOf(cause) === "ENOENT") return new Map();
-    throw new KronError("KRON_DIR_UNUSABLE", `Cannot read ${path}: ${messageOf(cause)}`, {
-      cause,
-      hint: "Delete the file. Your timers won't be affected, and pruning resumes once the next sync has recreated it",
-    });
-  }
-}
-
-/** Returns a `MarkStore` backed by a data directory. */
-export function createFileMarkStore(dataDir: string): MarkStore {
-  return {
-    read: async () => readMarks(dataDir),
-    write: async (marks) => replaceFile(nodeDisk, join(dataDir, marksFileName), Buffer.from(formatMarks(marks))),
-  };
-}
-
-/** Serializes marks as JSON. */
-export function formatMarks(marks: Marks): string {
-  const sources = Object.fromEntries([...marks].map(([source, timers]) => [source, Object.fromEntries(timers)]));
-  return `${JSON.stringify({ version, sources }, undefined, 1)}\n`;
-}
-
-/** The inverse of `formatMarks`. Undefined yields no marks. Throws if `text` is malformed. */
-export function parseMarks(text: string | undefined): Marks {
-  if (text === undefined) return new Map();
-  const value: unknown = JSON.parse(text);
-  if (!isPlainObject(value) || value.version !== version || !isPlainObject(value.sources)) {
-    throw new TypeError(`Expected file format version ${version}`);
-  }
-  const marks = new Map<string, ReadonlyMap<string, Mark>>();
-  for (const [source, timers] of Object.entries(value.sources)) {
-    if (!isPlainObject(timers)) throw new TypeError("Expected each source to be an object of timers");
-    marks.set(source, new Map(Object.entries(timers).map(([id, mark]) => [id, parseMark(mark)])));
-  }
-  return marks;
-}
-
-function parseMark(value: unknown): Mark {
-  const { settled, pending } = isPlainObject(value) ? value : { settled: 0 };
-  for (const hash of [settled, pending]) {
-    if (hash !== undefined && typeof hash !== "string") throw new TypeError("Expected fingerprints to be strings");
-  }
-  return { ...(typeof settled === "string" && { settled }), ...(typeof pending === "string" && { pending }) };
+/** Returns the marks to write so that those of `source` go from `before` to `after`. */
+function changedMarks(
+  source: string,
+  before: ReadonlyMap<string, Mark>,
+  after: ReadonlyMap<string, Mark>,
+): LoggedMark[] {
+  return [...new Set([...before.keys(), ...after.keys()])].flatMap((id): LoggedMark[] => {
+    const { settled = "", pending = "" } = after.get(id) ?? {};
+    const { settled: oldSettled = "", pending: oldPending = "" } = before.get(id) ?? {};
+    return settled === oldSettled && pending === oldPending ? [] : [[id, source, settled, pending]];
+  });
 }

@@ -1,21 +1,11 @@
 /** Syncing configured timers to an in-memory store, and the marks that record which config owns each timer. */
 
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { type ConfiguredTimer, parseConfigTimers } from "../../src/config/config-timers.ts";
-import {
-  createFileMarkStore,
-  marksFileName,
-  readMarks,
-  type SyncRequest,
-  type SyncResult,
-  syncTimers,
-  type TimerStore,
-} from "../../src/config/sync.ts";
+import { type SyncRequest, type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import type { StoredTimer } from "../../src/core/plan/sync-plan.ts";
+import { maxMarkBytes, SyncMarks } from "../../src/core/state/sync-marks.ts";
 import { redactDefinition } from "../../src/core/views/redact.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -24,14 +14,14 @@ import { suite } from "../support/suite.ts";
 const test = suite("config sync");
 const recurrences = new Recurrences(systemZones());
 const every: ScheduleOptions = { every: "1h", command: ["true"] };
-let dataDir = "";
+let marks = new SyncMarks();
+let markWriteCount = 0;
 let timers = new Map<string, StoredTimer>();
 
 test.beforeEach(() => {
-  dataDir = mkdtempSync(join(tmpdir(), "kron-sync-"));
+  marks = new SyncMarks();
   timers = new Map();
 });
-test.afterEach(() => rmSync(dataDir, { recursive: true, force: true }));
 
 function configured(options: Record<string, ScheduleOptions>): readonly ConfiguredTimer[] {
   return parseConfigTimers(options, undefined, recurrences).timers;
@@ -42,6 +32,11 @@ function createStore(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly
   const applied: string[] = [];
   return {
     applied,
+    marks: async () => marks.all,
+    mark: async (changed) => {
+      for (const mark of changed) marks.set(mark);
+      markWriteCount += changed.length;
+    },
     recorded: async (ids) => new Map([...timers].filter(([id]) => ids.has(id))),
     apply: async (changes) => {
       for (const change of changes) {
@@ -61,7 +56,6 @@ function run(
   target: TimerStore = createStore(),
 ): Promise<SyncResult> {
   const request = {
-    markStore: createFileMarkStore(dataDir),
     source: "main",
     timers: configured(declared),
     prune: false,
@@ -71,18 +65,17 @@ function run(
 }
 
 const kinds = ({ steps }: SyncResult): string[] => steps.map(({ kind, id }) => `${kind} ${id}`);
-const markedIds = (source = "main"): string[] => [...(readMarks(dataDir).get(source)?.keys() ?? [])].sort();
+const markedIds = (source = "main"): string[] =>
+  marks.all.flatMap(([id, markedBy]) => (markedBy === source ? [id] : [])).sort();
 
 test("creates and marks timers, and a second sync writes nothing", async () => {
   assert.equal(kinds(await run({ a: every, b: every })), ["create a", "create b"]);
   assert.equal(markedIds(), ["a", "b"]);
-  const { mtimeMs, ino, mode } = statSync(join(dataDir, marksFileName));
-  assert.is(mode & 0o777, 0o600);
+  markWriteCount = 0;
   const secondStore = createStore();
   assert.equal(kinds(await run({ a: every, b: every }, {}, secondStore)), ["unchanged a", "unchanged b"]);
   assert.equal(secondStore.applied, []);
-  const after = statSync(join(dataDir, marksFileName));
-  assert.equal([after.mtimeMs, after.ino], [mtimeMs, ino]);
+  assert.is(markWriteCount, 0);
 });
 
 test("a dry run changes nothing", async () => {
@@ -174,25 +167,15 @@ test("leaves it to the store to compare redacted secrets", async () => {
   assert.equal(kinds(result), ["update has-secret", "unchanged other"], "the store reports which timer changed");
 });
 
-test("an unreadable marks file stops the sync with a recovery hint", async () => {
-  for (const content of [
-    "{",
-    "[]",
-    '{"version":2,"sources":{}}',
-    '{"version":1,"sources":{"m":[]}}',
-    '{"version":1,"sources":{"m":{"a":1}}}',
-  ]) {
-    writeFileSync(join(dataDir, marksFileName), content);
-    const before = readFileSync(join(dataDir, marksFileName), "utf8");
-    await run({ a: every }).then(
-      () => assert.unreachable(content),
-      (error: { code?: string; hint?: string }) => {
-        assert.is(error.code, "KRON_DIR_UNUSABLE");
-        assert.match(error.hint ?? "", /Delete the file/);
-      },
-    );
-    assert.is(readFileSync(join(dataDir, marksFileName), "utf8"), before);
-  }
+test("marks have a size limit, and removing one frees its space", () => {
+  const source = "s".repeat(maxMarkBytes / 2);
+  marks.set(["a", source, "f00d", ""]);
+  assert.equal(
+    [marks.hasRoomFor([["a", source, "f00d", "cafe"]]), marks.hasRoomFor([["b", source, "f00d", ""]])],
+    [true, false],
+  );
+  marks.set(["a", source, "", ""]);
+  assert.ok(marks.hasRoomFor([["b", source, "f00d", ""]]));
 });
 
 test.run();

@@ -7,10 +7,10 @@ import { basename, dirname, join, resolve } from "node:path";
 import { parseConfigTimers } from "../../../src/config/config-timers.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import type { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
+import { voteName } from "../../../src/journal/fs/files.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { localZoneName } from "../../../src/system/zone-source.ts";
 import { pluralize } from "../../../src/text/format.ts";
-import { withStorage } from "../../connect/connect.ts";
 import { createRecurrences } from "../../connect/recurrences.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
@@ -33,7 +33,7 @@ import {
   type ValidateTimer,
 } from "./crontab-timers.ts";
 import { type SyncOptions, syncConfig } from "./sync.ts";
-import { withTimerStore } from "./timer-store.ts";
+import { readMarks, withTimerStore } from "./timer-store.ts";
 
 /** If the directory service takes longer than this, the user is treated as unknown. */
 const getentTimeoutMs = 30_000;
@@ -79,7 +79,9 @@ export async function importCrontab(
     const { source, timers, problems, differences } = conversion;
     const config = { ...parseConfigTimers(toConfigTimers(timers), undefined, recurrences), source: source.name };
     // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
-    const prune = (options.prune ?? source.hasStableName) && problems.length === 0;
+    // On another node of a cluster, the same name refers to a different crontab.
+    const isSameCrontab = source.hasStableName && !existsSync(join(context.dataDir, voteName));
+    const prune = (options.prune ?? isSameCrontab) && problems.length === 0;
     const fields = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
     if (conversions.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);
     const code = await syncConfig(context, config, { ...options, prune }, fields);
@@ -97,12 +99,13 @@ async function convert(
   settings: CrontabSettings,
   recurrences: Recurrences,
 ): Promise<ConvertedCrontab[]> {
-  const marks = await withStorage(context, async (storage) => (await storage.openMarks()).read());
-  const taken = new Set([...marks.values()].flatMap((ids) => [...ids.keys()]));
+  const marks = await readMarks(context);
+  const taken = new Set(marks.map(([id]) => id));
+  const importedSources = [...new Set(marks.map(([, markedBy]) => markedBy))];
   const validate: ValidateTimer = (id, options) => parseRegistration(id, options, recurrences, 0);
   const conversions: ConvertedCrontab[] = [];
-  for (const source of readCrontabSources(files, settings.user, isSystem, [...marks.keys()])) {
-    const ownIds = new Set(marks.get(source.name)?.keys());
+  for (const source of readCrontabSources(files, settings.user, isSystem, importedSources)) {
+    const ownIds = new Set(marks.flatMap(([id, markedBy]) => (markedBy === source.name ? [id] : [])));
     const existing =
       ownIds.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.recorded(ownIds));
     const crontab = parseCrontab(source.text, source.isSystem);

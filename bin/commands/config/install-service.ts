@@ -5,7 +5,6 @@ import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync
 import { homedir } from "node:os";
 import { delimiter, dirname, isAbsolute, join, sep } from "node:path";
 import type { Option } from "commander";
-import { readMarks } from "../../../src/config/sync.ts";
 import { syncMarkerName } from "../../../src/journal/fs/files.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { linkedDirectory, resolveLinked } from "../../../src/supervisor/linked-directory.ts";
@@ -15,6 +14,7 @@ import { unitDirectory, unitHeader } from "../../connect/installed-services.ts";
 import { type CommandContext, jsonVersion, type Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printable, shellQuote } from "../../format/printable.ts";
+import { readMarks } from "./timer-store.ts";
 
 type InstallServiceOptions = ConfigOptions &
   SuperviseOptions &
@@ -108,10 +108,9 @@ async function runtimeWorkload(context: CommandContext, options: InstallServiceO
   const hasExplicitDataDir = layers.get("dataDir") !== undefined;
   // Detect timers imported from a crontab, either directly or through `--as-config`.
   const { name = "kron", user: isUser = false } = options;
-  const sources = [
-    source,
-    ...readMarks(dataDirOf({ dataDir: hasExplicitDataDir ? dataDir : undefined, isUser, name })).keys(),
-  ];
+  const serviceDir = dataDirOf({ dataDir: hasExplicitDataDir ? dataDir : undefined, isUser, name });
+  const marks = await readMarks({ ...context, dataDir: serviceDir });
+  const sources = [source, ...marks.map(([, markedBy]) => markedBy)];
   const hasCrontab = sources.some((candidate) => candidate.startsWith("crontab "));
   return { command, workingDirectory, drainMs, dataDir: hasExplicitDataDir ? dataDir : undefined, hasCrontab };
 }

@@ -6,7 +6,6 @@ import { redactValue } from "../../../src/core/views/redact.ts";
 import { truncateText } from "../../../src/primitives/describe.ts";
 import type { Tone } from "../../../src/text/palette.ts";
 import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
-import { withStorage } from "../../connect/connect.ts";
 import { withServiceDirectory } from "../../connect/installed-services.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
@@ -77,10 +76,7 @@ export async function syncConfig(
   extraFields: object = {},
 ): Promise<ExitCodeValue> {
   const request = { source, timers, prune, adopt, isDryRun, onRejected: "stop" } as const;
-  const result = await withStorage(context, async (storage) => {
-    const markStore = await storage.openMarks();
-    return withTimerStore(context, isDryRun, (store) => syncTimers({ ...request, markStore }, store));
-  });
+  const result = await withTimerStore(context, isDryRun, (store) => syncTimers(request, store));
   const fields = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
   printResult(context, { ...fields, ...extraFields }, () => printSteps(context, result));
   return result.steps.some(({ kind }) => kind === "reject") ? ExitCode.FAILURE : ExitCode.OK;

@@ -1,6 +1,8 @@
 /** Opens the timers for `kron sync` and `kron import`. */
 
 import { type OpenStore, offlineTimerStore, runtimeTimerStore } from "../../../src/admin/timer-store.ts";
+import type { LoggedMark } from "../../../src/core/state/sync-marks.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { tryRuntime, withConnection, withStorage } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 
@@ -17,5 +19,13 @@ export async function withTimerStore<Result extends object | number>(
   return withConnection(context, "write", (connection) => {
     const { client } = connection;
     return work(connection.via === "socket" ? runtimeTimerStore(client) : offlineTimerStore(connection.state, client));
+  });
+}
+
+/** Returns the marks that say which config or crontab declared each timer. There are none if Kron has never run in the directory. */
+export function readMarks(context: CommandContext): Promise<readonly LoggedMark[]> {
+  return withTimerStore(context, true, (store) => store.marks()).catch((error: unknown) => {
+    if (isKronError(error, "KRON_PATH_NOT_FOUND")) return [];
+    throw error;
   });
 }

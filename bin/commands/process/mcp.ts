@@ -59,6 +59,7 @@ const excludedOperations: readonly string[] = [
   "timeline",
   "timer.table",
   "runtime.metrics",
+  ...(["sync.marks", "sync.mark", "token.list", "token.create", "token.revoke", "token.import"] as const),
 ];
 /** Input fields reserved for Kron's own clients. */
 const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];

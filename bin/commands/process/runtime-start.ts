@@ -4,10 +4,11 @@ import { timerStore, toRecordedTimer } from "../../../src/admin/timer-store.ts";
 import type { ConfigProblem } from "../../../src/config/config-timers.ts";
 import { type Config, readConfig } from "../../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../../src/config/sync.ts";
-import type { TimerRow } from "../../../src/core/views/views.ts";
 import { Kron, startPaused } from "../../../src/kron.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
+import { assert } from "../../../src/primitives/assert.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
+import type { Runtime } from "../../../src/runtime/runtime.ts";
 import { reserve } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
@@ -16,7 +17,6 @@ import { exitSoon } from "../../../src/system/process/stop-signals.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { type ConfigOptions, configRequest, loadCommandConfig } from "../../connect/command-config.ts";
-import { withStorage } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import {
@@ -79,8 +79,8 @@ const statusIntervalMs = 30_000;
 class RuntimeService {
   readonly #deps: ServiceDeps;
   readonly #kron: Kron;
-  /** Looks up a timer and its definition. Finds nothing until the runtime has started. */
-  #findTimer = async (_id: string): Promise<TimerRow | null> => null;
+  /** Undefined until the runtime has started. */
+  #store: TimerStore | undefined;
   readonly #stopRequested: Promise<StopReason>;
   #config: Config;
   #requestStop: (reason: StopReason) => void = () => undefined;
@@ -158,7 +158,7 @@ class RuntimeService {
 
   async #start(): Promise<void> {
     const runtime = await startPaused(this.#kron, () => this.#config.drainMs);
-    this.#findTimer = (id) => runtime.execute("timer.get", { id, orNull: true });
+    this.#store = asTimerStore(this.#kron, runtime);
     await this.#sync();
     await runtime.ready();
   }
@@ -196,13 +196,11 @@ class RuntimeService {
   }
 
   async #sync(): Promise<SyncResult> {
-    const { logger, context } = this.#deps;
-    const { dataDir, source, timers } = this.#config;
-    const request = { source, timers, prune: false, adopt: false, isDryRun: false } as const;
-    const result = await withStorage({ ...context, dataDir }, async (storage) => {
-      const markStore = await storage.openMarks();
-      return syncTimers({ ...request, markStore, onRejected: "skip" }, asTimerStore(this.#kron, this.#findTimer));
-    });
+    const { logger } = this.#deps;
+    const { source, timers } = this.#config;
+    assert(this.#store !== undefined, "reloads wait until the runtime has started");
+    const request = { source, timers, prune: false, adopt: false, isDryRun: false, onRejected: "skip" } as const;
+    const result = await syncTimers(request, this.#store);
     for (const step of result.steps) {
       if (step.kind === "reject")
         logger.error(
@@ -264,10 +262,12 @@ function formatStatus(timers: number, running: number): string {
 }
 
 /** Adapts a started `kron` to the `TimerStore` interface. */
-function asTimerStore(kron: Kron, find: (id: string) => Promise<TimerRow | null>): TimerStore {
+function asTimerStore(kron: Kron, runtime: Pick<Runtime, "execute">): TimerStore {
   return timerStore({
-    find: async (id) => toRecordedTimer(await find(id)),
+    find: async (id) => toRecordedTimer(await runtime.execute("timer.get", { id, orNull: true })),
     schedule: (id, options) => kron.schedule(id, options),
     cancel: (id) => kron.cancel(id),
+    marks: () => runtime.execute("sync.marks", {}),
+    mark: (marks) => runtime.execute("sync.mark", { marks }),
   });
 }

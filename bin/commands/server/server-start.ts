@@ -60,7 +60,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
       opening.abort(new KronError("KRON_STOPPED", "Stopped while opening the data directory"));
       requestStop({ by });
     },
-    reload: () => logger.info({}, "Ignoring SIGHUP: the server reloads tokens and certificates automatically"),
+    reload: () => logger.info({}, "Ignoring SIGHUP: the server reloads certificates automatically"),
   });
   const events = new EventEmitter<KronEvents>();
   logEvents(events, logger);

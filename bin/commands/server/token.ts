@@ -1,37 +1,28 @@
-/** `kron token create`, `list` and `revoke`. They work on `kron.tokens.json`, which a running server reloads automatically. */
+/** `kron token create`, `list` and `revoke`. Tokens are in the log, so a change on one cluster node applies to all of them. */
 
-import { fchmodSync, fstatSync } from "node:fs";
+import { existsSync, fchmodSync, fstatSync } from "node:fs";
 import { join } from "node:path";
 import { checkDirectory } from "../../../src/admin/presence.ts";
-import type { Role } from "../../../src/core/state/tokens.ts";
+import type { Caller } from "../../../src/api/contract/operations.ts";
+import { type Role, type Token, tokenStateOf, toLoggedToken } from "../../../src/core/state/tokens.ts";
 import { parseDuration } from "../../../src/core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../../src/core/time/instant.ts";
-import { prepareDirectory } from "../../../src/journal/fs/directory.ts";
-import { openLocked } from "../../../src/journal/fs/lock.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
-import {
-  checkName,
-  createSecret,
-  emptyTokenFile,
-  type NewToken,
-  readEditable,
-  type TokenEntry,
-  tokenFileName,
-  withoutToken,
-  withToken,
-  writeTokens,
-} from "../../../src/server/auth/token-entries.ts";
-import { systemClock, systemRandom } from "../../../src/system/system.ts";
-import { sleep } from "../../../src/system/waiting.ts";
+import { createSecret, hashToken } from "../../../src/server/auth/secrets.ts";
+import { checkName, importTokenFile, tokenFileName } from "../../../src/server/auth/token-file.ts";
+import { systemRandom } from "../../../src/system/system.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import type { Tone } from "../../../src/text/palette.ts";
+import { query, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
-import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printList, printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import type { Cell, Column } from "../../format/table.ts";
 import { type DisplayZone, displayZone, formatLocalTime } from "../../format/times.ts";
+
+type ListedToken = Omit<Token, "digest">;
 
 const columns: readonly Column[] = [
   { heading: "NAME", minWidth: 24, isId: true },
@@ -46,17 +37,15 @@ const stateTones: Readonly<Record<string, Tone>> = { valid: "good", expired: "di
 
 /** Creates a token and prints it. Nothing else goes to standard output, so scripts can capture it. */
 export async function tokenCreate(context: CommandContext, name: string, options: TokenCreateOptions): Promise<void> {
-  const { dataDir, output, nowMs } = context;
+  const { output, nowMs } = context;
   const token = parseNewToken(name, options, nowMs());
   const keepOldMs = options.keepOld === undefined ? undefined : parseDuration(options.keepOld, "--keep-old");
-  const path = join(dataDir, tokenFileName);
   const secret = createSecret(systemRandom());
   makeOutputPrivate();
-  const isFirst = await withTokensLocked(dataDir, () => {
-    const existing = readEditable(nodeDisk, path);
-    writeTokens(nodeDisk, path, withToken(existing ?? emptyTokenFile, token, secret, nowMs(), keepOldMs));
-    return existing === undefined;
-  });
+  const logged = toLoggedToken({ ...token, digest: hashToken(secret) });
+  const { isFirst } = await changeTokens(context, (client) =>
+    client.call("token.create", { token: logged, keepOldMs }),
+  );
   printResult(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
     output.line(secret);
     output.message("kron: save this token now; it won't be shown again");
@@ -79,88 +68,58 @@ function makeOutputPrivate(): void {
   }
 }
 
-/** Lists the tokens in the data directory. */
-export async function tokenList(context: CommandContext): Promise<void> {
+/** Lists the tokens. */
+export async function tokenList(context: CommandContext): Promise<ExitCodeValue> {
   const { dataDir, output, nowMs } = context;
-  checkDirectory(dataDir);
-  const entries = readEditable(nodeDisk, join(dataDir, tokenFileName))?.entries ?? [];
+  const { entries, provenance } = await query(context, async (client) => ({
+    entries: await client.call("token.list"),
+  }));
   const tokens = entries.map((entry) => {
-    const { name, role, tenant, isPlaintext } = entry;
-    const [notBefore, expiresAt] = [entry.notBeforeMs, entry.expiresAtMs].map(instantJson);
-    return { name, role, tenant, state: stateOf(entry, nowMs()), notBefore, expiresAt, isPlaintext };
+    const { name, role, tenant } = entry;
+    const [notBefore, expiresAt] = [entry.notBeforeMs, entry.expiresAtMs].map((ms) =>
+      ms === null ? null : formatInstant(ms),
+    );
+    return { name, role, tenant, state: tokenStateOf(entry, nowMs()), notBefore, expiresAt };
   });
   printList(context, {}, ["tokens", tokens], "(no tokens)", () => {
     const zone = displayZone(context);
     return { columns, rows: entries.map((entry) => rowOf(entry, zone, nowMs())) };
   });
-  const plainTextCount = entries.filter(({ isPlaintext }) => isPlaintext).length;
-  const note = `note: the token file holds ${pluralize(plainTextCount, "token")} in plain text; new tokens are stored as hashes`;
-  if (plainTextCount > 0) output.message(note);
+  if (existsSync(join(dataDir, tokenFileName))) output.message(`note: ${tokenFileName} hasn't been imported`);
+  return provenance.report();
 }
 
 /** Revokes every token with the given name. */
 export async function tokenRevoke(context: CommandContext, name: string): Promise<void> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
-  const path = join(dataDir, tokenFileName);
-  const { removed, remaining } = await withTokensLocked(dataDir, () => {
-    const existing = readEditable(nodeDisk, path) ?? emptyTokenFile;
-    const result = withoutToken(existing, name);
-    if (result.removed === 0) throw unknownTokenError(name, existing.entries);
-    writeTokens(nodeDisk, path, result.tokens);
-    return { removed: result.removed, remaining: result.tokens.entries.length };
-  });
+  const { removed, remaining } = await changeTokens(context, async (client) => ({
+    removed: (await client.call("token.revoke", { name })).changedCount,
+    remaining: (await client.call("token.list")).map((token) => token.name),
+  }));
+  if (removed === 0) {
+    const hint = didYouMean(name, remaining) ?? "Run `kron token list` to see all tokens";
+    throw new CommandError(ExitCode.NOT_FOUND, `Token "${printable(name)}" not found`, hint);
+  }
   printResult(context, { name, removed }, () => output.line(`revoked ${pluralize(removed, "token")}`));
-  const note = `note: no tokens remain, so all requests will be rejected. Delete ${tokenFileName} to accept the cluster token again`;
-  if (remaining === 0) output.message(note);
+  if (remaining.length === 0)
+    output.message("note: no tokens remain, so all requests will be rejected until you create one");
 }
 
-function rowOf(entry: TokenEntry, zone: DisplayZone, nowMs: number): Cell[] {
+/** Imports the token file before making a change, because that's no longer possible once the log has tokens. */
+function changeTokens<Result>(context: CommandContext, change: (client: Caller) => Promise<Result>): Promise<Result> {
+  return withConnection(context, "write", async ({ client }) => {
+    const warning = await importTokenFile(nodeDisk, context.dataDir, client);
+    if (warning !== undefined) context.output.message(`warning: ${printable(warning)}`);
+    return change(client);
+  });
+}
+
+function rowOf(entry: ListedToken, zone: DisplayZone, nowMs: number): Cell[] {
   const { name, role, tenant, notBeforeMs, expiresAtMs } = entry;
-  const state = stateOf(entry, nowMs);
-  const limits = [notBeforeMs, expiresAtMs].map((ms) => (Number.isFinite(ms) ? formatLocalTime(ms, zone) : "-"));
+  const state = tokenStateOf(entry, nowMs);
+  const limits = [notBeforeMs, expiresAtMs].map((ms) => (ms === null ? "-" : formatLocalTime(ms, zone)));
   return [name, role, tenant ?? "-", [state, stateTones[state] ?? "warn"], ...limits];
-}
-
-function stateOf({ notBeforeMs, expiresAtMs }: TokenEntry, nowMs: number): string {
-  if (nowMs >= expiresAtMs) return "expired";
-  return nowMs < notBeforeMs ? "pending" : "valid";
-}
-
-function instantJson(ms: number): string | null {
-  return Number.isFinite(ms) ? formatInstant(ms) : null;
-}
-
-function unknownTokenError(name: string, entries: readonly TokenEntry[]): CommandError {
-  const names = entries.map((entry) => entry.name);
-  const hint = didYouMean(name, names) ?? "Run `kron token list` to see all tokens";
-  return new CommandError(ExitCode.NOT_FOUND, `Token "${printable(name)}" not found`, hint);
-}
-
-const lockName = "kron.tokens.lock";
-const lockTimeoutMs = 5_000;
-const lockRetryMs = 50;
-
-/** Calls `change` while holding the token file's lock. Creates `directory` if needed. */
-async function withTokensLocked<Result>(directory: string, change: () => Result): Promise<Result> {
-  prepareDirectory(directory, nodeDisk);
-  // The file is left in place: removing it would let two processes each hold "the" lock.
-  const path = join(directory, lockName);
-  const clock = systemClock();
-  const deadlineMs = clock.monotonicMs() + lockTimeoutMs;
-  let file = openLocked(path);
-  while (file === undefined) {
-    if (clock.monotonicMs() > deadlineMs) {
-      throw new CommandError(ExitCode.LOCKED, `Cannot change tokens: ${printable(path)} is locked by another process`);
-    }
-    await sleep(clock, lockRetryMs);
-    file = openLocked(path);
-  }
-  try {
-    return change();
-  } finally {
-    nodeDisk.close(file);
-  }
 }
 
 /** The options of `kron token create`. */
@@ -171,7 +130,7 @@ export type TokenCreateOptions = Options<"tenant" | "expires" | "notBefore" | "k
 /**
  * Parses the options for a new token. Durations are relative to `nowMs`. Throws a `CommandError`, or a duration or timestamp parse error.
  */
-export function parseNewToken(name: string, options: TokenCreateOptions, nowMs: number): NewToken {
+export function parseNewToken(name: string, options: TokenCreateOptions, nowMs: number): ListedToken {
   const { role, tenant = null, notBefore, expires } = options;
   for (const [label, text] of [
     ["token name", name],
@@ -185,12 +144,12 @@ export function parseNewToken(name: string, options: TokenCreateOptions, nowMs: 
       "Use --role reader, worker, operator, or admin; see docs/operations/tokens.md for what each role can do";
     throw new CommandError(ExitCode.USAGE, "--role is required", hint);
   }
-  const notBeforeMs = notBefore === undefined ? undefined : parseFutureTime(notBefore, "--not-before", nowMs);
-  const expiresAtMs = expires === undefined ? undefined : parseFutureTime(expires, "--expires", nowMs);
-  if (expiresAtMs !== undefined && expiresAtMs <= Math.max(nowMs, notBeforeMs ?? nowMs)) {
+  const notBeforeMs = notBefore === undefined ? null : parseFutureTime(notBefore, "--not-before", nowMs);
+  const expiresAtMs = expires === undefined ? null : parseFutureTime(expires, "--expires", nowMs);
+  if (expiresAtMs !== null && expiresAtMs <= Math.max(nowMs, notBeforeMs ?? nowMs)) {
     throw new CommandError(ExitCode.USAGE, "--expires must be in the future, and later than --not-before");
   }
-  return { name, role, tenant, notBeforeMs, expiresAtMs };
+  return { name, role, tenant: tenant === "*" ? null : tenant, notBeforeMs, expiresAtMs };
 }
 
 function parseFutureTime(text: string, option: string, nowMs: number): number {

@@ -10,6 +10,8 @@ import { runOutcomes } from "../../core/model/outcome.ts";
 import { maxTagChars, maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
 import type { Pause } from "../../core/state/pauses.ts";
+import type { LoggedMark } from "../../core/state/sync-marks.ts";
+import { type LoggedToken, maxTokens, type Token } from "../../core/state/tokens.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow } from "../../core/views/views.ts";
 import { runStates, searchStates, timerStates } from "../../core/views/views.ts";
@@ -118,6 +120,7 @@ const change = {
 } as const;
 /** For operations that report on the responding process itself. */
 const localOnly = { isLinearizable: false, worksOffline: false } as const;
+const serverAdmin = { role: "admin", scope: "server" } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
 const id = string();
@@ -196,6 +199,14 @@ export const selectionActions = ["pause", "resume", "cancel", "trigger", "retry"
 
 /** The maximum number of items in one `search` response. */
 export const maxSearchItems = 1_000;
+
+/** The maximum number of marks in one `sync.mark` call. */
+export const maxMarksPerCall = 500;
+
+/** A century, which keeps the resulting expiry within the range of a timestamp. */
+const maxKeepOldMs = 36_500 * 86_400_000;
+const loggedToken = typed<LoggedToken>("`[name, digest, role, tenant, notBeforeMs, expiresAtMs]`");
+const loggedMark = typed<LoggedMark>("`[id, source, settled, pending]`");
 
 /** Every operation, by name. */
 export const operations = {
@@ -748,6 +759,53 @@ export const operations = {
     output: typed<{ readonly asOfEntry: number; readonly before: DirectorySizes; readonly after: DirectorySizes }>(
       "`{ asOfEntry, before, after }`",
     ),
+  },
+  "sync.marks": {
+    ...read,
+    ...serverAdmin,
+    summary: "List the marks that say which config or crontab declared each timer",
+    input: object({}),
+    output: array(loggedMark, "marks, each `[id, source, settled, pending]`"),
+  },
+  "sync.mark": {
+    ...change,
+    ...serverAdmin,
+    summary: "Set sync marks, or remove those that have no fingerprints",
+    input: object({ marks: array(loggedMark, "As in `sync.marks`", maxMarksPerCall) }),
+    output: typed<null>("null"),
+  },
+  "token.list": {
+    ...read,
+    ...serverAdmin,
+    summary: "List access tokens",
+    input: object({}),
+    output: typed<readonly Omit<Token, "digest">[]>("`[{ name, role, tenant, notBeforeMs, expiresAtMs }]`"),
+  },
+  "token.create": {
+    ...change,
+    ...serverAdmin,
+    summary: "Create an access token from the digest of its secret",
+    input: object({
+      token: loggedToken,
+      keepOldMs: optional(
+        integer("Rotate the token with this name, keeping the old one valid for this long", 0, maxKeepOldMs),
+      ),
+    }),
+    output: typed<{ readonly isFirst: boolean }>("`{ isFirst }`, which is true if this disabled the cluster token"),
+  },
+  "token.revoke": {
+    ...change,
+    ...serverAdmin,
+    summary: "Revoke every access token with this name",
+    input: object({ name: string() }),
+    output: typed<{ readonly changedCount: number }>("`{ changedCount }`, which is 0 if there's no such token"),
+  },
+  "token.import": {
+    ...change,
+    ...serverAdmin,
+    summary: "Set the initial access tokens, unless there have already been some",
+    input: object({ tokens: array(loggedToken, "As in `token.create`", maxTokens) }),
+    output: typed<{ readonly isImported: boolean }>("`{ isImported }`, which is true if the log now has exactly these"),
   },
   "cluster.status": {
     ...read,

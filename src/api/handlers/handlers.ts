@@ -39,6 +39,7 @@ import type { DashboardQueryName } from "../dashboard/queries.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
 import { getRun, getTimer, listAll, type QueryContext } from "./reads.ts";
 import { waitForRunResult } from "./run-result.ts";
+import { setMarks } from "./sync-marks.ts";
 
 type Handlers = {
   readonly [Name in MethodName]?: (
@@ -86,6 +87,8 @@ export const handlers = {
     engine.requireOpen();
     return { changed: await engine.clockMonitor.trust() };
   },
+  "sync.marks": ({ engine }) => engine.data.syncMarks.all,
+  "sync.mark": setMarks,
   overview: dashboardQuery("overview"),
   timeline: dashboardQuery("timeline"),
   "timer.table": dashboardQuery("timer.table"),

@@ -32,6 +32,7 @@ import { type HandlerName, handlers } from "./handlers.ts";
 import { createLeaderGuard, type LeaderGuard } from "./leader-handlers.ts";
 import { paginate, scanTimers } from "./reads.ts";
 import { clusterOf, compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
+import { createToken, importTokens, listTokens, revokeToken } from "./tokens.ts";
 
 type Calls = {
   readonly [Name in Exclude<MethodName<"read" | "change">, HandlerName>]: (
@@ -56,6 +57,10 @@ const calls: Calls = {
   "runtime.status": runtimeStatus,
   "runtime.shutdown": shutdown,
   "journal.compact": compact,
+  "token.list": listTokens,
+  "token.create": createToken,
+  "token.revoke": revokeToken,
+  "token.import": importTokens,
   "cluster.status": clusterStatus,
   "cluster.missing": missingOnNodes,
   "cluster.transfer": transferLeadership,

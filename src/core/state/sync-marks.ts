@@ -1,23 +1,46 @@
 /** Tracks which config file or crontab declared each timer, so that a sync only prunes its own. See `core/plan/sync-plan.ts`. */
 
+import { utf8Length } from "../../primitives/bytes.ts";
+
 /**
  * One timer's mark, as stored in the log and in snapshots. `settled` is the fingerprint of the timer that `source` last wrote, and `pending`
  * is that of the one it's about to write. An empty string means none.
  */
 export type LoggedMark = readonly [id: string, source: string, settled: string, pending: string];
 
+/** All marks share one snapshot value, whose size is limited. This is enough for about 80,000 timers. */
+export const maxMarkBytes = 8 * 1024 * 1024;
+
 /** The marks, by timer ID, so a timer has at most one source. Only `apply` modifies this. */
 export class SyncMarks {
   readonly #byId = new Map<string, LoggedMark>();
+  #bytes = 0;
 
   get all(): readonly LoggedMark[] {
     return [...this.#byId.values()];
   }
 
+  /** Whether setting these marks would stay within `maxMarkBytes`. */
+  hasRoomFor(marks: readonly LoggedMark[]): boolean {
+    const growth = marks.reduce((sum, mark) => sum + Math.max(0, bytesOf(mark) - bytesOf(this.#byId.get(mark[0]))), 0);
+    return this.#bytes + growth <= maxMarkBytes;
+  }
+
   /** Sets a timer's mark. A mark with neither fingerprint removes the existing one, unless another source has adopted the timer. */
   set(mark: LoggedMark): void {
-    const [id, source, settled, pending] = mark;
-    if (settled !== "" || pending !== "") this.#byId.set(id, mark);
-    else if (this.#byId.get(id)?.[1] === source) this.#byId.delete(id);
+    const [id, source] = mark;
+    const previous = this.#byId.get(id);
+    if (!isRemoval(mark)) this.#byId.set(id, mark);
+    else if (previous?.[1] === source) this.#byId.delete(id);
+    this.#bytes += bytesOf(this.#byId.get(id)) - bytesOf(previous);
   }
+}
+
+function isRemoval([, , settled, pending]: LoggedMark): boolean {
+  return settled === "" && pending === "";
+}
+
+/** The encoded size, allowing two bytes for each string's header. */
+function bytesOf(mark: LoggedMark | undefined): number {
+  return mark === undefined || isRemoval(mark) ? 0 : mark.reduce((sum, text) => sum + utf8Length(text) + 2, 1);
 }

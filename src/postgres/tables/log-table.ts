@@ -193,19 +193,6 @@ export class LogTable {
     return (await result).rowCount === 1;
   }
 
-  /** Returns the declarations that `kron sync` has recorded, if any. Rejects with `KRON_STORE_FAILED`. */
-  async readDeclared(): Promise<string | undefined> {
-    const [row] = (await this.database.query(`select declared from "${this.schema}".head`).catch(throwStoreError)).rows;
-    return typeof row?.declared === "string" ? row.declared : undefined;
-  }
-
-  /**
-   * Replaces the declarations recorded by `kron sync`. Any process may call this, not just the leader. Rejects with `KRON_STORE_FAILED`.
-   */
-  async writeDeclared(text: string): Promise<void> {
-    await this.database.query(`update "${this.schema}".head set declared = $1`, [text]).catch(throwStoreError);
-  }
-
   /** The last entry that the database acknowledged to this process as the leader. */
   get confirmedSeq(): number {
     return this.#confirmed.at(-1)?.seq ?? 0;

@@ -168,7 +168,7 @@ function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
     `create table "${schema}".store (version int not null, secret bytea not null)`,
     `create unique index on "${schema}".store ((true))`,
     `create table "${schema}".head (${singleRow}, uuid bytea not null, epoch bigint not null default 0,
-      seq bigint not null default 0, address text, standby text, dropped text, declared text)`,
+      seq bigint not null default 0, address text, standby text, dropped text)`,
     `create table "${schema}".log (position bigint not null, last bigint not null, epoch bigint not null,
       created_at timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${noTruncate}`,
     `create index on "${schema}".log (epoch) where frames is null`,

@@ -20,7 +20,7 @@ import {
 import { readPrivateFile, writePrivateFile } from "../../ipc/endpoint.ts";
 import type { Random } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { tokenFileName } from "../../server/auth/token-entries.ts";
+import { tokenFileName } from "../../server/auth/token-file.ts";
 import { type CredentialFiles, httpLimits, isLoopback } from "../../server/http/node-server.ts";
 import { randomId } from "../../system/system.ts";
 import { clusterTokenName } from "../storage/service-files.ts";
@@ -260,11 +260,16 @@ function readTokenFile(path: string): string {
 
 /**
  * Returns `explicitToken`, the stored token or a new one, in that order. Without `explicitToken`, there's no token once role-based tokens
- * exist. The caller must hold the directory's lock. Throws `KRON_TOKEN_INVALID`.
+ * exist, in the log (`hasTokens`) or in a file. The caller must hold the directory's lock. Throws `KRON_TOKEN_INVALID`.
  */
-export function clusterToken(directory: string, explicitToken: string | undefined, random: Random): ClusterToken {
+export function clusterToken(
+  directory: string,
+  explicitToken: string | undefined,
+  hasTokens: boolean,
+  random: Random,
+): ClusterToken {
   if (explicitToken !== undefined) return { token: explicitToken, path: undefined };
-  if (existsSync(join(directory, tokenFileName))) return { token: undefined, path: undefined };
+  if (hasTokens || existsSync(join(directory, tokenFileName))) return { token: undefined, path: undefined };
   const path = join(directory, clusterTokenName);
   const fileError = (reason: string): KronError =>
     new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {

@@ -6,6 +6,7 @@ import type { RequestListener } from "node:http";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { openApi, type ServerApi } from "../../api/handlers/engine-api.ts";
+import { createLocalCaller } from "../../api/handlers/local-caller.ts";
 import { clusterOf, type RuntimePhase, type ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
 import type { ApiStatus } from "../../api/telemetry/server-stats.ts";
@@ -23,9 +24,8 @@ import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
 import { AuditWriter, ThrottledAuditLog } from "../../server/audit/audit-writer.ts";
+import { TokenAuthenticator } from "../../server/auth/authenticator.ts";
 import { createRateLimiter } from "../../server/auth/rate-limit.ts";
-import { tokenFileName } from "../../server/auth/token-entries.ts";
-import { TokenFile } from "../../server/auth/token-file.ts";
 import { HttpServer } from "../../server/http/http-server.ts";
 import {
   checkTransportSecurity,
@@ -252,15 +252,18 @@ export class ServerNode {
     };
     const audit = new ThrottledAuditLog(new AuditWriter({ ...deps, ...location }), clock);
     this.#closers.push(() => audit.close());
-    this.#token = clusterToken(dataDir, node.clusterToken, random);
-    const path = join(dataDir, tokenFileName);
+    const { data: state } = service.engine;
+    this.#token = clusterToken(dataDir, node.clusterToken, state.tokens !== undefined, random);
+    const authenticator = new TokenAuthenticator({ ...deps, state, dataDir, random, clusterToken: this.#token.token });
+    this.#closers.push(() => authenticator.close());
+    void authenticator.importFile(createLocalCaller((name) => methods.get(name) as IpcMethod));
     const { credentialFiles: files } = node;
     const advertised = node.advertised.http ?? node.http;
     const hostNames = [node.http.host, advertised.host, hostname(), ...node.hostNames];
     const credentials = files === undefined ? undefined : readCredentials(files);
     const version = packageVersion();
     const gate = {
-      authenticator: new TokenFile({ ...deps, path, random, clusterToken: this.#token.token }),
+      authenticator,
       unauthenticated: createRateLimiter(unauthenticatedLimit, clock),
       authenticated: createRateLimiter(authenticatedLimit, clock),
       // With TLS, the certificate already verifies the host name.
@@ -316,10 +319,10 @@ export class ServerNode {
   }
 }
 
-/** A server must not run without its tokens and audit log, so it exits once its timers have been restored. */
+/** A server must not run without its audit log, so it exits once its timers have been restored. */
 function filesLostError(dataDir: string): KronError {
-  const message = `The data directory ${dataDir} was deleted. Its timers have been restored, but its tokens and audit log are gone`;
-  return new KronError("KRON_DIR_LOST", message, { hint: "Restore them from a backup and restart the server" });
+  const message = `The data directory ${dataDir} was deleted. Its timers and tokens have been restored, but its audit log is gone`;
+  return new KronError("KRON_DIR_LOST", message, { hint: "Restart the server" });
 }
 
 function createEventHub(emitter: EventEmitter<KronEvents>, wantsRoutineRuns: boolean): EventHub {

@@ -19,7 +19,7 @@ import { reservationName } from "./service-files.ts";
 /** The files that a running journal and its snapshot depend on. */
 const requiredNamePattern = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
 /** Files that other code writes, or that may legitimately be deleted. They're only restored along with a deleted directory. */
-const optionalNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", reservationName];
+const optionalNames = ["kron.snapshot.1", "kron.snapshot.pages.1", reservationName];
 /** Higher than any real descriptor. */
 const firstHandle = 2 ** 30;
 

@@ -26,6 +26,9 @@ export interface AuthFailure {
   readonly failure: string;
 }
 
+/** The `failure` for a well-formed token that isn't valid. On a cluster node that's behind, it may just be new. */
+export const unknownToken = "unknown token";
+
 /** Resolves a bearer token to an identity. */
 export interface Authenticator {
   /** `authorization` is the value of the `Authorization` header. */

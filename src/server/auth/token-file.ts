@@ -1,173 +1,209 @@
 /**
- * Authenticates tokens against `kron.tokens.json`, or against the cluster token if that file doesn't exist.
+ * Imports `kron.tokens.json`, the file in which Kron for Python stores its tokens, into the log. See docs/operations/tokens.md.
  *
- * Tokens are cached in memory. A request triggers a `stat` to detect changes if the last one was at least `checkIntervalMs` ago, or if its
- * token is unknown. While the file is invalid, every request is rejected, because the cached tokens may have just been revoked. The
- * exception is a file modified within the last `settlingMs`: it may be half written, so the cached tokens stay in effect. The server won't
- * start with an invalid file.
+ *     { "tokens": [{ "name": "ci", "token_sha256": "9f86…", "role": "operator", "tenant_id": "shop",
+ *                    "not_before": "2026-11-24T00:00:00Z", "expires_at": "2027-11-24T00:00:00Z" }] }
  */
 
-import { timingSafeEqual } from "node:crypto";
-import type { Clock, Disk, Logger, Random } from "../../ports.ts";
-import { KronError } from "../../primitives/errors.ts";
-import { randomId } from "../../system/system.ts";
-import type { Authenticator, AuthFailure, Identity } from "./identity.ts";
-import { fileVersion, hashToken, readTokenFile, type TokenEntry, type TokenFileResult } from "./token-entries.ts";
+import { join } from "node:path";
+import type { Caller } from "../../api/contract/operations.ts";
+import { parseTimerId } from "../../core/model/ids.ts";
+import { isPlainObject } from "../../core/options/option-parser.ts";
+import { maxTokens, type Role, roles, type Token, toLoggedToken } from "../../core/state/tokens.ts";
+import { parseInstant } from "../../core/time/instant.ts";
+import { ignoreErrors, readSmallFile } from "../../journal/fs/files.ts";
+import { currentUid } from "../../journal/fs/ownership.ts";
+import type { Disk } from "../../ports.ts";
+import { describe, quote } from "../../primitives/describe.ts";
+import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import { hashToken } from "./secrets.ts";
 
-/** The cluster token's name in the audit log. */
-const clusterActor = "legacy-admin-token";
-
-/** Options for `TokenFile`. */
-export interface TokenFileOptions {
-  /** The path to `kron.tokens.json`. The file doesn't have to exist. */
-  readonly path: string;
-  /** Grants the `admin` role while the file doesn't exist. With neither, every request is rejected. */
-  readonly clusterToken: string | undefined;
-  readonly disk: Disk;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+/** A parsed token entry. Only the secret's digest is retained. */
+export interface TokenEntry extends Token {
+  /** Whether the file stores this token in plaintext. */
+  readonly isPlaintext: boolean;
 }
 
-/** Shorter than `kron token revoke` takes to exit, so a revocation is in effect by the time it does. */
-const checkIntervalMs = 2;
-/** How often to reread a recently modified file. */
-const rereadIntervalMs = 1_000;
-/** How long after a modification the file may still be half written. */
-const settlingMs = 5_000;
+/** A file's entries, or the reason the whole file was rejected. */
+export type TokenFileResult =
+  | { readonly kind: "read"; readonly entries: readonly TokenEntry[] }
+  | { readonly kind: "rejected"; readonly reason: string };
 
-/** An `Authenticator` that reloads the token file when it changes. */
-export class TokenFile implements Authenticator {
-  readonly #options: TokenFileOptions;
-  #index: TokenIndex;
-  /** Why all requests are being rejected, or undefined while the file is valid. */
-  #fileError: string | undefined;
-  #version: string | undefined;
-  #isSettling = false;
-  #checkedAtMs: number;
-  #readAtMs: number;
+class TokenFileError extends Error {}
 
-  /** Loads the file. Throws `KRON_TOKEN_INVALID` if it's invalid. */
-  constructor(options: TokenFileOptions) {
-    const { path, disk, clock } = options;
-    this.#options = options;
-    this.#checkedAtMs = clock.monotonicMs();
-    this.#readAtMs = this.#checkedAtMs;
-    this.#recordVersion();
-    const read = readTokenFile(disk, path);
-    if (read?.kind === "rejected") {
-      throw new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${read.reason}`, {
-        hint: "Fix the file, or delete it to use only the cluster token",
-        details: { path },
-      });
-    }
-    this.#index = this.#buildIndex(read);
+/** Applies to both token and tenant names. */
+const maxTokenNameLength = 100;
+
+/** Parses a token file. One invalid entry rejects the whole file, because that entry may have been meant as a restriction. */
+export function parseTokenEntries(text: string): TokenFileResult {
+  try {
+    return { kind: "read", entries: getTokenList(parseJson(text)).map(parseEntry) };
+  } catch (error) {
+    if (error instanceof TokenFileError) return { kind: "rejected", reason: error.message };
+    throw error;
   }
-
-  authenticate(authorization: string | undefined): Identity | AuthFailure {
-    const token = /^Bearer +([\x21-\x7e]+)$/i.exec(authorization ?? "")?.[1];
-    if (token === undefined) return { failure: "missing bearer token" };
-    if (this.#options.clock.monotonicMs() - this.#checkedAtMs >= checkIntervalMs) this.#check();
-    const result = this.#find(token);
-    // On a miss, check the file again, since the token may have just been created.
-    if (!("failure" in result)) return result;
-    this.#check();
-    return this.#find(token);
-  }
-
-  #find(token: string): Identity | AuthFailure {
-    if (this.#fileError !== undefined) return { failure: this.#fileError };
-    return this.#index.find(token, this.#options.clock.nowMs()) ?? { failure: "unknown token" };
-  }
-
-  #check(): void {
-    const { path, disk, clock, logger } = this.#options;
-    this.#checkedAtMs = clock.monotonicMs();
-    // Two quick writes can share a timestamp, so reread a recently modified file even if its version is unchanged.
-    const isDue = this.#isSettling && this.#checkedAtMs - this.#readAtMs >= rereadIntervalMs;
-    if (!isDue && fileVersion(path)?.id === this.#version) return;
-    this.#readAtMs = this.#checkedAtMs;
-    const isNew = this.#recordVersion();
-    const read = readTokenFile(disk, path);
-    if (read?.kind !== "rejected") {
-      this.#index = this.#buildIndex(read);
-      this.#fileError = undefined;
-      if (isNew) logger.info({ path, tokens: read?.entries.length ?? 0 }, "Reloaded the token file");
-    } else if (!this.#isSettling) {
-      this.#fileError = read.reason;
-      logger.error({ path, reason: read.reason }, "The token file is invalid; rejecting all requests until it's fixed");
-    }
-  }
-
-  /** Records the file's current version, and returns whether it changed. */
-  #recordVersion(): boolean {
-    const version = fileVersion(this.#options.path);
-    const isNew = version?.id !== this.#version;
-    this.#version = version?.id;
-    const ageMs = version === undefined ? settlingMs : Math.abs(this.#options.clock.nowMs() - version.changedAtMs);
-    this.#isSettling = ageMs < settlingMs;
-    return isNew;
-  }
-
-  #buildIndex(read: Extract<TokenFileResult, { kind: "read" }> | undefined): TokenIndex {
-    const { clusterToken, random } = this.#options;
-    if (read !== undefined) return new TokenIndex(read.entries, random);
-    if (clusterToken === undefined) return new TokenIndex([], random);
-    const legacy = {
-      name: clusterActor,
-      digest: hashToken(clusterToken),
-      role: "admin",
-      tenant: null,
-      notBeforeMs: Number.NEGATIVE_INFINITY,
-      expiresAtMs: Number.POSITIVE_INFINITY,
-      isPlaintext: false,
-    } as const;
-    return new TokenIndex([legacy], random);
-  }
-}
-
-interface IndexedToken {
-  readonly entry: TokenEntry;
-  readonly digest: Buffer;
-  readonly identity: Identity;
 }
 
 /**
- * An index over one version of the token file. Entries are looked up by salted digest and then compared in constant time, so timing reveals
- * nothing about them. Plain SHA-256 is enough because `kron token create` generates 256 random bits.
+ * Returns why `name` isn't a valid token or tenant name, or undefined if it is. The rules are the same as for timer IDs, with a lower
+ * length limit.
  */
-export class TokenIndex {
-  readonly #salt: string;
-  readonly #bySaltedDigest = new Map<string, IndexedToken[]>();
-
-  constructor(entries: readonly TokenEntry[], random: Random) {
-    this.#salt = randomId(random, 32);
-    for (const entry of entries) {
-      const key = this.#saltedDigest(entry.digest);
-      const indexed = {
-        entry,
-        digest: Buffer.from(entry.digest, "hex"),
-        identity: { actor: entry.name, role: entry.role, tenant: entry.tenant },
-      };
-      const others = this.#bySaltedDigest.get(key);
-      if (others === undefined) this.#bySaltedDigest.set(key, [indexed]);
-      else others.push(indexed);
-    }
+export function checkName(name: unknown): string | undefined {
+  if (typeof name === "string" && name.length > maxTokenNameLength) {
+    return `expected at most ${maxTokenNameLength} characters, got ${quote(name)}`;
   }
-
-  /** Returns the identity of the first entry that matches `token` and is valid at `nowMs`. */
-  find(token: string, nowMs: number): Identity | undefined {
-    const digest = hashToken(token);
-    const bytes = Buffer.from(digest, "hex");
-    for (const indexed of this.#bySaltedDigest.get(this.#saltedDigest(digest)) ?? []) {
-      const { notBeforeMs, expiresAtMs } = indexed.entry;
-      if (timingSafeEqual(indexed.digest, bytes) && nowMs >= notBeforeMs && nowMs < expiresAtMs)
-        return indexed.identity;
-    }
+  try {
+    parseTimerId(name);
     return undefined;
+  } catch (error) {
+    if (isKronError(error)) return `expected a short, printable string, got ${describe(name)}`;
+    throw error;
   }
+}
 
-  #saltedDigest(digest: string): string {
-    return hashToken(this.#salt + digest);
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (cause) {
+    // Don't pass on the message from `JSON.parse`, which may quote a secret.
+    const position = /position \d+/.exec((cause as Error).message)?.[0];
+    throw new TokenFileError(`invalid token file: not valid JSON${position === undefined ? "" : ` at ${position}`}`);
   }
+}
+
+function getTokenList(file: unknown): unknown[] {
+  const tokens = isPlainObject(file) ? file.tokens : undefined;
+  if (!Array.isArray(tokens)) throw new TokenFileError("invalid token file: expected an object with a `tokens` array");
+  if (tokens.length > maxTokens) throw new TokenFileError(`too many tokens (limit: ${maxTokens})`);
+  return tokens;
+}
+
+/** The fields that restrict a token, and their likely misspellings. Ignoring a misspelled one would leave the token unrestricted. */
+const limitFields = [
+  ["tenant_id", /^tenants?[-_]?(id)?$/i],
+  ["expires_at", /^(expires?|expiry|expiration|(valid[-_]?)?until|not[-_]?after)[-_]?(at)?$/i],
+  ["not_before", /^not[-_]?before$/i],
+] as const;
+
+function parseEntry(entry: unknown, index: number): TokenEntry {
+  if (!isPlainObject(entry)) throw new TokenFileError(`invalid token file: entry ${index + 1} is ${describe(entry)}`);
+  const { name, role, tenant_id: tenant = null } = entry;
+  const nameError = checkName(name);
+  if (nameError !== undefined) throw new TokenFileError(`invalid token file: name of entry ${index + 1}: ${nameError}`);
+  const label = `token entry '${name}'`;
+  if (!isRole(role)) throw new TokenFileError(`${label} has an invalid role; expected one of ${roles.join(", ")}`);
+  for (const [field, pattern] of limitFields) {
+    const similar = Object.keys(entry).find((key) => key !== field && pattern.test(key));
+    if (similar !== undefined)
+      throw new TokenFileError(`${label} has an unknown field ${quote(similar)}; expected ${field}`);
+  }
+  const tenantError = tenant === null ? undefined : checkName(tenant);
+  if (tenantError !== undefined) throw new TokenFileError(`${label} has an invalid tenant_id; ${tenantError}`);
+  return {
+    name: name as string,
+    digest: parseDigest(entry, label),
+    role,
+    tenant: tenant === "*" ? null : (tenant as string | null),
+    notBeforeMs: parseTime(entry, "not_before", label),
+    expiresAtMs: parseTime(entry, "expires_at", label),
+    isPlaintext: isSet(entry.token),
+  };
+}
+
+function parseDigest({ token, token_sha256: digest }: Readonly<Record<string, unknown>>, label: string): string {
+  if (isSet(token) === isSet(digest))
+    throw new TokenFileError(`${label} must set exactly one of token or token_sha256`);
+  if (isSet(digest)) {
+    if (typeof digest === "string" && /^[0-9a-f]{64}$/i.test(digest)) return digest.toLowerCase();
+    throw new TokenFileError(`${label} has invalid token_sha256; expected 64 hex characters`);
+  }
+  if (typeof token === "string" && /^[\x21-\x7e]+$/.test(token)) return hashToken(token);
+  throw new TokenFileError(`${label} has an invalid token; expected visible ASCII characters without spaces`);
+}
+
+function parseTime(entry: Readonly<Record<string, unknown>>, field: string, label: string): number | null {
+  const value = entry[field];
+  if (!isSet(value)) return null;
+  if (typeof value !== "string") throw new TokenFileError(`${label} has an invalid ${field}; expected a string`);
+  try {
+    return parseInstant(value, field);
+  } catch (error) {
+    if (isKronError(error)) throw new TokenFileError(`${label} has an invalid ${field}; ${error.message}`);
+    throw error;
+  }
+}
+
+function isRole(value: unknown): value is Role {
+  return roles.some((role) => role === value);
+}
+
+/** Kron for Python writes null for unset fields. */
+function isSet(value: unknown): boolean {
+  return value !== undefined && value !== null;
+}
+
+/** The token file's name within the data directory. */
+export const tokenFileName = "kron.tokens.json";
+const maxTokenFileBytes = 4 * 1024 * 1024;
+
+const writableByOthers = 0o022;
+const readableByOthers = 0o044;
+
+/** Returns the file's text, the reason it can't be trusted, or undefined if it doesn't exist. Throws on I/O errors. */
+function readTokenText(
+  disk: Disk,
+  path: string,
+): { readonly text: string; readonly isReadableByOthers: boolean } | { readonly reason: string } | undefined {
+  const uid = currentUid();
+  const stats = disk.stat(path);
+  if (stats === undefined) return undefined;
+  if (stats.kind !== "file") return { reason: "not a regular file (symbolic links aren't followed)" };
+  const hasModes = uid !== undefined;
+  // A file owned by root is fine, since root could tamper with this process anyway.
+  if (hasModes && stats.uid !== uid && stats.uid !== 0)
+    return { reason: `it's owned by another user (UID ${stats.uid})` };
+  if (hasModes && (stats.mode & writableByOthers) !== 0) return { reason: "it's writable by other users" };
+  if (stats.bytes > maxTokenFileBytes) return { reason: `it's too large (${stats.bytes} bytes)` };
+  const text = readSmallFile(disk, path)?.toString("utf8") ?? "";
+  return { text, isReadableByOthers: hasModes && (stats.mode & readableByOthers) !== 0 };
+}
+
+/** Returns the tokens in a data directory's token file, or undefined if it has none. Throws `KRON_TOKEN_INVALID`. */
+export function readTokenFile(disk: Disk, directory: string): readonly Token[] | undefined {
+  const path = join(directory, tokenFileName);
+  let read: ReturnType<typeof readTokenText>;
+  try {
+    read = readTokenText(disk, path);
+  } catch (error) {
+    throw invalidFileError(path, messageOf(error));
+  }
+  if (read === undefined) return undefined;
+  if ("reason" in read) throw invalidFileError(path, read.reason);
+  const parsed = parseTokenEntries(read.text);
+  if (parsed.kind !== "read") throw invalidFileError(path, parsed.reason);
+  if (read.isReadableByOthers && parsed.entries.some(({ isPlaintext }) => isPlaintext))
+    throw invalidFileError(path, "it contains plaintext tokens and is readable by other users");
+  return parsed.entries;
+}
+
+/**
+ * Moves the tokens from a data directory's token file into the log, and renames the file so that nobody goes on editing it. Resolves to a
+ * warning if the file is ignored because the log already has other tokens. Rejects with `KRON_TOKEN_INVALID`, or with the call's error.
+ */
+export async function importTokenFile(disk: Disk, directory: string, caller: Caller): Promise<string | undefined> {
+  const tokens = readTokenFile(disk, directory);
+  if (tokens === undefined) return undefined;
+  const path = join(directory, tokenFileName);
+  const { isImported } = await caller.call("token.import", { tokens: tokens.map(toLoggedToken) });
+  if (!isImported) return `Ignoring ${path}, because tokens are now managed with \`kron token\`. Delete the file`;
+  // If the file stays, importing it again changes nothing.
+  ignoreErrors(() => disk.rename(path, `${path}.imported`));
+  return undefined;
+}
+
+function invalidFileError(path: string, reason: string): KronError {
+  return new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
+    hint: "Fix the file, or delete it and use `kron token create`",
+    details: { path },
+  });
 }

@@ -14,7 +14,7 @@ import type { Logger } from "../../ports.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import { auditTarget } from "../audit/audit-target.ts";
-import type { Identity } from "../auth/identity.ts";
+import { type Identity, unknownToken } from "../auth/identity.ts";
 import {
   type Call,
   createCaller,
@@ -37,7 +37,7 @@ export interface RouteDeps {
   /** Resolves once this node has applied every change acknowledged before the call. */
   readonly catchUp: () => Promise<void>;
   /** Undefined outside a cluster. */
-  readonly cluster: Pick<ClusterControl, "request" | "handleRequests"> | undefined;
+  readonly cluster: Pick<ClusterControl, "isLeading" | "request" | "handleRequests"> | undefined;
   readonly audit: AuditLog;
   readonly requestCounters: RequestCounters;
   readonly logger: Logger;
@@ -90,7 +90,12 @@ export class ServedRoute {
       method,
       url: path,
       exposeHeadRoute: method === "GET" && mediaType !== "text/event-stream",
-      onRequest: (request, _reply, done) => done(this.#admit(request)),
+      onRequest: (request, _reply, done) => {
+        const rejection = this.#admit(request);
+        // A follower may not have applied a new token yet, and clients treat a 401 as permanent.
+        if (rejection?.audited?.reason !== unknownToken || this.#deps.cluster?.isLeading !== false) done(rejection);
+        else this.#deps.catchUp().then(() => done(this.#admit(request)), done);
+      },
       handler: (request, reply) => this.#respond(request, reply),
       errorHandler: (error, request, reply) => this.#sendError(error, request, reply),
       onResponse: (_request, reply, done) => {

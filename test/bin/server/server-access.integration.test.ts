@@ -1,6 +1,6 @@
 /** Tests creating and revoking tokens while a server is running, and the resulting audit log. */
 
-import { readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { AuditRecord } from "../../../src/server/audit/audit-record.ts";
@@ -29,11 +29,6 @@ async function statusOf(
   return (await send(port, method, path, { token, body })).status;
 }
 
-/** Polls until a request returns this status. The server reloads its tokens once a second. */
-async function untilStatus(token: string, expected: number): Promise<void> {
-  await until(async () => (await statusOf(token)) === expected, `the status is ${expected}`);
-}
-
 async function createToken(...args: string[]): Promise<string> {
   const { stdout, stderr, exitCode } = await batch.run(["token", "create", ...args, ...dataDirArgs]);
   assert.is(exitCode, 0, stderr);
@@ -50,22 +45,14 @@ test("token changes take effect on a running server, and requests are audited", 
 
   const reader = await createToken("watcher", "--role", "reader");
   const operator = await createToken("shop", "--role", "operator", "--tenant", "shop");
-  await untilStatus(reader, 200);
+  assert.is(await statusOf(reader), 200);
   assert.is(await statusOf(cluster), 401, "the cluster token stops working once other tokens exist");
   assert.is(await statusOf(reader, "POST", "/v1/timers", timer), 403);
   assert.is((await send(port, "GET", "/v1/timers", { token: operator })).text, "[]");
   assert.is(await statusOf(operator, "POST", "/v1/timers", timer), 200);
 
   assert.is((await batch.run(["token", "revoke", "watcher", ...dataDirArgs])).exitCode, 0);
-  await untilStatus(reader, 401);
-  const path = join(directory, "kron.tokens.json");
-  const good = readFileSync(path);
-  writeFileSync(path, "{");
-  // Backdate the file. A recently modified one may be half written, so it gets a five-second grace period.
-  utimesSync(path, 0, 0);
-  await untilStatus(operator, 401);
-  writeFileSync(path, good);
-  await untilStatus(operator, 200);
+  assert.is(await statusOf(reader), 401);
 
   const flood = await Promise.all(Array.from({ length: 300 }, () => statusOf(undefined)));
   assert.ok(
@@ -94,9 +81,34 @@ test("token changes take effect on a running server, and requests are audited", 
     ],
   );
   const unauthorized = records.filter(({ outcome }) => outcome === "unauthorized");
-  assert.ok(unauthorized.some(({ reason }) => reason?.startsWith("invalid token file: not valid JSON")));
   assert.ok(unauthorized.length < 200, `${unauthorized.length} unauthorized requests were recorded`);
   assert.not.match(server.stdout + server.stderr + stdout, new RegExp([cluster, reader, operator].join("|")));
+});
+
+test("a server imports a token file at startup, and doesn't accept the cluster token in the meantime", async () => {
+  const dataDir = scratchDirectory();
+  const path = join(dataDir, "kron.tokens.json");
+  writeFileSync(path, JSON.stringify({ tokens: [{ name: "python", token: "secret", role: "reader" }] }), {
+    mode: 0o600,
+  });
+  for (const _start of ["first", "second"]) {
+    server = new KronProcess([
+      "server",
+      "start",
+      "--http",
+      "127.0.0.1:0",
+      "--cluster-token",
+      "dev-secret",
+      "--data-dir",
+      dataDir,
+    ]);
+    await server.waitForStdout(/listening on (.+)\n/);
+    port = Number(/:(\d+)\n/.exec(server.stdout)?.[1]);
+    assert.equal([await statusOf("secret"), await statusOf("dev-secret")], [200, 401]);
+    await until(() => !existsSync(path), "the file is imported");
+    server.child.kill("SIGTERM");
+    await server.exited();
+  }
 });
 
 test.run();

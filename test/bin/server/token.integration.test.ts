@@ -1,5 +1,5 @@
-import { spawn, spawnSync } from "node:child_process";
-import { closeSync, openSync, readFileSync, statSync } from "node:fs";
+import { spawnSync } from "node:child_process";
+import { closeSync, openSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { parseNewToken, type TokenCreateOptions } from "../../../bin/commands/server/token.ts";
@@ -20,9 +20,7 @@ test("creates, lists, and revokes tokens, showing each secret once and never sto
   assert.is(created.exitCode, 0, created.stderr);
   assert.match(created.stdout, /^kron_[\w-]{43}\n$/);
   assert.match(created.stderr, /not the cluster token/);
-  const file = tokenFileOf(directory);
-  assert.not.match(readFileSync(file, "utf8"), /kron_/);
-  assert.is(statSync(file).mode & 0o777, 0o600);
+  assert.not.ok(readFileSync(join(directory, "kron.aof")).includes(created.stdout.trim()));
   const second = ["token", "create", "shop", "--role", "worker", "--tenant", "shop", "--expires", "90d"];
   const now = ["--now", "2026-01-01T00:00Z", "--data-dir", directory];
   assert.not.match((await batch.run([...second, ...now])).stderr, /cluster token/);
@@ -79,17 +77,23 @@ test("rejects invalid token options", () => {
   assert.match(errorFor("ci", { role, expires: "soon" }), /--expires/);
 });
 
-test("concurrent creates don't overwrite each other", async () => {
+test("imports a token file before the first change, and never again", async () => {
   const directory = scratchDirectory();
-  const names = ["a", "b", "c"];
-  const exitCodes = names.map((name) => {
-    const args = [programPath, "token", "create", name, "--role", "reader", "--data-dir", directory];
-    const child = spawn(process.execPath, args, { stdio: "ignore" });
-    return new Promise((resolve) => child.once("exit", resolve));
-  });
-  assert.equal(await Promise.all(exitCodes), [0, 0, 0]);
-  const { tokens } = JSON.parse(readFileSync(tokenFileOf(directory), "utf8")) as { tokens: { name: string }[] };
-  assert.equal(tokens.map(({ name }) => name).sort(), names);
+  const run = (...args: string[]) => batch.run(["--json", "token", ...args, "--data-dir", directory]);
+  const names = async () =>
+    (JSON.parse((await run("list")).stdout).tokens as { name: string }[]).map(({ name }) => name);
+  const file = JSON.stringify({ tokens: [{ name: "python", token: "secret", role: "admin" }] });
+  writeFileSync(tokenFileOf(directory), file, { mode: 0o600 });
+  await run("create", "ci", "--role", "reader");
+  assert.equal(await names(), ["python", "ci"]);
+  assert.equal(
+    readdirSync(directory).filter((name) => name.includes("tokens")),
+    ["kron.tokens.json.imported"],
+  );
+  await run("revoke", "python");
+  writeFileSync(tokenFileOf(directory), file, { mode: 0o600 });
+  assert.match((await run("create", "ops", "--role", "reader")).stderr, "kron.tokens.json");
+  assert.equal(await names(), ["ci", "ops"]);
 });
 
 test.run();

@@ -1,176 +1,110 @@
-import { chmodSync, mkdtempSync, renameSync, rmSync, symlinkSync, utimesSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import type { Logger } from "../../../src/ports.ts";
-import { isKronError } from "../../../src/primitives/errors.ts";
-import { hashToken } from "../../../src/server/auth/token-entries.ts";
-import { TokenFile } from "../../../src/server/auth/token-file.ts";
-import { systemRandom } from "../../../src/system/system.ts";
-import { VirtualClock } from "../../../src/testing.ts";
+import { tenantSeparator } from "../../../src/core/model/ids.ts";
+import { hashToken } from "../../../src/server/auth/secrets.ts";
+import { checkName, parseTokenEntries, type TokenEntry } from "../../../src/server/auth/token-file.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("token file");
-const directory = mkdtempSync(join(tmpdir(), "kron-tokens-"));
-test.after(() => rmSync(directory, { recursive: true }));
+// The SHA-256 of "test".
+const digest = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
 
-/** A token file on disk, and the messages that its `TokenFile` has logged. */
-class TokenFileRig {
-  readonly path = join(mkdtempSync(join(directory, "api-")), "kron.tokens.json");
-  readonly clock = new VirtualClock();
-  readonly messages: string[] = [];
-
-  open(clusterToken?: string): TokenFile {
-    const record = (_: object, message: string): number => this.messages.push(message);
-    const logger: Logger = { debug: record, info: record, warn: record, error: record };
-    const deps = { disk: nodeDisk, clock: this.clock, random: systemRandom(), logger };
-    return new TokenFile({ path: this.path, clusterToken, ...deps });
-  }
-
-  /** Writes the file and backdates its modification time by `agoMs`. */
-  write(content: string | readonly object[], agoMs = 60_000, mode = 0o600): void {
-    writeFileSync(this.path, typeof content === "string" ? content : JSON.stringify({ tokens: content }), { mode });
-    chmodSync(this.path, mode);
-    const seconds = (this.clock.nowMs() - agoMs) / 1_000;
-    utimesSync(this.path, seconds, seconds);
-  }
+function entriesOf(...tokens: unknown[]): readonly TokenEntry[] {
+  const parsed = parseTokenEntries(JSON.stringify({ tokens }));
+  if (parsed.kind === "rejected") throw new Error(parsed.reason);
+  return parsed.entries;
 }
 
-const hashed = (name: string, token: string, overrides: object = {}): object => {
-  return { name, token_sha256: hashToken(token), role: "reader", ...overrides };
-};
+function reasonOf(text: string): string {
+  const parsed = parseTokenEntries(text);
+  return parsed.kind === "rejected" ? parsed.reason : "read";
+}
 
-test("authenticate() returns the caller or the reason for rejection", () => {
-  const rig = new TokenFileRig();
-  rig.write([hashed("a", "token-a", { tenant_id: "t" }), { name: "b", token: "token-b", role: "worker" }]);
-  const file = rig.open("cluster");
-  const cases: readonly (readonly [string | undefined, unknown])[] = [
-    ["Bearer token-a", { actor: "a", role: "reader", tenant: "t" }],
-    ["bearer  token-b", { actor: "b", role: "worker", tenant: null }],
-    ["Bearer token-c", { failure: "unknown token" }],
-    ["Bearer token-", { failure: "unknown token" }],
-    ["Bearer cluster", { failure: "unknown token" }],
-    [`Bearer ${hashToken("token-a")}`, { failure: "unknown token" }],
-    [undefined, { failure: "missing bearer token" }],
-    ["", { failure: "missing bearer token" }],
-    ["Bearer ", { failure: "missing bearer token" }],
-    ["Bearer token-a token-b", { failure: "missing bearer token" }],
-    ["Bearer token-ä", { failure: "missing bearer token" }],
-    ["Basic dG9rZW4tYQ==", { failure: "missing bearer token" }],
-  ];
-  for (const [header, expected] of cases) assert.equal(file.authenticate(header), expected, String(header));
-});
-
-test("authenticate() honors validity periods, even when two tokens share a secret", async () => {
-  const rig = new TokenFileRig();
-  const at = (ms: number): string => new Date(rig.clock.nowMs() + ms).toISOString();
-  rig.write([
-    hashed("old", "x", { not_before: at(1_000), expires_at: at(2_000) }),
-    hashed("new", "x", { not_before: at(3_000) }),
-  ]);
-  const file = rig.open();
-  const actors: unknown[] = [];
-  for (const ms of [0, 999, 1, 999, 1, 1_000]) {
-    await rig.clock.advance(ms);
-    const caller = file.authenticate("Bearer x");
-    actors.push("actor" in caller ? caller.actor : caller.failure);
-  }
-  assert.equal(actors, ["unknown token", "unknown token", "old", "old", "unknown token", "new"]);
-});
-
-test("without a token file, only the cluster token is accepted, as an admin", () => {
-  assert.equal(new TokenFileRig().open("cluster").authenticate("Bearer cluster"), {
-    actor: "legacy-admin-token",
-    role: "admin",
-    tenant: null,
-  });
-  assert.equal(new TokenFileRig().open().authenticate("Bearer cluster"), { failure: "unknown token" });
-});
-
-test("reloads a changed file, and rejects all requests while it's invalid", async () => {
-  const rig = new TokenFileRig();
-  rig.write([hashed("a", "a"), hashed("b", "b")]);
-  const file = rig.open("cluster");
-  const isAccepted = (token: string): boolean => "actor" in file.authenticate(`Bearer ${token}`);
-  rig.write([hashed("b", "b")], 50_000);
-  assert.ok(isAccepted("a"), "the file isn't checked on every request");
-  await rig.clock.advance(2);
-  assert.equal([isAccepted("a"), isAccepted("b")], [false, true]);
-  rig.write('{"tokens":[', 40_000);
-  await rig.clock.advance(1_000);
-  assert.equal(file.authenticate("Bearer b"), { failure: "invalid token file: not valid JSON" });
-  rig.write([hashed("b", "b")], 30_000);
-  await rig.clock.advance(1_000);
-  assert.ok(isAccepted("b"));
-  rmSync(rig.path);
-  await rig.clock.advance(1_000);
-  assert.equal([isAccepted("b"), isAccepted("cluster")], [false, true]);
-  assert.equal(rig.messages, [
-    "Reloaded the token file",
-    "The token file is invalid; rejecting all requests until it's fixed",
-    "Reloaded the token file",
-    "Reloaded the token file",
-  ]);
-});
-
-test("accepts a newly created token immediately", () => {
-  const rig = new TokenFileRig();
-  const file = rig.open("cluster");
-  const isAccepted = (token: string): boolean => "actor" in file.authenticate(`Bearer ${token}`);
-  assert.equal([isAccepted("cluster"), isAccepted("a")], [true, false]);
-  rig.write([hashed("a", "a")], 1);
-  assert.equal([isAccepted("a"), isAccepted("cluster"), isAccepted("b")], [true, false, false]);
-  rig.write([hashed("a", "a"), hashed("b", "b")], 0);
-  assert.equal([isAccepted("b"), isAccepted("a"), isAccepted("c")], [true, true, false]);
-  assert.is(rig.messages.length, 2, "the file is read once per change");
-});
-
-test("keeps the previous tokens for five seconds while the file may be partially written", async () => {
-  const rig = new TokenFileRig();
-  rig.write([hashed("a", "a")]);
-  const file = rig.open();
-  await rig.clock.advance(1_000);
-  rig.write('{"tokens":[', 0);
-  for (let second = 1; second < 5; second += 1) {
-    await rig.clock.advance(1_000);
-    assert.ok("actor" in file.authenticate("Bearer a"), `after ${second} s`);
-  }
-  await rig.clock.advance(1_000);
-  assert.equal(file.authenticate("Bearer a"), { failure: "invalid token file: not valid JSON" });
-  assert.is(rig.messages.length, 1);
-});
-
-test("rejects an insecure, malformed or oversized file at startup", () => {
-  const plain = [{ name: "a", token: "a", role: "admin" }];
-  const cases: readonly (readonly [(rig: TokenFileRig) => void, RegExp])[] = [
-    [(rig) => rig.write([hashed("a", "a")], 0, 0o620), /writable by other users/],
-    [(rig) => rig.write(plain, 0, 0o604), /plaintext tokens and is readable by other users/],
-    [(rig) => rig.write("{}"), /expected an object with a `tokens` array/],
-    [
-      (rig) => {
-        rig.write(plain);
-        renameSync(rig.path, `${rig.path}.real`);
-        symlinkSync(`${rig.path}.real`, rig.path);
+test("parses digests in either case, plaintext tokens, validity periods and tenants", () => {
+  assert.equal(
+    entriesOf(
+      { name: "ci", token_sha256: digest.toUpperCase(), role: "operator", tenant_id: "shop", note: "ignored" },
+      {
+        name: "old",
+        token: "test",
+        role: "raft",
+        tenant_id: "*",
+        not_before: null,
+        expires_at: "2026-06-10T10:00:00Z",
       },
-      /not a regular file/,
+    ),
+    [
+      {
+        name: "ci",
+        digest,
+        role: "operator",
+        tenant: "shop",
+        isPlaintext: false,
+        notBeforeMs: null,
+        expiresAtMs: null,
+      },
+      {
+        name: "old",
+        digest,
+        role: "raft",
+        tenant: null,
+        isPlaintext: true,
+        notBeforeMs: null,
+        expiresAtMs: Date.UTC(2026, 5, 10, 10),
+      },
     ],
-    [(rig) => rig.write(" ".repeat(4 * 1024 * 1024 + 1)), /too large \(4194305 bytes\)/],
-  ];
-  for (const [prepare, message] of cases) {
-    const rig = new TokenFileRig();
-    prepare(rig);
-    assert.throws(
-      () => rig.open(),
-      (error: unknown) => isKronError(error, "KRON_TOKEN_INVALID") && message.test(error.message),
-    );
-  }
-  const digestOnly = new TokenFileRig();
-  digestOnly.write([hashed("a", "a")], 0, 0o644);
-  assert.ok(
-    "actor" in digestOnly.open().authenticate("Bearer a"),
-    "a file that holds only digests can be world-readable",
   );
+  assert.equal(entriesOf(), []);
+  assert.is(hashToken("test"), digest);
+});
+
+test("rejects the whole file for one invalid entry, and names the entry", () => {
+  const good = { name: "good", token: "x", role: "reader" };
+  const bad = (entry: unknown): string => reasonOf(JSON.stringify({ tokens: [good, entry] }));
+  const cases: readonly (readonly [reason: string, expected: string | RegExp])[] = [
+    [
+      bad({ ...good, name: "a", token_sha256: digest }),
+      "token entry 'a' must set exactly one of token or token_sha256",
+    ],
+    [bad({ name: "a", role: "reader" }), "token entry 'a' must set exactly one of token or token_sha256"],
+    [
+      bad({ name: "a", role: "reader", token_sha256: digest.slice(1) }),
+      "token entry 'a' has invalid token_sha256; expected 64 hex characters",
+    ],
+    [bad({ name: "a", role: "reader", token_sha256: `${digest}\n` }), /has invalid token_sha256/],
+    [bad({ ...good, role: "root" }), /entry 'good' has an invalid role/],
+    [bad({ ...good, role: "toString" }), /has an invalid role/],
+    [bad({ ...good, token: "" }), /has an invalid token/],
+    [bad({ ...good, token: "a b" }), /has an invalid token/],
+    [bad({ ...good, tenant_id: "" }), /has an invalid tenant_id/],
+    [bad({ ...good, tenant_id: "a\u0000b" }), /has an invalid tenant_id/],
+    [bad({ ...good, tenant_id: `a${tenantSeparator}b` }), /has an invalid tenant_id/],
+    [bad({ ...good, expires_at: "tomorrow" }), /has an invalid expires_at; Expected expires_at/],
+    [bad({ ...good, tenant: "shop" }), /has an unknown field "tenant"; expected tenant_id/],
+    [bad({ ...good, expiresAt: "2026-06-10T10:00:00Z" }), /has an unknown field "expiresAt"; expected expires_at/],
+    [bad({ ...good, not_before: 5 }), /has an invalid not_before; expected a string/],
+    [bad({ ...good, name: "" }), /name of entry 2: expected a short, printable string/],
+    [bad({ ...good, name: "x".repeat(101) }), /at most 100 characters/],
+    [bad({ ...good, name: "a\ud800" }), /expected a short, printable string/],
+    [bad(null), /entry 2 is null/],
+    [bad([]), /entry 2 is an array/],
+    [reasonOf("[]"), /expected an object with a `tokens` array/],
+    [reasonOf('{"tokens":{}}'), /expected an object with a `tokens` array/],
+    [reasonOf(""), /not valid JSON/],
+  ];
+  for (const [reason, expected] of cases) {
+    if (typeof expected === "string") assert.is(reason, expected);
+    else assert.match(reason, expected);
+  }
+});
+
+test("never includes a token in an error message", () => {
+  assert.not.match(reasonOf('{"tokens":[{"token":"kron_verysecret" "role":"admin"}]}'), /verysecret/);
+  assert.not.match(reasonOf('{"tokens":[{"name":"a","role":"admin","token":"kron_very secret"}]}'), /very/);
+});
+
+test("token names can use letters from any script", () => {
+  assert.equal(["ci", "Ōsaka 大阪", "a:b/c"].map(checkName), [undefined, undefined, undefined]);
+  assert.ok([" a", "a\n", "\u202eabc", 5].every((name) => checkName(name) !== undefined));
 });
 
 test.run();

@@ -1,0 +1,65 @@
+/** Implements the operations on access tokens. Callers generate the secrets, so only digests ever reach Kron. */
+
+import { isEqualPayload } from "../../core/model/payload.ts";
+import { Kind } from "../../core/model/record.ts";
+import { isLoggedToken } from "../../core/model/record-shape.ts";
+import { optionError } from "../../core/options/option-parser.ts";
+import { type LoggedToken, maxTokens, toLoggedToken } from "../../core/state/tokens.ts";
+import { quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { InputOf, OutputOf } from "../contract/operations.ts";
+import { roughBytes } from "../contract/rough-bytes.ts";
+import type { QueryContext } from "./reads.ts";
+
+/** Lists the tokens, oldest first. */
+export function listTokens({ engine }: QueryContext): OutputOf<"token.list"> {
+  return (engine.data.tokens ?? []).map(({ digest: _, ...token }) => token);
+}
+
+/** Creates a token. Rejects with `KRON_CONFLICT` if its name is taken, or with `KRON_QUEUE_FULL`. */
+export async function createToken(
+  { engine }: QueryContext,
+  { token, keepOldMs }: InputOf<"token.create">,
+): Promise<OutputOf<"token.create">> {
+  validateToken(token);
+  engine.requireOpen();
+  const isFirst = engine.data.tokens === undefined;
+  const outcome = await engine.logWriter.submit(
+    keepOldMs === undefined ? [Kind.TOKEN_CREATED, token] : [Kind.TOKEN_CREATED, token, keepOldMs],
+  );
+  if (outcome.kind !== "rejected") return { isFirst };
+  if (outcome.code === "KRON_QUEUE_FULL")
+    throw new KronError(outcome.code, `Too many tokens (limit: ${maxTokens})`, { hint: "Revoke the expired ones" });
+  const [name] = token;
+  throw new KronError(outcome.code, `A token named ${quote(name)} already exists`, {
+    hint: "Revoke it first, or rotate it with --keep-old 1h, which keeps the old token valid for an hour",
+  });
+}
+
+/** Revokes every token with the given name. */
+export async function revokeToken(
+  { engine }: QueryContext,
+  { name }: InputOf<"token.revoke">,
+): Promise<OutputOf<"token.revoke">> {
+  engine.requireOpen();
+  const changedCount = engine.data.tokens?.filter((token) => token.name === name).length ?? 0;
+  if (changedCount > 0) await engine.logWriter.submit([Kind.TOKEN_REVOKED, name]);
+  return { changedCount };
+}
+
+/** Sets the initial tokens. Importing the same ones again counts as a success, since every node may have a copy of the file. */
+export async function importTokens(
+  { engine }: QueryContext,
+  { tokens }: InputOf<"token.import">,
+): Promise<OutputOf<"token.import">> {
+  for (const token of tokens) validateToken(token);
+  engine.requireOpen();
+  if (engine.data.tokens === undefined)
+    await engine.logWriter.submit([Kind.TOKENS_IMPORTED, tokens], roughBytes(tokens));
+  return { isImported: isEqualPayload(engine.data.tokens?.map(toLoggedToken), tokens) };
+}
+
+function validateToken(token: LoggedToken): void {
+  if (!isLoggedToken(token))
+    throw optionError("token", "Expected a token to be [name, digest, role, tenant, notBeforeMs, expiresAtMs]");
+}
