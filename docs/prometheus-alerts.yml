@@ -15,6 +15,18 @@ groups:
         annotations:
           summary: No Kron process is ready
 
+      - alert: KronNodeUnreachable
+        expr: max by (job) (kron_cluster_nodes_unreachable) > 0
+        for: 5m
+        annotations:
+          summary: A cluster node is unreachable
+
+      - alert: KronQuorumLost
+        expr: max by (job) (kron_cluster_quorum) == 0
+        for: 1m
+        annotations:
+          summary: The cluster has lost its quorum, so nothing is running
+
       # Replace import|backup with your daily timers' IDs. A timer that has never succeeded is measured from its creation.
       - alert: KronTimerNoRecentSuccess
         expr: |

@@ -89,7 +89,7 @@ export interface ServerStatus {
   readonly leaderHttp: string | undefined;
   readonly role: "Leader" | "Follower" | "Candidate" | "Learner" | "Shutdown";
   /** Only `ready` accepts writes. */
-  readonly state: "starting" | "ready" | "read-only" | "draining" | "failed";
+  readonly state: "starting" | "ready" | "no-quorum" | "read-only" | "draining" | "failed";
   /** Why the server isn't accepting writes, if it isn't. */
   readonly reason: string | undefined;
   readonly version: string;

@@ -30,6 +30,8 @@ interface ClusterLogDeps {
   readonly format: () => number;
   /** See `NodeOptions.logTimeMs`. */
   readonly logTimeMs: () => number;
+  /** Whether the log says that the leader has lost contact with the named node. */
+  readonly isLost?: (name: string) => boolean;
   readonly clock: Clock;
   readonly random: Random;
   readonly sink: LogSink;
@@ -204,6 +206,7 @@ export class ClusterLog implements Log, ClusterControl {
     return clusterView(status, members, {
       isUp: (id) => this.#transport.isUp(id),
       isResponsive: (id) => peers.hasHeardFrom(id, this.#deps.settings.timing.electionMs),
+      isLost: this.#deps.isLost,
       clockOffsetOf: (id) => peers.clockOffsetOf(id),
     });
   }

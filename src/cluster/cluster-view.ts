@@ -1,4 +1,4 @@
-import type { ClusterView, NodeView } from "../core/views/cluster-view.ts";
+import { type ClusterView, type NodeView, nodeNameOf } from "../core/views/cluster-view.ts";
 import { memberIds } from "../raft/core/membership.ts";
 import type { Status } from "../raft/core/raw-node.ts";
 import type { Members } from "../raft/log/members.ts";
@@ -6,13 +6,17 @@ import type { Members } from "../raft/log/members.ts";
 /** A node that lags by more entries than this is reported as behind. */
 const maxHealthyLag = 1_000;
 
-/** Builds this node's view of the cluster. `isUp` is whether we're connected to a peer, and `isResponsive` is whether it's responding. */
+/**
+ * Builds this node's view of the cluster. `isUp` is whether we're connected to a peer, and `isResponsive` is whether it's responding.
+ * `isLost` is whether the leader has recorded the named node as lost.
+ */
 export function clusterView(
   status: Status,
   members: Members,
   peers: {
     readonly isUp: (id: number) => boolean;
     readonly isResponsive: (id: number) => boolean;
+    readonly isLost?: ((name: string) => boolean) | undefined;
     readonly clockOffsetOf: (id: number) => { readonly offsetMs: number } | undefined;
   },
 ): ClusterView {
@@ -26,17 +30,20 @@ export function clusterView(
     // A new leader starts every `match` at 0, which is meaningless until the node responds.
     const peerProgress = tracked?.match === 0 && !isResponsive ? undefined : tracked;
     const lag = peerProgress === undefined ? null : Math.max(0, commit - peerProgress.match);
-    // A follower only hears from the leader, so it can't judge other followers.
+    // A follower only hears from the leader, so it goes by the log for other followers, or by its connections if there's no leader.
     const isObservable = isSelf || lead === id || node === lead;
-    const isBehind = peerProgress?.state === "snapshot" || (lag ?? 0) > maxHealthyLag;
+    const isUp = isSelf || peers.isUp(node);
+    const isDown =
+      lead === 0 ? !isUp : peers.isLost?.(nodeNameOf({ id: node, address: member?.address ?? "" })) === true;
+    const observed = peerProgress?.state === "snapshot" || (lag ?? 0) > maxHealthyLag ? "behind" : "ok";
     return {
       id: node,
       ...(member?.name !== undefined && { name: member.name }),
       address: member?.address ?? "",
       http: member?.http ?? "",
       role: roleOf(node, lead, confState),
-      isUp: isSelf || peers.isUp(node),
-      health: !isObservable ? null : !isResponsive ? "unresponsive" : isBehind ? "behind" : "ok",
+      isUp,
+      health: (isObservable ? !isResponsive : isDown) ? "unresponsive" : isObservable ? observed : null,
       // If two nodes are in contact as leader and follower, they're in the same term.
       term: isObservable && isResponsive ? term : null,
       match: peerProgress?.match ?? null,

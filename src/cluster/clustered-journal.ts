@@ -9,6 +9,7 @@ import { KronError } from "../primitives/errors.ts";
 import { bootstrapNodeId, decodeMembers, encodeMembers, initialMembers, loadMembers } from "../raft/log/members.ts";
 import { ClusterLog } from "./cluster-log.ts";
 import type { ClusterSettings, Membership } from "./membership.ts";
+import { NodeMonitor } from "./node-monitor.ts";
 import {
   fetchState,
   knownPeerAddresses,
@@ -28,6 +29,7 @@ export class ClusteredJournal implements RuntimeJournal {
   #offers: SnapshotOffers | undefined;
   #log: ClusterLog | undefined;
   #fetcher: StateFetcher | undefined;
+  #monitor: NodeMonitor | undefined;
   #fail = (error: KronError): void => {
     throw error;
   };
@@ -120,6 +122,7 @@ export class ClusteredJournal implements RuntimeJournal {
       members: loadMembers(this.#replica, snapshot.index, snapshotMembers),
       format: () => engine.data.format,
       logTimeMs: () => engine.data.atMs,
+      isLost: (name) => engine.data.lostNodes.has(name),
       roles: {
         leading: () => {
           const fields = { ...this.logFields, term: engine.data.appliedTerm, interruptedRuns: engine.localRunCount };
@@ -144,6 +147,13 @@ export class ClusteredJournal implements RuntimeJournal {
     engine.readerFormats.push(() => log.readableFormat());
     engine.open({ log, runtimeId, notLeaderError: () => log.notLeaderError() });
     log.start();
+    this.#monitor = new NodeMonitor({
+      cluster: log,
+      lostNodes: engine.data.lostNodes,
+      propose: (record) => engine.logWriter.propose(record),
+      clock,
+      logger: this.#settings.logger,
+    });
   }
 
   synced(index: number): Promise<void> {
@@ -161,6 +171,7 @@ export class ClusteredJournal implements RuntimeJournal {
   }
 
   async drain(): Promise<void> {
+    this.#monitor?.close();
     await this.#fetcher?.close();
     await this.#log?.close();
     this.#offers?.close();

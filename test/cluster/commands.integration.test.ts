@@ -23,6 +23,24 @@ async function timersAt(node: ServerProcess): Promise<readonly (readonly string[
   return ((await node.command("timer", "list")) as TimerList).timers.map(({ id, state }) => [id, state]);
 }
 
+let adminToken = token;
+
+function get(url: string, secret = adminToken): Promise<Response> {
+  return fetch(url, { headers: { authorization: `Bearer ${secret}` } });
+}
+
+/** Returns how a node reports its cluster's health: in `/readyz`, in its metrics, and in `kron doctor`. */
+async function healthAt({ url, dataDir }: ServerProcess): Promise<unknown[]> {
+  const doctor = JSON.parse((await kronAsync(["doctor", "--json", "--data-dir", dataDir])).stdout) as {
+    runtime: { live: { reachable: boolean } };
+    problems: { code: string }[];
+  };
+  is(doctor.runtime.live.reachable, true);
+  const metrics = await (await get(`${url}/metrics`)).text();
+  const gauges = metrics.match(/^kron_cluster_(quorum|nodes_unreachable) .*/gm)?.map((line) => line.at(-1));
+  return [(await get(`${url}/readyz`)).status, gauges, doctor.problems.map(({ code }) => code)];
+}
+
 let leader: ServerProcess;
 let follower: ServerProcess;
 let otherFollower: ServerProcess;
@@ -100,6 +118,13 @@ else
     terminal.close();
   });
 
+test("a token that's created on one node replaces the cluster token on all of them", async () => {
+  const { token: secret } = (await follower.command("token", "create", "ops", "--role", "admin")) as { token: string };
+  adminToken = secret;
+  for (const { url } of [leader, follower, otherFollower])
+    equal([(await get(`${url}/v1/timers`)).status, (await get(`${url}/v1/timers`, token)).status], [200, 401]);
+});
+
 test("a command waits for a new leader", async () => {
   await leader.kill();
   await follower.command("timer", "cancel", "report");
@@ -109,14 +134,21 @@ test("a command waits for a new leader", async () => {
   ]);
 });
 
-test("doctor reports a node as reachable when the cluster has no leader", async () => {
+test("every remaining node reports a lost node", async () => {
+  for (const node of [follower, otherFollower]) {
+    await until(() => node.process.stderr.includes("NODE_LOST"), "the node is recorded as lost");
+    equal(await healthAt(node), [200, ["1", "1"], ["node-unreachable"]]);
+  }
+});
+
+test("the last node reports that the quorum is lost", async () => {
   await otherFollower.kill();
-  const { runtime } = (await follower.command("doctor")) as { runtime: { live: { reachable: boolean } } };
-  is(runtime.live.reachable, true);
+  await until(async () => (await get(`${follower.url}/readyz`)).status === 503, "the node isn't ready");
+  equal(await healthAt(follower), [503, ["0", "2"], ["no-quorum", "node-unreachable", "node-unreachable"]]);
 });
 
 test("a node's dashboard reports that there is no leader", async () => {
-  const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
+  const page = new Page(Number(new URL(follower.url).port), "/ui", { token: adminToken });
   await until(async () => (await page.call<Pulse>("pulse")).lacksLeader, "the node notices that there is no leader");
   equal((await page.call<ProcessList>("process.list")).cluster?.leaderId, null);
 });

@@ -14,6 +14,7 @@ import { formatRunId, type Run } from "../../../src/core/model/run.ts";
 import type { DueOccurrences, Pending } from "../../../src/core/plan/pending.ts";
 import { formatPause } from "../../../src/core/state/pauses.ts";
 import type { State } from "../../../src/core/state/state.ts";
+import { type ClusterHealth, clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import { type Dropped, removedRowsOf } from "../../../src/history/pruning.ts";
 import type { Series } from "../../../src/history/summary.ts";
@@ -50,6 +51,7 @@ export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   const probe = await probeRuntime(context);
   const diagnosis = { ...(await withStorage(context, (storage) => storage.examine())), zone: displayZone(context) };
   reportUnresponsive(probe, diagnosis.runtime, diagnosis.report);
+  reportCluster(clusterOf(probe), diagnosis.report);
   printResult(context, reportJson(context, diagnosis, probe), () => printReport(context, diagnosis, probe));
   if (diagnosis.report.problemCount > 0) return ExitCode.PROBLEMS;
   if (!output.options.isJson) {
@@ -103,7 +105,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
     `${runs.scheduled + runs.manual} (${runs.manual} manual): ${runs.succeeded} succeeded, ${runs.dead} dead, ${runs.cancelled} cancelled, ${state.runs.size} unfinished`,
   );
   line("attempts", `${runs.attempts}: ${runs.failed} failed, ${runs.timedOut} timed out, ${runs.lost} lost`);
-  printPending(output, pending, { ...diagnosis, tasks: tasksOf(probe) }, nowMs());
+  printPending(output, pending, { ...diagnosis, tasks: tasksOf(probe), cluster: clusterOf(probe) }, nowMs());
   printSection(
     output,
     output.colored("strong", `notes (${report.noteCount})`),
@@ -251,7 +253,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
     },
     occurrences: verifier.timers.tally,
     runs: { ...verifier.runs.tally, unfinished: state.runs.size },
-    pending: pendingJson(pending, { ...diagnosis, tasks: tasksOf(probe) }, nowMs),
+    pending: pendingJson(pending, { ...diagnosis, tasks: tasksOf(probe), cluster: clusterOf(probe) }, nowMs),
     problemCount,
     problems,
     noteCount,
@@ -271,6 +273,7 @@ type RuntimeProbe =
       readonly responseTimeMs: number;
       readonly status: RuntimeConnection["status"];
       readonly tasks: readonly TaskView[] | undefined;
+      readonly cluster: ClusterHealth | undefined;
     }
   | { readonly isReachable: false; readonly reason: string };
 
@@ -291,7 +294,8 @@ async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | und
       const responseTimeMs = clock.monotonicMs() - startMs;
       // In a cluster, only the leader knows the tasks, and there may not be one right now.
       const tasks = await client.call("task.list").catch(() => undefined);
-      return { isReachable: true, responseTimeMs, status, tasks };
+      const cluster = status.cluster === null ? undefined : clusterHealthOf(await client.call("cluster.status"));
+      return { isReachable: true, responseTimeMs, status, tasks, cluster };
     } finally {
       await client.close();
     }
@@ -309,6 +313,21 @@ function reportUnresponsive(probe: RuntimeProbe | undefined, runtime: RuntimePre
     "runtime-unresponsive",
     `Kron${runtime.pid === undefined ? "" : ` (process ${runtime.pid})`} isn't responding: ${probe.reason}`,
   );
+}
+
+function clusterOf(probe: RuntimeProbe | undefined): ClusterHealth | undefined {
+  return probe?.isReachable === true ? probe.cluster : undefined;
+}
+
+function reportCluster(cluster: ClusterHealth | undefined, report: Report): void {
+  if (cluster?.status === "no-quorum") {
+    const { quorum, voterCount } = cluster;
+    report.problem(
+      "no-quorum",
+      `This node has no leader. Nothing runs until ${quorum} of the ${voterCount} voters can reach each other`,
+    );
+  }
+  for (const node of cluster?.unreachable ?? []) report.problem("node-unreachable", `Node ${node} is unreachable`);
 }
 
 function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
@@ -342,6 +361,7 @@ function probeJson(probe: RuntimeProbe | undefined): object | null {
 /** The stored state, plus the task list if the runtime provided one. */
 type PendingContext = Pick<Diagnosis, "state" | "zone" | "runtime"> & {
   readonly tasks?: readonly TaskView[] | undefined;
+  readonly cluster?: ClusterHealth | undefined;
 };
 
 function tasksOf(probe: RuntimeProbe | undefined): readonly TaskView[] | undefined {
@@ -468,6 +488,7 @@ function explainPause({ state, zone }: PendingContext, timerIndex: number): stri
 }
 
 function explainDelay(pendingContext: PendingContext, timerIndex: number): string {
+  if (pendingContext.cluster?.status === "no-quorum") return "the cluster has no quorum";
   const { target } = pendingContext.state.definitionOf(timerIndex);
   if (target.kind === "callback") return "no process has registered its callback, or all slots are busy";
   if (target.kind !== "task") return "all slots are busy";

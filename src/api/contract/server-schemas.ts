@@ -17,7 +17,7 @@ import {
 } from "./schema.ts";
 import { errorInfo } from "./timer-schemas.ts";
 
-const serverState = oneOf(["starting", "ready", "read-only", "draining", "failed"]);
+const serverState = oneOf(["starting", "ready", "no-quorum", "read-only", "draining", "failed"]);
 const reason = nullable(string("Why the server isn't accepting writes"));
 
 const clusterNode = object({
@@ -114,7 +114,14 @@ export const serverRouteSchemas = {
   },
   "runtime.shutdown": { id: "shutdown", response: object({ shutdown: oneOf(["requested"]) }) },
   "server.health": { id: "health", response: object({ status: oneOf(["ok"]) }) },
-  "server.readiness": { id: "readiness", response: object({ state: serverState, reason }) },
+  "server.readiness": {
+    id: "readiness",
+    response: object({
+      state: serverState,
+      reason,
+      cluster: optional(oneOf(["ok", "degraded", "no-quorum"], "`degraded` if a node is unreachable")),
+    }),
+  },
   "server.metrics": {
     id: "metrics",
     query: object({ maxTimers }),

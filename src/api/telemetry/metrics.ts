@@ -8,6 +8,7 @@ import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { takeRoundRobin } from "../../core/policy/fair-share.ts";
+import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { nextDueMs } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
@@ -16,6 +17,7 @@ import { packageVersion } from "../../system/version.ts";
 import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts";
 import type { Metric, Sample } from "../contract/results.ts";
 import { type QueryContext, scanTimers } from "../handlers/reads.ts";
+import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { type ApiMetrics, type Histogram, type Stats, statsOf } from "./server-stats.ts";
 
 /** Timers with this tag get series before any others. */
@@ -26,7 +28,10 @@ const maxSearchMs = 2_000;
 const maxCachedLastRuns = 100_000;
 
 /** Collects the metrics. With a `tenant`, only those for its timers and their tasks. */
-export async function collectMetrics(context: QueryContext, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
+export async function collectMetrics(
+  context: QueryContext & Pick<ServedRuntime, "cluster">,
+  input: InputOf<"runtime.metrics">,
+): Promise<Metric[]> {
   const { tenant, maxTimers = defaultMaxMetricTimers } = input;
   const { engine } = context;
   const stats = statsOf(context);
@@ -35,7 +40,9 @@ export async function collectMetrics(context: QueryContext, input: InputOf<"runt
   const failing = await confirmFailing(engine, series.suspects, lastRuns);
   const pause = engine.data.pauses.of(tenant || null);
   return [
-    ...(tenant === undefined ? [...engineMetrics(stats.read()), channelMetric(engine)] : []),
+    ...(tenant === undefined
+      ? [...engineMetrics(stats.read()), channelMetric(engine), ...clusterMetrics(context.cluster?.()?.view())]
+      : []),
     gauge("kron_paused", "Whether all timers and jobs are paused.", pause !== undefined),
     gauge("kron_timers_failing", "Recurring timers whose last run is dead.", failing.size),
     gauge(
@@ -69,6 +76,16 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
     gauge("kron_journal_pending_entries", "Entries waiting to be written to disk.", journal.pendingEntries),
     gauge("kron_journal_pending_bytes", "Bytes waiting to be written to disk.", journal.pendingBytes),
     gauge("kron_journal_writable", "Whether the disk accepts writes.", journal.isWritable),
+  ];
+}
+
+/** These have no samples outside a cluster. */
+function clusterMetrics(view: ClusterView | undefined): Metric[] {
+  const health = view && clusterHealthOf(view);
+  return [
+    gauge("kron_cluster_quorum", "Whether this node has a leader.", health ? health.status !== "no-quorum" : []),
+    gauge("kron_cluster_voters", "Cluster nodes that can vote.", health?.voterCount ?? []),
+    gauge("kron_cluster_nodes_unreachable", "Cluster nodes known to be unreachable.", health?.unreachable.length ?? []),
   ];
 }
 

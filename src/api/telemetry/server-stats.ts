@@ -5,7 +5,7 @@ import type { Tenant } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { Kind, type KindName, kindName, type LogRecord } from "../../core/model/record.ts";
 import { TenantQuota } from "../../core/policy/fair-share.ts";
-import type { ClusterView } from "../../core/views/cluster-view.ts";
+import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { WorkerInfo } from "../contract/work-api.ts";
 import { scanTimers } from "../handlers/reads.ts";
@@ -15,7 +15,7 @@ import { RunCounters } from "./run-counters.ts";
 /** A server's status. */
 export interface ApiStatus {
   /** Only `ready` accepts writes. */
-  readonly state: "starting" | "ready" | "read-only" | "draining" | "failed";
+  readonly state: "starting" | "ready" | "no-quorum" | "read-only" | "draining" | "failed";
   /** A human-readable reason why the server isn't accepting writes, if it isn't. */
   readonly reason: string | undefined;
   readonly role: "leader" | "follower" | "learner";
@@ -82,8 +82,9 @@ export interface Histogram {
 export function serverStatus(runtime: ServedRuntime): ApiStatus {
   const { data, logWriter } = runtime.engine;
   const phase = runtime.phase();
-  const isReady = phase === "running" && logWriter.isWritable;
   const cluster = runtime.cluster?.()?.view();
+  const lacksQuorum = phase === "running" && cluster !== undefined && clusterHealthOf(cluster).status === "no-quorum";
+  const isReady = phase === "running" && logWriter.isWritable;
   const self = cluster?.nodes.find(({ id }) => id === cluster.nodeId);
   const leader = cluster?.nodes.find(({ role }) => role === "leader");
   return {
@@ -91,6 +92,7 @@ export function serverStatus(runtime: ServedRuntime): ApiStatus {
     reason: isReady
       ? undefined
       : (logWriter.checkWritable()?.message ?? (logWriter.isWritable ? phase : "The disk is full")),
+    ...(lacksQuorum && { state: "no-quorum", reason: "This node can't reach a leader or a majority of the nodes" }),
     role:
       cluster === undefined || self?.role === "leader" ? "leader" : self?.role === "learner" ? "learner" : "follower",
     leaderId: leader?.id ?? null,

@@ -14,7 +14,7 @@ import type { TimerDefinition } from "./definition.ts";
 import { type MissReason, missReasons } from "./record.ts";
 
 /** An event that a notification rule can subscribe to. */
-export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "quorum-lost" | "recovered";
+export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "recovered";
 
 /** Every `NotifyEvent`. */
 export const notifyEvents: readonly NotifyEvent[] = [
@@ -23,7 +23,7 @@ export const notifyEvents: readonly NotifyEvent[] = [
   "late",
   "slow",
   "node-lost",
-  "quorum-lost",
+
   "recovered",
 ];
 
@@ -111,7 +111,6 @@ const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: st
     "runs are taking much longer than usual",
   ],
   "node-lost": ["is unreachable", "", "cluster nodes are unreachable"],
-  "quorum-lost": ["has lost its quorum", "", ""],
   recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
 };
 /** Errors shown next to a timer's name are truncated to this length. */
@@ -188,7 +187,6 @@ function detailOf(event: NotifyEvent, { runId, sinceMs, withinMs, longestMs = 0 
     late: `due ${since}, ${expected}`,
     slow: `started ${since}, ${runId}; the longest success took ${formatShortDuration(Math.max(1_000, longestMs))}`,
     "node-lost": `since ${since}`,
-    "quorum-lost": `no leader since ${since}; nothing runs on it until it can reach a majority of the nodes`,
     recovered: `the problem started ${since}`,
   }[event];
 }

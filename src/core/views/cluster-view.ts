@@ -34,3 +34,35 @@ export interface ClusterView {
   readonly appliedIndex: number;
   readonly nodes: readonly NodeView[];
 }
+
+/** Whether a cluster is working, as far as one node can tell. */
+export interface ClusterHealth {
+  /** `degraded` means that some nodes are unreachable. With `no-quorum`, this node has no leader, so it runs and accepts nothing. */
+  readonly status: "ok" | "degraded" | "no-quorum";
+  readonly leaderId: number | null;
+  readonly voterCount: number;
+  /** How many voters make a majority. */
+  readonly quorum: number;
+  /** The names of the nodes that are known to be unreachable. */
+  readonly unreachable: readonly string[];
+}
+
+/** Summarizes any node's view. Readiness, metrics and `kron doctor` all use this, so that they agree. */
+export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth {
+  const unreachable = nodes.filter(({ health }) => health === "unresponsive");
+  // A learner never campaigns, so it goes on naming a leader that's gone.
+  const hasLeader = leaderId !== null && !unreachable.some(({ id }) => id === leaderId);
+  const voterCount = nodes.filter(({ role }) => role !== "learner").length;
+  return {
+    status: !hasLeader ? "no-quorum" : unreachable.length > 0 ? "degraded" : "ok",
+    leaderId: hasLeader ? leaderId : null,
+    voterCount,
+    quorum: Math.floor(voterCount / 2) + 1,
+    unreachable: unreachable.map(nodeNameOf),
+  };
+}
+
+/** Identifies a node in events and notifications. Unlike its ID, this stays the same when the node rejoins with a blank disk. */
+export function nodeNameOf({ id, address }: Pick<NodeView, "id" | "address">): string {
+  return address || String(id);
+}

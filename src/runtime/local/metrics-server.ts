@@ -8,7 +8,7 @@ import { parseInput } from "../../api/contract/params.ts";
 import { executeOperation } from "../../api/handlers/handlers.ts";
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import { formatMetrics, processMetrics, roleMetrics } from "../../api/telemetry/metrics.ts";
-import { statsOf } from "../../api/telemetry/server-stats.ts";
+import { serverStatus, statsOf } from "../../api/telemetry/server-stats.ts";
 import { formatAddress, type NetworkAddress, toNumberIfNumeric } from "../../core/options/option-parser.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
@@ -97,11 +97,8 @@ export function serveRuntimeMetrics(
   statsOf(runtime);
   const source: MetricsSource = async (options) => {
     const metrics = await executeOperation(runtime, "runtime.metrics", options);
-    const { logWriter, state } = runtime.engine;
-    return formatMetrics([
-      ...roleMetrics(runtime.phase() === "running" && logWriter.isWritable, state !== "following"),
-      ...metrics,
-    ]);
+    const { state } = runtime.engine;
+    return formatMetrics([...roleMetrics(serverStatus(runtime).state === "ready", state !== "following"), ...metrics]);
   };
   return serveMetrics(address, source, logger, extraHostNames);
 }

@@ -19,6 +19,7 @@ import {
 } from "../../api/telemetry/metrics.ts";
 import { type ApiStatus, Buckets } from "../../api/telemetry/server-stats.ts";
 import type { Tenant } from "../../core/model/ids.ts";
+import { clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Handlers, HttpError, type OpenSession } from "./call.ts";
@@ -50,8 +51,8 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
   return {
     "server.health": () => ({ status: "ok" }),
     "server.readiness"() {
-      const { state, reason = null } = api.status();
-      if (state === "ready") return { state, reason };
+      const { state, reason = null, cluster } = api.status();
+      if (state === "ready") return { state, reason, ...(cluster && { cluster: clusterHealthOf(cluster).status }) };
       throw new HttpError(503, { error: `the server is ${state}`, state, reason }, { "retry-after": "1" });
     },
     "server.metrics": ({ tenant, input }) => serverMetrics(api, stats(), tenant, input.maxTimers),
