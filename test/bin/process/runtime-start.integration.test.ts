@@ -210,7 +210,7 @@ test("reports an ID conflict with an app's timer instead of replacing it", async
   await app.start();
   await app.shutdown();
   const run = start(fixture);
-  await run.waitForStderr(/"timerId":"taken","why":"callback".*Cannot create a declared timer/);
+  await run.waitForStderr(/"timerId":"taken","reason":"callback".*Cannot create a declared timer/);
   await run.waitForStderr(ready);
   run.child.kill("SIGTERM");
   assert.is((await run.exited()).exitCode, 0);
