@@ -34,7 +34,9 @@ export function clusterView(
     const isObservable = isSelf || lead === id || node === lead;
     const isUp = isSelf || peers.isUp(node);
     const isDown =
-      lead === 0 ? !isUp : peers.isLost?.(nodeNameOf({ id: node, address: member?.address ?? "" })) === true;
+      lead === 0
+        ? !isUp
+        : peers.isLost?.(nodeNameOf({ id: node, name: member?.name, address: member?.address ?? "" })) === true;
     const observed = peerProgress?.state === "snapshot" || (lag ?? 0) > maxHealthyLag ? "behind" : "ok";
     return {
       id: node,

@@ -63,6 +63,10 @@ export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth
 }
 
 /** Identifies a node in events and notifications. Unlike its ID, this stays the same when the node rejoins with a blank disk. */
-export function nodeNameOf({ id, address }: Pick<NodeView, "id" | "address">): string {
-  return address || String(id);
+export function nodeNameOf({
+  id,
+  name,
+  address,
+}: Pick<NodeView, "id" | "address"> & { readonly name?: string | undefined }): string {
+  return name || address || String(id);
 }
