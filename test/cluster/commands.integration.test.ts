@@ -104,6 +104,13 @@ test("a follower shows data that only the leader has", async () => {
     [1, 2, 3].map((id) => [id, 0]),
   );
   ok(cluster.nodeId !== 1);
+  const { processes } = await new Page(Number(new URL(follower.url).port), "/ui", { token }).call<ProcessList>(
+    "process.list",
+  );
+  equal(
+    processes.map(({ pid }) => pid),
+    [leader.process.child.pid],
+  );
 });
 
 const liveViewTitle = "kron cluster shows the nodes live";

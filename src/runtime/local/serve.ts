@@ -1,6 +1,6 @@
 /** Serves a runtime on its data directory's socket. Loaded on demand. */
 
-import { methodNames, operations } from "../../api/contract/operations.ts";
+import { type MethodName, methodNames, operations } from "../../api/contract/operations.ts";
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import type { IpcMethod } from "../../ipc/methods.ts";
@@ -33,6 +33,16 @@ export async function serveRuntime(
   });
 }
 
+/** Reads that include what only the leader knows: why a job is waiting, its progress, and which apps are attached. */
+const leaderReads: ReadonlySet<string> = new Set<MethodName>([
+  "timer.get",
+  "timer.table",
+  "run.status",
+  "run.explain",
+  "overview",
+  "process.list",
+]);
+
 /** How long a follower waits to receive a change that the leader made on its behalf. */
 const catchUpTimeoutMs = 5_000;
 
@@ -48,6 +58,14 @@ function forwardToLeader(cluster: ClusterControl, methods: Methods): Methods {
     const method = methods.get(name);
     if (method?.kind !== "unary") continue;
     cluster.handleRequests(name, async (params, signal) => method.call(params, { peer, signal }));
+    if (leaderReads.has(name)) {
+      // Without a leader, this node's own state is the best answer there is.
+      const read: typeof method.call = (params, context) =>
+        cluster.isLeading || cluster.view().leaderId === null
+          ? method.call(params, context)
+          : cluster.request(name, params, context.signal).catch(() => method.call(params, context));
+      served.set(name, { kind: "unary", call: read });
+    }
     if (!operations[name].requiresLeader) continue;
     const call: typeof method.call = async (params, context) => {
       if (cluster.isLeading) return method.call(params, context);
