@@ -182,23 +182,27 @@ function fieldOf(block: string, name: string): string | undefined {
 
 const deadlineMs = 10_000;
 /** With several servers, one that takes longer than this to respond may be suspended or disconnected, so we try the next. */
-const responseTimeoutMs = 5_000;
-const timeouts = { deadlineMs, responseTimeoutMs };
+const maxResponseTimeoutMs = 5_000;
+/** A short lease shortens that timeout, so that there's time to find the new leader and renew the lease. */
+const responseTimeoutsPerLease = 6;
 
 /** A worker's HTTP transport. */
 export class HttpWorkerTransport implements WorkerTransport {
   readonly #calls: ServerCalls;
+  #timeouts = { deadlineMs, responseTimeoutMs: maxResponseTimeoutMs };
 
   constructor(calls: ServerCalls) {
     this.#calls = calls;
   }
 
   async register({ id, tasks, leaseMs, limits = [], tags = [], process }: WorkerRegistrationInfo): Promise<void> {
+    const responseTimeoutMs = Math.min(maxResponseTimeoutMs, Math.ceil(leaseMs / responseTimeoutsPerLease));
+    this.#timeouts = { deadlineMs, responseTimeoutMs };
     const more = {
       ...(limits.length > 0 && { limits: limits.map(toLimitBody) }),
       ...(tags.length > 0 && { tags: tags.map(([task, ...taskTags]) => ({ task, tags: taskTags })) }),
     };
-    await this.#calls.call("worker.register", { workerId: id, tasks, leaseMs, process, ...more }, timeouts);
+    await this.#calls.call("worker.register", { workerId: id, tasks, leaseMs, process, ...more }, this.#timeouts);
   }
 
   async heartbeat(
@@ -207,7 +211,7 @@ export class HttpWorkerTransport implements WorkerTransport {
     holds: readonly string[],
   ): Promise<HeartbeatResponse> {
     const body = { workerId, holds, ...(progress.length > 0 && { progress }) };
-    const { known, stop = [] } = await this.#calls.call("worker.heartbeat", body, timeouts);
+    const { known, stop = [] } = await this.#calls.call("worker.heartbeat", body, this.#timeouts);
     return { known: known !== false, stop };
   }
 
@@ -218,13 +222,13 @@ export class HttpWorkerTransport implements WorkerTransport {
       isRepeatable: true,
       signal,
       deadlineMs: waitMs + deadlineMs,
-      responseTimeoutMs: waitMs + responseTimeoutMs,
+      responseTimeoutMs: waitMs + this.#timeouts.responseTimeoutMs,
     });
     return fromJson(claimsSchema, response).runs;
   }
 
   async report(workerId: string, reports: readonly Report[], requestId: string): Promise<readonly ReportResult[]> {
-    return (await this.#calls.call("run.complete", { workerId, requestId, runs: reports }, timeouts)).runs;
+    return (await this.#calls.call("run.complete", { workerId, requestId, runs: reports }, this.#timeouts)).runs;
   }
 
   canSend(result: unknown): boolean {
