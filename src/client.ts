@@ -35,7 +35,7 @@ export {
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
 export type { StandardSchema } from "./core/model/payload.ts";
-export { NonRetriableError, RetryAfterError } from "./core/model/retry.ts";
+export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type {

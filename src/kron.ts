@@ -208,16 +208,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Creates or updates a timer, and resolves once it's durable. Scheduling an identical definition again is a no-op, so it's safe to call
    * on every boot. Pass the handler as the third argument, or set exactly one of `fn`, `module`, `command`, `http`, or `task` in `options`.
    *
-   * For a one-time timer, it matters when you call it:
+   * With `after` or `at`, it schedules a job, and asks for a run only if it names a new time. `after` counts from the call, which makes it a
+   * debounce, and `at` is new if it differs from the job's. Otherwise the call only edits the job. It rejects with `KRON_ID_TAKEN` if the ID
+   * belongs to another task.
    *
-   * - Before `start()`, the call is a **declaration**. An identical timer keeps its due time, and doesn't run again.
-   * - After `start()`, it's a **request**, and `after` restarts the countdown. A request rejects with `KRON_ID_TAKEN` if the ID belongs to
-   *   another task.
-   * - A process's first call with a callback is still a declaration if it comes within a minute of `start()`, or while the timer is waiting
-   *   for that callback.
-   *
-   * Either way, `at` runs once per time and payload. See [declarations and
-   * requests](docs/guide/background-jobs.md#declarations-and-requests).
+   * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` is the same time, so it never runs
+   * the job again. See the [job lifecycle](docs/guide/lifecycle.md).
    *
    * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`, `KRON_ZONE_INVALID`,
    * `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`
@@ -449,9 +445,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Changes the given options and leaves the rest, including secrets, as they are. Pass null to remove an option. The timer keeps its
-   * callback, and it keeps its due time unless you change the schedule. Updating a finished timer rejects with `KRON_TIMER_STATE`, unless
-   * you give it a new schedule.
+   * Changes the given options and leaves the rest, including secrets, as they are. Pass null to remove an option. It never adds a run: the
+   * next attempt uses the new payload and options, and a new `after` or `at` moves a job's pending run. You can edit a job that didn't
+   * succeed before you retry it.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, and the same errors as `schedule`.
    * @example
@@ -477,7 +473,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Permanently cancels a timer or job, along with its pending runs. A running attempt is allowed to finish unless `abort` is true.
+   * Cancels a timer or job. Its runs start no more attempts, even after a crash. A running attempt is allowed to finish unless `abort` is
+   * true, and a job whose attempt succeeds is `completed`. Cancelling a finished job changes nothing.
    *
    * @throws `KRON_TIMER_NOT_FOUND`
    * @example
@@ -490,7 +487,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Pauses a timer until you call `resume`. A run that's already in progress continues.
+   * Pauses a timer or job until you call `resume`. A running attempt continues. A paused job starts no further attempts, and a paused
+   * recurring timer creates no further runs.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -500,12 +498,30 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Resumes a paused timer. Occurrences that fell due during the pause are recorded as missed. Pass `catchUp` to apply the timer's misfire
-   * policy to them instead. An overdue one-time timer runs immediately.
+   * policy to them instead. An overdue job is due immediately.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
   async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#change("timer.resume", id, options);
+  }
+
+  /**
+   * Makes a scheduled or retrying job due now. It still runs only once.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` for a finished job or a recurring timer.
+   */
+  async promote(id: string): Promise<ChangeResult> {
+    return this.#change("timer.promote", id);
+  }
+
+  /**
+   * Deletes a timer or job, and frees its ID. Its pending runs are cancelled. `search` still finds its finished runs until they expire.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` if it's running.
+   */
+  async remove(id: string): Promise<ChangeResult> {
+    return this.#change("timer.remove", id);
   }
 
   /**
@@ -538,8 +554,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Runs a timer now, without affecting its schedule. Resolves once the run is durable, not when it finishes. `by` identifies the caller,
-   * and is recorded as the run's `startedBy`.
+   * Runs a recurring timer now, without affecting its schedule, or gives a finished job a new run with a new idempotency key. A job that
+   * hasn't finished is promoted instead. Resolves once the run is durable, not when it finishes. `by` identifies the caller, and is recorded
+   * as the run's `startedBy`.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
    * @example
@@ -563,8 +580,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Waits for a run to finish in any process, and resolves immediately if it already has. It doesn't reject when the run fails, so check
-   * `outcome`. `id` is a run ID or a timer ID. With a timer ID, it waits until the timer has no unfinished runs (and a one-time timer is no
-   * longer scheduled), then returns the most recent result.
+   * `outcome`. `id` is a run ID or a timer ID. With a timer ID, it waits until a job has finished, or a recurring timer has no due or
+   * unfinished run, then returns the most recent result.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_RUN_NOT_FOUND` if the history has no such run (it may have been pruned), or the signal's reason
    * if `signal` is aborted.
@@ -593,10 +610,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Retries a timer's or job's failed run. If the run is waiting for its next attempt, that attempt starts now. If the last run is dead,
-   * Kron creates a new run with the same payload. Rejects with `KRON_TIMER_STATE` if there's nothing to retry.
-   *
-   * If several of the timer's runs are retrying, this retries only the oldest. Use `changeSelection("retry", { ids: [id] })` for all of them.
+   * Retries a failed run. If it's waiting for its next attempt, that attempt is due now. A dead, missed, or cancelled job, or a recurring
+   * timer's dead last run, is reopened with a full set of attempts and the same `idempotencyKey` and `scheduledAt`. Rejects with
+   * `KRON_TIMER_STATE` if there's nothing to retry.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -605,7 +621,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Pauses, resumes, cancels, triggers, or retries up to 10,000 timers atomically, so a crash leaves either all of them changed or none.
+   * Pauses, resumes, cancels, promotes, triggers, retries, or removes up to 10,000 timers atomically, so a crash leaves either all of them changed or none.
    * The result lists any timers that the action didn't apply to. If one of `ids` doesn't exist, this rejects with `KRON_TIMER_NOT_FOUND`
    * and changes nothing.
    */
@@ -626,7 +642,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Starts a retrying run's next attempt now, skipping its backoff. Rejects with `KRON_TIMER_STATE` if the run isn't waiting for a retry.
+   * Makes a retrying run's next attempt due now, skipping its backoff. Rejects with `KRON_TIMER_STATE` if the run isn't waiting for a retry.
    *
    * @throws `KRON_RUN_NOT_FOUND`, `KRON_TIMER_STATE`
    */

@@ -238,6 +238,7 @@ const runLevels: Readonly<Record<RunEventType, LogLine["level"]>> = {
   RUN_LEASE_EXPIRED: "warn",
   RUN_RETRYING: "info",
   RUN_DEAD: "error",
+  RUN_SNOOZED: "debug",
   RUN_CANCELLED: "info",
 };
 

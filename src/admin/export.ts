@@ -21,7 +21,6 @@ export const statusNames: readonly (readonly [code: number, name: string])[] = [
   [Status.DEAD, "dead"],
   [Status.MISSED, "missed"],
   [Status.CANCELLED, "cancelled"],
-  [Status.RUN_CANCELLED, "run-cancelled"],
 ];
 
 /** Metadata for the header line. */
@@ -64,7 +63,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
   const unredacted = definitions.get(timers.definition.get(timerIndex));
   const definition = withSecrets ? unredacted : redactDefinition(unredacted);
   const redacted = withSecrets ? [] : redactedOptions(definition.target, definition.heartbeat);
-  const anchorMs = timers.anchorMs.get(timerIndex);
+  const anchorMs = exportedAnchorMs(state, timerIndex);
   const payload = fromLoggedPayload(timers.payload(timerIndex));
   const status = timers.status.get(timerIndex);
   const group = timers.groups.get(timerIndex);
@@ -84,6 +83,14 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
     unfinishedRuns: timers.liveRuns.get(timerIndex),
     ...(redacted.length > 0 && { redacted }),
   };
+}
+
+/** A pending job may have been promoted or have kept an earlier due time, and an import derives the due time from the anchor. */
+function exportedAnchorMs(state: State, timerIndex: number): number {
+  const { schedule } = state.definitionOf(timerIndex);
+  const dueMs = state.timers.nextAtMs.get(timerIndex);
+  if (dueMs === 0 || !state.isJob(timerIndex)) return state.timers.anchorMs.get(timerIndex);
+  return Math.max(0, dueMs - (schedule.kind === "after" ? schedule.afterMs : 0));
 }
 
 /** Builds the line for a finished occurrence. */

@@ -224,6 +224,16 @@ export class Client implements Disposable {
     return this.#changeTimer("timer.resume", id, options);
   }
 
+  /** Makes a scheduled or retrying job due now. It still runs only once. */
+  async promote(id: string): Promise<ChangeResult> {
+    return this.#changeTimer("timer.promote", id);
+  }
+
+  /** Deletes a timer or job that isn't running, and frees its ID. */
+  async remove(id: string): Promise<ChangeResult> {
+    return this.#changeTimer("timer.remove", id);
+  }
+
   /** Pauses all timers and jobs, or only the tenant's if the client has one. No attempts start until the pause ends. */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
     return this.#call("all.pause", parsePauseOptions("all.pause", options));

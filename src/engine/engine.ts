@@ -9,14 +9,7 @@ import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { outlivesRuntime } from "../core/apply/apply.ts";
 import { maxFormat } from "../core/model/format.ts";
 import type { HistorySource } from "../core/model/history.ts";
-import {
-  type CancelReason,
-  type Entry,
-  Kind,
-  type LoggedError,
-  type LogRecord,
-  type RunFailed,
-} from "../core/model/record.ts";
+import { type Entry, Kind, type LoggedError, type LogRecord, type RunFailed } from "../core/model/record.ts";
 import { formatRunId, type Run } from "../core/model/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
@@ -30,7 +23,7 @@ import type { Attempt, InterruptedRun } from "./execution/attempt.ts";
 import { Dispatcher } from "./execution/dispatcher.ts";
 import { ResultRecorder } from "./execution/result-recorder.ts";
 import { RunOutput } from "./execution/run-output.ts";
-import { type StopReason, WorkerRegistry } from "./execution/worker-registry.ts";
+import { WorkerRegistry } from "./execution/worker-registry.ts";
 import { LogWriter, type LogWriterListener } from "./log-writer.ts";
 import { AlertScheduler, type AlertSchedulerDeps } from "./maintenance/alert-scheduler.ts";
 import { ClockMonitor } from "./maintenance/clock-monitor.ts";
@@ -60,8 +53,6 @@ export interface EngineOptions
   readonly state: State;
   readonly clock: Clock;
   readonly recurrences: Recurrences;
-  /** IDs of the jobs that this process declared, possibly to an earlier leader. They don't expire by age. */
-  readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly runner: Runner;
   readonly events: EventSink;
   readonly logger: Logger;
@@ -114,7 +105,6 @@ export class Engine implements LogWriterListener {
   #workerRegistry: WorkerRegistry;
   #alerts: AlertScheduler | undefined;
   #logInfo: Omit<EngineLog, "log"> = { runtimeId: "" };
-  readonly #stopRequests = new StopRequests();
   readonly #stallWarnings: StallWarnings;
   #state: EngineState = "new";
   readonly #maxWakeMs: number;
@@ -138,7 +128,6 @@ export class Engine implements LogWriterListener {
     this.finishedTimers = new FinishedTimers(this.logWriter, {
       history: options.history,
       requireOpen: () => this.requireOpen(),
-      declaredIds: options.declaredIds,
       isStarting: () => this.#state === "paused",
       hasDueWork: ({ runs }) =>
         this.dispatcher.activeCount > this.dispatcher.executingCount ||
@@ -196,7 +185,6 @@ export class Engine implements LogWriterListener {
       tasks: new TaskRouter(state, this.signals, runner, limits, apps),
       concurrency,
       defaults: this.taskDefaults,
-      replace: (run) => this.#stop(run, "replaced"),
       slotlessCount: () => this.dispatcher.slotlessCount,
       prefetch: this.dispatcher.prefetch,
       orphanDeadlines: this.orphanDeadlines,
@@ -345,6 +333,7 @@ export class Engine implements LogWriterListener {
     for (const run of data.runs.values()) {
       if (run.state !== "running") this.scheduler.onRunChanged(run);
       else if (run.worker === 0 && !outlivesRuntime(data, run)) this.#recordLost(run);
+      else this.#stop(run);
     }
     this.orphanDeadlines.startAll();
     this.scheduler.armAll();
@@ -387,17 +376,15 @@ export class Engine implements LogWriterListener {
     return [...this.dispatcher.terminateAll(), ...this.apps.abandonOwn()];
   }
 
-  /** Aborts a run's current attempt. */
-  abort(run: Run, reason: StopReason): void {
-    this.#stop(run, reason);
-    this.rearm();
-  }
-
-  #stop(run: Run, reason: StopReason): void {
-    this.#stopRequests.record(run, reason);
-    if (this.apps.has(run)) this.apps.abort(run, reason);
-    else if (run.worker === 0) this.dispatcher.abort(run, reason);
-    else this.workerRegistry.stop(run, reason);
+  /** Aborts a cancelled run's attempt if that was requested. An attempt that's only prefetched is released either way. */
+  #stop(run: Run): void {
+    if (run.state !== "running") return;
+    const { cancellation } = run;
+    if (this.dispatcher.prefetch.has(run)) this.dispatcher.prefetch.release(run);
+    else if (cancellation?.abort !== true) return;
+    else if (this.apps.has(run)) this.apps.abort(run, cancellation.reason);
+    else if (run.worker === 0) this.dispatcher.abort(run, cancellation.reason);
+    else this.workerRegistry.stop(run, cancellation.reason);
   }
 
   /** Whether this process or an attached app can execute the timer's target. */
@@ -466,10 +453,8 @@ export class Engine implements LogWriterListener {
     this.finishedTimers.applied(applied, this.isInService);
     // 4. Start and stop attempts.
     for (const run of applied.runs) {
-      const reason = this.#stopRequests.take(run);
       if (!isFollowing) {
-        if (reason === undefined) this.scheduler.onRunChanged(run);
-        else this.logWriter.propose(this.results.cancellation(run, reason));
+        this.scheduler.onRunChanged(run);
         this.workerRegistry.reconcile(run);
         this.apps.reconcile(run);
       }
@@ -477,6 +462,7 @@ export class Engine implements LogWriterListener {
       if (confirm !== undefined) this.#startRateLimited(run, confirm);
       else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
+    if (!isFollowing) for (const run of applied.runsToStop) this.#stop(run);
     this.dispatcher.prefetch.resume();
     if (isFollowing) {
       this.clockMonitor.onFollowed();
@@ -677,26 +663,5 @@ export class Engine implements LogWriterListener {
     const isWriting = this.logWriter.failure === undefined && this.#state !== "following";
     if (!isWriting || this.#state === "retiring") return dispatcher.executingCount === 0;
     return this.scheduler.startsProposed === 0 && dispatcher.activeCount === 0;
-  }
-}
-
-/**
- * Tracks runs that were asked to stop, which makes their current attempt the last. If it then fails or is released, the run is cancelled
- * instead of retried.
- */
-class StopRequests {
-  readonly #reasons = new Map<number, CancelReason>();
-
-  /** Records a stop request. Timeouts are excluded, because a timed-out run may be retried. */
-  record(run: Run, reason: StopReason): void {
-    if (reason !== "timeout") this.#reasons.set(run.id, reason);
-  }
-
-  /** Call after every change to a run. Returns the reason if the run must now be cancelled. */
-  take(run: Run): CancelReason | undefined {
-    if (this.#reasons.size === 0 || run.state === "running") return undefined;
-    const reason = this.#reasons.get(run.id);
-    this.#reasons.delete(run.id);
-    return run.state === "finished" ? undefined : reason;
   }
 }

@@ -382,6 +382,7 @@ function mustBeLogged(record: LogRecord): boolean {
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED:
+    case Kind.RUN_SNOOZED:
     case Kind.RUN_CANCELLED:
     case Kind.RUN_RELEASED:
       return true;

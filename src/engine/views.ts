@@ -3,16 +3,15 @@
 import type { TimerDefinition } from "../core/model/definition.ts";
 import type { HistoryRow } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
-import { finishedStateOf, outcomeOf, Status } from "../core/model/outcome.ts";
+import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../core/model/outcome.ts";
 import { copyPayload, fromLoggedPayload } from "../core/model/payload.ts";
-import { type AttemptRecord, formatRunId, lastAttemptOf, type Run } from "../core/model/run.ts";
+import { type AttemptRecord, formatRunId, isBackingOff, lastAttemptOf, type Run } from "../core/model/run.ts";
 import { lateMsOf, parseProcess, type RunMetadata, viewLine, waitReasonOf } from "../core/model/run-details.ts";
 import { createOptionsFormatter } from "../core/options/definition-options.ts";
 import { jitterOf } from "../core/plan/recurrence.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import { formatPause } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
-import type { TimerTable } from "../core/state/timer-table.ts";
 import { redactDefinition } from "../core/views/redact.ts";
 import type {
   AttemptView,
@@ -57,7 +56,7 @@ export function createTimerViewer(state: State): (timerIndex: number, blockedRea
       priority: definition.priority ?? 0,
       group,
       createdAtMs: timers.createdAtMs.get(timerIndex),
-      nextRunAtMs: nextAtMs === 0 ? undefined : nextAtMs + jitterOf(state, timerIndex, nextAtMs),
+      nextRunAtMs: nextAtMs === 0 ? unfinished.scheduledAtMs : nextAtMs + jitterOf(state, timerIndex, nextAtMs),
       nextRetryAtMs: unfinished.retryAtMs,
       lastScheduledAtMs: timers.lastScheduledAtMs.get(timerIndex) || undefined,
       lastFinishedAtMs: finishedAtMs || undefined,
@@ -91,7 +90,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     runId: formatRunId(run.id),
     timerId: name,
     tenant,
-    state: run.state === "finished" ? "running" : run.state,
+    state: runStateOf(run, clock.nowMs()),
     isManual: run.isManual,
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
@@ -109,6 +108,13 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     failures: (run.failures ?? []).map(viewFailure),
     ...viewDiagnostics(run, metadata),
   };
+}
+
+/** Returns a live run's public state. */
+export function runStateOf(run: Run, nowMs: number): RunView["state"] {
+  if (run.state !== "retrying") return run.state === "waiting" ? "waiting" : "running";
+  if (isBackingOff(run)) return "retrying";
+  return run.retryAtMs > nowMs ? "scheduled" : "waiting";
 }
 
 function viewDiagnostics(run: Run | HistoryRow, metadata: RunMetadata | undefined): RunDiagnostics {
@@ -131,14 +137,6 @@ export function nextDueMs({ timers }: State, timerIndex: number): number | undef
   return timers.status.get(timerIndex) === Status.PAUSED ? undefined : timers.nextAtMs.get(timerIndex) || undefined;
 }
 
-/**
- * Whether a one-time timer is dead and its latest run didn't succeed. That run may have had a different payload, which the state doesn't
- * record. We err on the safe side: a payload that never succeeded may need a `trigger`, but `retry` never repeats a payment.
- */
-export function hasDied(timers: TimerTable, timerIndex: number): boolean {
-  return timers.status.get(timerIndex) === Status.DEAD && outcomeOf(timers.lastOutcome.get(timerIndex)) !== "SUCCEEDED";
-}
-
 /** Returns the timer's public state. */
 export function stateOf(state: State, timerIndex: number, blockedReason: BlockedReason): TimerState {
   const { timers } = state;
@@ -147,11 +145,15 @@ export function stateOf(state: State, timerIndex: number, blockedReason: Blocked
   // Even while its last run is still going. Otherwise nothing would show that it needs to be resumed.
   if (status === Status.PAUSED) return "paused";
   if (timers.runningRuns.get(timerIndex) > 0) return "running";
-  if (status === Status.CANCELLED) return "cancelled";
-  if (isExhausted(state, timerIndex)) return finishedStateOf(status, timers.lastOutcome.get(timerIndex));
+  if (isFinishedStatus(status)) return finishedStateOf(status);
+  // A cron schedule with no occurrences left.
+  if (isExhausted(state, timerIndex))
+    return outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED" ? "missed" : "completed";
   if (blockedReason === "orphaned") return "orphaned";
-  if (timers.liveRuns.get(timerIndex) > waiting) return "retrying";
-  return waiting > 0 || blockedReason === "unclaimed" ? "waiting" : "scheduled";
+  const delayed = timers.liveRuns.get(timerIndex) > waiting ? state.runs.ofTimer(timerIndex) : [];
+  if (delayed.some(isBackingOff)) return "retrying";
+  const isDue = waiting > 0 || blockedReason === "unclaimed" || delayed.some((run) => run.retryAtMs <= state.atMs);
+  return isDue ? "waiting" : "scheduled";
 }
 
 /** Whether the schedule has no more due times, and no remaining run could set one. */
@@ -166,18 +168,22 @@ function isExhausted(state: State, timerIndex: number): boolean {
 
 interface UnfinishedRunInfo {
   readonly retryAtMs: number | undefined;
+  /** When a snoozed or moved run is due. */
+  readonly scheduledAtMs: number | undefined;
   readonly error: ErrorInfo | undefined;
 }
 
 function unfinishedRunInfoOf(state: State, timerIndex: number): UnfinishedRunInfo {
   let retryAtMs = Number.POSITIVE_INFINITY;
+  let scheduledAtMs: number | undefined;
   let error: ErrorInfo | undefined;
   for (const run of state.runs.ofTimer(timerIndex)) {
-    if (run.state === "retrying") retryAtMs = Math.min(retryAtMs, run.retryAtMs);
+    if (isBackingOff(run)) retryAtMs = Math.min(retryAtMs, run.retryAtMs);
+    else if (run.state === "retrying") scheduledAtMs = Math.min(scheduledAtMs ?? run.retryAtMs, run.retryAtMs);
     const last = run.failures?.at(-1);
     if (last !== undefined) error = errorInfo(last.error);
   }
-  return { retryAtMs: Number.isFinite(retryAtMs) ? retryAtMs : undefined, error };
+  return { retryAtMs: Number.isFinite(retryAtMs) ? retryAtMs : undefined, scheduledAtMs, error };
 }
 
 function lastErrorOf({ timers }: State, timerIndex: number): ErrorInfo | undefined {

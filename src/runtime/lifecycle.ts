@@ -14,7 +14,7 @@ import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
-import { isLikeEnqueuedJob, type Registration } from "../engine/commands/registration.ts";
+import type { Registration } from "../engine/commands/registration.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
 import type { KronEvents } from "../engine/events/events.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
@@ -74,8 +74,7 @@ export class Lifecycle {
     return new InMemoryCopy(dataDir, this.#settings, this.#deps.recurrences);
   });
   readonly #deps: LifecycleDeps;
-  /** See `EngineOptions.declaredIds`. */
-  readonly #declaredIds = new Set<string>();
+
   #settings: KronSettings;
   #state: LifecycleState = "new";
   #runtime: Runtime | undefined;
@@ -179,7 +178,6 @@ export class Lifecycle {
   /** Schedules a timer, or queues it if `start()` hasn't been called. */
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id } = registration;
-    if (registration.isDeclared === true && isLikeEnqueuedJob(registration.definition)) this.#declaredIds.add(id);
     // A local engine applies all pending changes before it closes, so the call doesn't need to be counted.
     if (this.#starting === undefined && this.#runtime instanceof LocalRuntime)
       return this.#runtime.schedule(registration, callback);
@@ -381,7 +379,6 @@ export class Lifecycle {
     return {
       settings: this.#settings,
       recurrences: this.#deps.recurrences,
-      declaredIds: this.#declaredIds,
       events: this.#deps.events,
       phase: () => this.publicState,
       drainMs: () => this.#drainMs(),

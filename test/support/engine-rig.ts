@@ -14,7 +14,7 @@ import { defaultStateLimits, State, type StateLimits } from "../../src/core/stat
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
-import { RegisteredCallbacks, type Registration } from "../../src/engine/commands/registration.ts";
+import type { Registration } from "../../src/engine/commands/registration.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/events.ts";
 import type { Message } from "../../src/engine/execution/app-protocol.ts";
@@ -143,8 +143,6 @@ export class EngineRig {
   /** The full run history. */
   source!: History;
   processClock!: ProcessClock;
-  /** The callbacks scheduled by the current process. */
-  scheduled!: RegisteredCallbacks;
   /** Wraps `runner` to simulate the loss of a callback's process. */
   callbacks!: RigCallbacks;
   readonly #options: RigOptions;
@@ -214,10 +212,8 @@ export class EngineRig {
       targets,
       callbacks,
       processClock: clock,
-      scheduled: new RegisteredCallbacks(),
       commands: new Commands(engine, maxWaiting, this.#options.isHeapFull),
     });
-    this.scheduled.onStarted(engine.clock.monotonicMs());
   }
 
   #emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
@@ -257,7 +253,7 @@ export class EngineRig {
       this.callbacks.rejoin(timerIndex);
       this.runner.register(timerIndex, callback);
     };
-    return this.commands.schedule(registration, attach, this.scheduled);
+    return this.commands.schedule(registration, attach);
   }
 
   /** Builds the registration that a `schedule` call would submit at the current time. */

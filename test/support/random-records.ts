@@ -3,7 +3,7 @@
 import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
 import type { Termination } from "../../src/core/model/outcome.ts";
-import { Kind, type LogRecord } from "../../src/core/model/record.ts";
+import { CancelMode, JobIntent, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { recordFields } from "../../src/core/model/record-shape.ts";
 import { defaultRetry } from "../../src/core/model/retry.ts";
 import type { Run } from "../../src/core/model/run.ts";
@@ -109,7 +109,26 @@ export class RandomRecords {
       Array.from({ length: 6 }, (_, n) => `t${n}`).find((candidate) => tombstones.get(candidate) !== undefined) ?? "t0";
     const definition = encodeDefinition(definitionOf({ schedule: { kind: "at" } }));
     const lastRow = tombstones.get(id)?.lastRow ?? 0;
-    return [Kind.TIMER_RESTORED, id, definition, lastRow, this.#payload(draw), [], null, 1, 1, 1, 1, 0, 0, 0, 0, 1];
+    return [
+      Kind.TIMER_RESTORED,
+      id,
+      definition,
+      lastRow,
+      this.#payload(draw),
+      [],
+      null,
+      1,
+      1,
+      1,
+      1,
+      0,
+      0,
+      0,
+      0,
+      1,
+      1,
+      0,
+    ];
   }
 
   /** Returns a record that's likely, but not certain, to be accepted. */
@@ -143,13 +162,29 @@ export class RandomRecords {
           this.atMs,
           dueMs,
           this.#payload(draw),
-          draw.below(3) === 0 ? 1 : 0,
+          draw.of(Object.values(JobIntent)) ?? JobIntent.MOVE,
         ];
       }
       case Kind.TIMER_PAUSED:
       case Kind.TIMER_RESUMED:
-      case Kind.TIMER_CANCELLED:
+      case Kind.TIMER_PROMOTED:
         return [kind, timer];
+      case Kind.TIMER_CANCELLED:
+        return [kind, timer, draw.of(Object.values(CancelMode)) ?? CancelMode.LET_FINISH];
+      case Kind.TIMER_REMOVED:
+        return [kind, `t${draw.below(6)}`];
+      case Kind.TIMER_DECLARED:
+        return [kind, timer, this.#dueMs(draw)];
+      case Kind.TIMER_OPTIONS_INHERITED:
+        return [kind, timer, this.#definition(draw), 1 + draw.below(3)];
+      case Kind.RUN_REOPENED:
+        return [kind, timer, this.#payload(draw)];
+      case Kind.RUN_SNOOZED: {
+        const run = draw.of(this.#runs.slice(-3));
+        return [kind, run?.id ?? 0, run?.token ?? 0, this.#dueMs(draw)];
+      }
+      case Kind.RUN_CANCEL_REQUESTED:
+        return [kind, draw.of(this.#runs.slice(-3))?.id ?? 0, "requested", draw.below(2) === 0 ? 0 : 1];
       case Kind.TIMER_CLOCK_CORRECTED:
         return [kind, timer, this.atMs, this.#dueMs(draw), draw.below(2) * this.atMs];
       case Kind.TIMERS_EVICTED:
@@ -302,7 +337,7 @@ export class RandomRecords {
           return draw.of([Number.MIN_SAFE_INTEGER, 0, 5]);
         case "flag":
           return draw.below(2);
-        case "start":
+        case "mode":
           return draw.below(3);
         case "text":
           return draw.of(["", "t1", "\u0000", "requested", "__proto__"]);

@@ -26,7 +26,7 @@ reportFact({ kind: "options", syncsBeforeAck: options.durability !== "everysec" 
 const kron = new Kron({
   ...options,
   ...(processPlan.disk !== undefined && {
-    disk: faultyDisk(processPlan.disk, random, (trouble) => reportFact({ kind: "disk", trouble })),
+    disk: faultyDisk(processPlan.disk, random, (fault) => reportFact({ kind: "disk", fault })),
   }),
   dataDir: processPlan.directory,
   logger: { debug: noop, info: noop, warn: noop, error: noop },
@@ -37,8 +37,8 @@ kron.on("run", ({ type, timerId, runId, attempt, atMs, scheduledAtMs }) =>
 kron.on("missed", (event) => reportFact({ kind: "missed", event }));
 kron.on("timer", (event) => reportFact({ kind: "timer", event }));
 kron.on("error", ({ code, message }) => reportFact({ kind: "failed", code, message }));
-process.on("uncaughtException", (error) => trouble(error));
-process.on("unhandledRejection", (error) => trouble(error));
+process.on("uncaughtException", (error) => reportError(error));
+process.on("unhandledRejection", (error) => reportError(error));
 
 const requester = new Requester(kron);
 await main();
@@ -169,7 +169,7 @@ async function close(): Promise<void> {
   reportFact({ kind: "closed" });
 }
 
-function trouble(error: unknown): void {
+function reportError(error: unknown): void {
   reportFact({
     kind: "unexpected-error",
     message: error instanceof Error ? (error.stack ?? error.message) : String(error),

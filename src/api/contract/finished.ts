@@ -80,7 +80,9 @@ export function toEnqueuedJobs(jobs: readonly ScheduleResult[], waitForResult: W
 
 /** Adds `finished()` to the result of `trigger`. */
 export function toTriggeredRun(run: TriggerResult, waitForResult: WaitForResult): TriggeredRun {
-  return withFinished(run, (options = {}) => waitForResult(run.timerId, { runId: run.runId, signal: options.signal }));
+  // What was promoted may be a follow-up that has no run ID yet.
+  const runId = run.action === undefined ? run.runId : undefined;
+  return withFinished(run, (options = {}) => waitForResult(run.timerId, { runId, signal: options.signal }));
 }
 
 /** Returns a copy of `result` with a `finished` method that doesn't show up when it's logged or serialized. */

@@ -195,7 +195,7 @@ export const maxSelectionSize = 10_000;
 export const defaultMaxMetricTimers = 1_000;
 
 /** The actions that can be applied to a selection of timers. */
-export const selectionActions = ["pause", "resume", "cancel", "trigger", "retry"] as const;
+export const selectionActions = ["pause", "resume", "cancel", "promote", "trigger", "retry", "remove"] as const;
 
 /** The maximum number of items in one `search` response. */
 export const maxSearchItems = 1_000;
@@ -248,7 +248,7 @@ export const operations = {
   },
   "timer.update": {
     ...change,
-    summary: "Update only the given options. A finished timer needs a new schedule",
+    summary: "Update only the given options. This never adds a run",
     input: object({
       id,
       options: openObject("The same options as `schedule()`. Null removes an option"),
@@ -261,16 +261,16 @@ export const operations = {
   },
   "timer.cancel": {
     ...change,
-    summary: "Cancel a timer permanently; its history is kept",
-    input: object({ id, abort: optional(boolean("Also abort its active run")) }),
+    summary: "Cancel a timer or job; its history is kept",
+    input: object({ id, abort: optional(boolean("Also abort its active run")), requestId }),
     output: changed,
-    messages: ["cancelled", "was already cancelled"],
+    messages: ["cancelled", "was already finished or cancelled"],
     http: "DELETE /v1/timers/:id",
   },
   "timer.pause": {
     ...change,
     summary: "Pause a timer until you resume it",
-    input: object({ id }),
+    input: object({ id, requestId }),
     output: changed,
     messages: ["paused", "was already paused"],
     http: "POST /v1/timers/:id/pause",
@@ -281,14 +281,31 @@ export const operations = {
     input: object({
       id,
       catchUp: optional(boolean("Apply the misfire policy to occurrences that passed while it was paused")),
+      requestId,
     }),
     output: changed,
     messages: ["resumed", "was not paused"],
     http: "POST /v1/timers/:id/resume",
   },
+  "timer.promote": {
+    ...change,
+    summary: "Make a scheduled or retrying job due now",
+    input: object({ id, requestId }),
+    output: changed,
+    messages: ["promoted", "was already due or running"],
+    http: "POST /v1/timers/:id/promote",
+  },
+  "timer.remove": {
+    ...change,
+    summary: "Delete a timer or job that isn't running, and free its ID",
+    input: object({ id, requestId }),
+    output: changed,
+    messages: ["removed", "was already removed"],
+    http: "POST /v1/timers/:id/remove",
+  },
   "timer.trigger": {
     ...change,
-    summary: "Run a timer now, in addition to its schedule",
+    summary: "Run a timer now, in addition to its schedule. A job that hasn't finished is promoted instead",
     input: object({
       id,
       payload: optional(anything("Overrides the timer's payload for this run")),
@@ -297,19 +314,24 @@ export const operations = {
       targets,
       traceparent,
     }),
-    output: object({ timerId, runId, state: startedRunState }),
+    output: object({
+      timerId,
+      runId,
+      state: startedRunState,
+      action: optional(oneOf(["promoted", "unchanged"], "Only set for a job that hadn't finished")),
+    }),
     http: "POST /v1/timers/:id/trigger",
   },
   "timer.retry": {
     ...change,
-    summary: "Retry a timer's pending run now, or start a new run if its last run is dead",
+    summary: "Skip a retrying run's backoff, or reopen a finished run under the same idempotency key",
     input: object({ id, by, requestId }),
     output: retried,
     http: "POST /v1/timers/:id/retry",
   },
   "selection.change": {
     ...change,
-    summary: "Pause, resume, cancel, trigger or retry all matching timers atomically",
+    summary: "Pause, resume, cancel, promote, trigger, retry or remove all matching timers atomically",
     input: object({
       action: oneOf(selectionActions),
       ids: optional(array(string(), "Select these timers, all of which must exist", maxSelectionSize)),
@@ -618,7 +640,7 @@ export const operations = {
   },
   "run.retry": {
     ...change,
-    summary: "Start a run's next attempt now",
+    summary: "Make a retrying run's next attempt due now",
     input: object({ runId, tenant, requestId }),
     output: retried,
     http: "POST /v1/runs/:run_id/retry",

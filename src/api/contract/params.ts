@@ -82,7 +82,7 @@ export interface Selection {
 }
 
 /** The action to apply to each selected timer. */
-export type SelectionAction = "pause" | "resume" | "cancel" | "trigger" | "retry";
+export type SelectionAction = "pause" | "resume" | "cancel" | "promote" | "trigger" | "retry" | "remove";
 
 /** Options for `changeSelection()`. */
 export interface SelectionOptions {

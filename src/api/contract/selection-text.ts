@@ -7,6 +7,8 @@ const pastParticiples = {
   pause: "paused",
   resume: "resumed",
   cancel: "cancelled",
+  promote: "promoted",
+  remove: "removed",
   trigger: "triggered",
   retry: "retried",
 };

@@ -4,7 +4,7 @@ import type { TargetSpec } from "../../core/model/definition.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
 import { scopeToTenant, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
-import { Status } from "../../core/model/outcome.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { fromLoggedPayload, loggedBytes, toLoggedPayload } from "../../core/model/payload.ts";
 import { Kind, type NotifyRule } from "../../core/model/record.ts";
 import { noRetry } from "../../core/model/retry.ts";
@@ -15,9 +15,10 @@ import { isPlainObject, optionError, parseInteger, type RawOptions } from "../..
 import { cronOnlyNames } from "../../core/options/option-table.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
-import { jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
+import { stateError } from "../../core/plan/change-plans.ts";
+import { isOneShot, jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
 import { checkMayDefine } from "../../core/policy/privileges.ts";
-import type { TimerState } from "../../core/views/views.ts";
+import type { State } from "../../core/state/state.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../engine/commands/jobs.ts";
@@ -25,7 +26,7 @@ import { parseRegistration } from "../../engine/commands/registration.ts";
 import { RunCommands } from "../../engine/commands/run-commands.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
-import { nextDueMs, stateOf } from "../../engine/views.ts";
+import { nextDueMs } from "../../engine/views.ts";
 import { utf8Length } from "../../primitives/bytes.ts";
 import { quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
@@ -53,9 +54,13 @@ type Handlers = {
 export const handlers = {
   "timer.schedule": scheduleTimer,
   "timer.update": updateTimer,
-  "timer.pause": ({ commands }, { id }) => commands.pause(id),
-  "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
-  "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
+  "timer.pause": ({ commands }, { id, requestId }) => commands.pause(id, timerRequestKey("pause", id, requestId)),
+  "timer.resume": ({ commands }, { id, catchUp, requestId }) =>
+    commands.resume(id, catchUp, timerRequestKey("resume", id, requestId)),
+  "timer.cancel": ({ commands }, { id, abort = false, requestId }) =>
+    commands.cancel(id, abort, timerRequestKey("cancel", id, requestId)),
+  "timer.promote": ({ commands }, { id, requestId }) => commands.promote(id, timerRequestKey("promote", id, requestId)),
+  "timer.remove": ({ commands }, { id, requestId }) => commands.remove(id, timerRequestKey("remove", id, requestId)),
   "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
     const bytes = loggedBytes(payload);
     const request = timerRequestKey("trigger", id, requestId);
@@ -227,18 +232,17 @@ function scheduleTimer({ engine, commands }: QueryContext, input: InputOf<"timer
   }
   checkMayDefine(registration.definition, input.targets);
   return commands.scheduleWithLock(id, (timerIndex) => {
-    if (
-      ifAbsent === true &&
-      timerIndex !== undefined &&
-      engine.data.timers.status.get(timerIndex) !== Status.CANCELLED
-    ) {
+    if (ifAbsent === true && timerIndex !== undefined && !engine.data.isIdFree(timerIndex)) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} already exists`);
     }
-    return { ...registration, isDeclared, imported, traceparent: parseTraceparent(input.traceparent) };
+    return {
+      ...registration,
+      isDeclared: isDeclared || registration.isDeclared,
+      imported,
+      traceparent: parseTraceparent(input.traceparent),
+    };
   });
 }
-
-const finishedStates: readonly TimerState[] = ["cancelled", "completed", "dead", "missed"];
 
 /** Updates the given options of a timer, preserving the rest, including its secrets and callback. */
 function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.update">): Promise<ScheduleResult> {
@@ -247,12 +251,7 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
   const hasSchedule = hasOneOf(updates, scheduleChoices);
   return commands.scheduleWithLock(id, () => {
     const timerIndex = findTimer(data, id);
-    const state = stateOf(data, timerIndex, undefined);
-    // Reviving it with the old schedule would make it due immediately.
-    if (!hasSchedule && finishedStates.includes(state)) {
-      const message = `Timer ${quote(splitScopedId(id).name)} is ${state}, so it needs a new schedule`;
-      throw new KronError("KRON_TIMER_STATE", message, { hint: "Set cron, every, after or at" });
-    }
+    requireUpdatable(data, timerIndex, hasSchedule);
     const definition = data.definitionOf(timerIndex);
     if (definition.notification !== undefined) {
       const hint = "Change the notify option instead, or cancel this notification to stop it from being sent";
@@ -274,9 +273,16 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
       );
     }
     checkMayDefine(registration.definition, input.targets);
-    // Updating other options must not request a new run.
-    return { ...registration, isDeclared: !hasSchedule };
+    const isJob = isOneShot(registration.definition);
+    return { ...registration, isDeclared: false, intent: isJob && !hasSchedule ? "edit" : "move" };
   });
+}
+
+/** A job that didn't succeed can be edited before it's retried. Only `schedule` brings a finished job or cancelled timer back. */
+function requireUpdatable(state: State, timerIndex: number, hasSchedule: boolean): void {
+  const status = state.timers.status.get(timerIndex);
+  if (!isFinishedStatus(status) || (state.isJob(timerIndex) && status !== Status.COMPLETED && !hasSchedule)) return;
+  throw stateError(state, timerIndex, "update", `it's ${finishedStateOf(status)}`, "Use schedule to run it again");
 }
 
 /** Merges `updates` into `before`, removing options that are null. A new schedule or target replaces the old one entirely. */

@@ -71,14 +71,14 @@ export async function waitForRunResult(
   const { timerIndex, run } = resolved;
   const timerId = timers.idOf(timerIndex) ?? "";
   const reference = timers.reference(timerIndex);
-  while (timers.resolve(reference) === timerIndex && isPending(data, timerIndex, run))
+  const rowBefore = timers.lastRow.get(timerIndex);
+  // A recurring timer with a backlog always has a due occurrence, so only wait for the first.
+  const isWaiting = (): boolean =>
+    run === undefined && timers.lastRow.get(timerIndex) === rowBefore && isDue(data, timerIndex, engine.clock.nowMs());
+  while (timers.resolve(reference) === timerIndex && (isPending(data, timerIndex, run) || isWaiting()))
     await nextTimerEvent(events, timerId, signal);
   const isKnown = timers.resolve(reference) === timerIndex;
   const lastSeq = isKnown ? timers.lastRow.get(timerIndex) : history.count;
-  if (isKnown && lastSeq === 0 && run === undefined) {
-    const isCancelled = timers.status.get(timerIndex) === Status.CANCELLED && isOneShot(data.definitionOf(timerIndex));
-    if (isCancelled) return createCancelledEntry(timerId, timers.anchorMs.get(timerIndex), data.atMs);
-  }
   const above = isKnown && run === undefined ? Math.max(0, lastSeq - 1) : 0;
   const row = await newestRun(history, { timerId, run, below: lastSeq + 1, above });
   if (row !== undefined) return toResultEntry(row);
@@ -126,29 +126,13 @@ async function findResultByRunId({ history }: AwaitedRuntime, id: string, run: n
 
 function toResultEntry(row: FinishedRun): HistoryEntry {
   const entry = viewRow(row.timerId, row);
-  // The history says that the occurrence was missed, but the caller asked about the job.
+  // The history says that the occurrence was missed, but what the caller wants to know is that it was cancelled.
   return entry.outcome === "MISSED" && entry.reason === "cancelled" ? { ...entry, outcome: "CANCELLED" } : entry;
 }
 
-/** Synthesizes an entry for a job that was cancelled before it was due, which has none in the history. */
-function createCancelledEntry(timerId: string, scheduledAtMs: number, finishedAtMs: number): HistoryEntry {
-  return {
-    timerId: splitScopedId(timerId).name,
-    outcome: "CANCELLED",
-    reason: "timer-cancelled",
-    runId: undefined,
-    isManual: false,
-    scheduledAtMs,
-    lastScheduledAtMs: scheduledAtMs,
-    dueAtMs: scheduledAtMs,
-    finishedAtMs,
-    count: 1,
-    startedAtMs: undefined,
-    durationMs: undefined,
-    attempts: 0,
-    missedCount: 0,
-    failures: [],
-  };
+function isDue({ timers }: State, timerIndex: number, nowMs: number): boolean {
+  const dueMs = timers.nextAtMs.get(timerIndex);
+  return dueMs !== 0 && dueMs <= nowMs && timers.status.get(timerIndex) === Status.ACTIVE;
 }
 
 function isPending(state: State, timerIndex: number, run: number | undefined): boolean {

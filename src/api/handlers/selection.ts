@@ -8,7 +8,14 @@ import { hasPrefix, lookupId } from "../../core/model/ids.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { type ChangePlan, planCancel, planPause, planResume } from "../../core/plan/schedule-plan.ts";
+import {
+  type ChangePlan,
+  planCancel,
+  planPause,
+  planPromote,
+  planRemove,
+  planResume,
+} from "../../core/plan/change-plans.ts";
 import type { TimerRow, TimerState, TimerView } from "../../core/views/views.ts";
 import type { TimerPlan } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
@@ -37,8 +44,10 @@ const maxRecordBytes = 8 * 1024 * 1024;
 const noOpReasons = {
   pause: "Already paused",
   resume: "Not paused",
-  cancel: "Already cancelled",
-  trigger: "",
+  cancel: "Already finished or cancelled",
+  promote: "Already due or running",
+  remove: "",
+  trigger: "Already running or due",
   retry: "The next attempt has already started",
 };
 
@@ -80,9 +89,6 @@ async function changeWithPins(
   const timers = responseItems.map((item) =>
     item.changed && outcomes ? toResponseItem(input, item, outcomes[at++]) : item,
   );
-  for (const outcome of input.abort === true ? (outcomes ?? []) : []) {
-    if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.timerIndex));
-  }
   const changedCount = timers.filter(({ changed }) => changed).length;
   const remainder = { remainingCount, ...(remainingCount > 0 && { next: [...plans.keys()].at(-1) }) };
   // The original request may have committed during our scan.
@@ -166,15 +172,16 @@ async function* restoreCandidates(context: QueryContext, input: Input, pinned: S
 }
 
 /** Whether the timer is finished and the action would change it. */
-function changesFinishedTimer({ state, lastOutcome }: TimerView, { action }: Input): boolean {
-  if (unfinishedStates.includes(state) || state === "cancelled") return false;
-  return action === "retry" ? state === "dead" || lastOutcome === "DEAD" : action === "cancel" || action === "trigger";
+function changesFinishedTimer({ state }: TimerView, { action }: Input): boolean {
+  if (unfinishedStates.includes(state)) return false;
+  return action === "retry" ? state !== "completed" : action === "trigger" || action === "remove";
 }
 
 /**
  * For a timer that's still evicted (in a dry run, or beyond the limit), returns a placeholder for its records, or why it wouldn't change.
  */
 function planEvicted(timer: TimerView, input: Input): readonly unknown[] | Rejection {
+  if (input.action === "cancel") return [];
   return changesFinishedTimer(timer, input) ? [timer.id] : rejected("KRON_TIMER_STATE", `The timer is ${timer.state}`);
 }
 
@@ -182,7 +189,7 @@ const rowsPerPage = 256;
 
 /** Yields pages of timers: those in `ids`, in that order, or else the filtered list in ID order. The cursor is the ID to start after. */
 async function* candidates(context: QueryContext, input: Input): AsyncGenerator<readonly TimerRow[]> {
-  const { action, ids, tenant, prefix, tags, task, cursor } = input;
+  const { ids, tenant, prefix, tags, task, cursor } = input;
   if (ids !== undefined) {
     const rows: TimerRow[] = [];
     const all = [...new Set(ids)].map((name) => (tenant === undefined ? name : (lookupId(tenant || null, name) ?? "")));
@@ -196,7 +203,7 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
     yield rows;
     return;
   }
-  const { state = action === "retry" ? [...unfinishedStates, "dead" as const] : unfinishedStates } = input;
+  const state = selectedStates(input);
   const pageOptions = { maxItems: rowsPerPage, maxBytes: Number.POSITIVE_INFINITY, serialize: (row: TimerRow) => row };
   for await (const { items } of paginate(
     context,
@@ -205,6 +212,12 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
     pageOptions,
   ))
     yield items;
+}
+
+/** Returns the states that a selected timer must be in, or undefined if any will do. */
+function selectedStates({ action, ids, state }: Input): readonly TimerState[] | undefined {
+  if (state !== undefined || ids !== undefined) return state;
+  return action === "retry" ? [...unfinishedStates, "dead"] : unfinishedStates;
 }
 
 function matchesSelection(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {
@@ -221,7 +234,7 @@ function matchesSelection(timer: TimerView, { prefix = "", tags, task, state, er
 /** Returns the plan for one timer. The plan throws if the timer can't be changed or has left the selected states. */
 async function planOf(context: Planner, id: string, input: Input): Promise<TimerPlan> {
   const { data, scheduler } = context.engine;
-  const states = input.state ?? (input.ids === undefined && input.action !== "retry" ? unfinishedStates : undefined);
+  const states = selectedStates(input);
   const plan = await changePlan(context, id, input).catch((error: unknown) => (): never => {
     throw error;
   });
@@ -241,18 +254,22 @@ function normalizeState(state: TimerState): TimerState {
 }
 
 async function changePlan({ engine, commands, runs }: Planner, id: string, input: Input): Promise<ChangePlan> {
-  const { action, catchUp = false, by } = input;
+  const { action, abort = false, catchUp = false, by } = input;
   switch (action) {
     case "pause":
       return planPause;
     case "resume":
       return planResume(catchUp);
     case "cancel":
-      return planCancel;
+      return planCancel(abort);
+    case "promote":
+      return planPromote;
+    case "remove":
+      return planRemove;
     case "trigger":
       return commands.planTrigger(undefined, by);
     case "retry":
-      return runs.planRetry(id, findTimer(engine.data, id), by);
+      return runs.planRetry(findTimer(engine.data, id), by);
     default:
       return unreachable(action);
   }

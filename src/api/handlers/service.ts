@@ -223,7 +223,7 @@ function isDead(state: State, timerIndex: number): boolean {
   const { timers } = state;
   if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;
   const [status, lastOutcome] = [timers.status.get(timerIndex), timers.lastOutcome.get(timerIndex)];
-  if (isFinishedStatus(status)) return finishedStateOf(status, lastOutcome) === "dead";
+  if (isFinishedStatus(status)) return finishedStateOf(status) === "dead";
   return outcomeOf(lastOutcome) === "DEAD" && !isOneShot(state.definitionOf(timerIndex));
 }
 

@@ -2,7 +2,7 @@
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { countOf, Kind, type LogRecord, startsAttempt, tookUsOf } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import { outcomeFrom, type Run } from "../../core/model/run.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClockSteps, Lateness } from "../contract/results.ts";
@@ -30,13 +30,16 @@ export class RunCounters {
   /** Counts a record that has been applied. */
   add(atMs: number, record: LogRecord, outcome: Outcome): void {
     const { totals } = this;
+    if (outcome.kind === "run") this.#countEnd(record, outcome);
+    else if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) this.#countEnd(record, run);
     switch (record[0]) {
       case Kind.RUN_DUE:
         if (outcome.kind === "run" && startsAttempt(record)) this.#countStart(outcome, atMs);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED:
-        if (outcome.kind === "run" && outcome.attempt === 1) this.#countStart(outcome, atMs);
+        if (outcome.kind === "run" && outcome.attempt === 1 && outcome.metadata?.snoozeCount === undefined)
+          this.#countStart(outcome, atMs);
         break;
       case Kind.RUN_TRIGGERED:
         if (outcome.kind === "run" && startsAttempt(record)) totals.started += 1;
@@ -52,11 +55,7 @@ export class RunCounters {
       case Kind.RUN_LEASE_EXPIRED:
         if (outcome.kind !== "run") break;
         totals.failed += 1;
-        if (outcome.state === "finished") totals.dead += 1;
         this.#listeners.onFinish?.(tookUsOf(record));
-        break;
-      case Kind.RUN_CANCELLED:
-        if (outcome.kind === "run") totals.cancelled += 1;
         break;
       case Kind.RUN_MISSED:
         if (outcome.kind === "timer") totals.missed += countOf(record);
@@ -71,6 +70,12 @@ export class RunCounters {
       }
       default:
     }
+  }
+
+  #countEnd(record: LogRecord, run: Run): void {
+    const outcome = outcomeFrom(record, run);
+    if (outcome === "DEAD") this.totals.dead += 1;
+    if (outcome === "CANCELLED") this.totals.cancelled += 1;
   }
 
   #countStart(run: Run, atMs: number): void {

@@ -4,6 +4,7 @@ import type { Outcome } from "../../core/apply/applied.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { Kind, type KindName, kindName, type LogRecord } from "../../core/model/record.ts";
+import { outcomeFrom } from "../../core/model/run.ts";
 import { TenantQuota } from "../../core/policy/fair-share.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -201,7 +202,7 @@ export class Stats {
       this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
     }
     this.#counters.add(atMs, record, outcome);
-    const isFinished = outcome.kind === "run" && outcome.state === "finished" && record[0] !== Kind.RUN_CANCELLED;
+    const isFinished = outcome.kind === "run" && (outcomeFrom(record, outcome) ?? "CANCELLED") !== "CANCELLED";
     if (!isFinished) return;
     const task = scheduler.tasks.taskOf(outcome.timerIndex);
     if (task === undefined) return;

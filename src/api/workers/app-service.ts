@@ -15,12 +15,10 @@
  * | `app.alive`    | `{ id }`, from its thread    | renews its lease while it's CPU-bound; doesn't need `app.attach` |
  */
 
-import { Status } from "../../core/model/outcome.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import type { ProcessName } from "../../core/views/views.ts";
 import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
-import { RegisteredCallbacks } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { App } from "../../engine/execution/apps.ts";
 import { declareRules } from "../../engine/maintenance/alert-scheduler.ts";
@@ -61,7 +59,6 @@ interface Connection {
   readonly peer: IpcPeer;
   readonly request: AppRequest;
   readonly attachedAtMs: number;
-  readonly scheduled: RegisteredCallbacks;
 }
 
 /** An attached app, as plain data. */
@@ -200,16 +197,14 @@ export class AppService {
       peer,
       request,
       attachedAtMs: engine.clock.nowMs(),
-      scheduled: new RegisteredCallbacks(),
     });
     link.onClose(() => this.#connections.delete(peer.id));
     return { isRemote: engine.apps.isRemote(app) };
   }
 
-  async #ready(concurrency: number, { app, request: { key }, scheduled }: Connection): Promise<null> {
+  async #ready(concurrency: number, { app, request: { key } }: Connection): Promise<null> {
     const { engine, onReady } = this.#options;
     if (key !== undefined && !app.isOwn) return null;
-    scheduled.onStarted(engine.clock.monotonicMs());
     await engine.apps.markReady(app, concurrency);
     if (key !== undefined) onReady?.(key);
     return null;
@@ -236,7 +231,7 @@ export class AppService {
     const attach = (timerIndex: number): void => {
       if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, timerIndex);
     };
-    return commands.schedule(registration, attach, connection.scheduled);
+    return commands.schedule(registration, attach);
   }
 
   /** Registers the app's callbacks, and returns the IDs of timers that were cancelled or no longer exist. */
@@ -246,11 +241,10 @@ export class AppService {
     const unknown: string[] = [];
     for (const id of ids) {
       const timerIndex = timers.indexOf(id);
-      if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) unknown.push(id);
+      if (timerIndex === undefined || (!engine.data.isJob(timerIndex) && engine.data.isIdFree(timerIndex)))
+        unknown.push(id);
       else {
         engine.apps.addCallback(connection.app, timerIndex);
-        // The app scheduled these timers before it lost its connection.
-        connection.scheduled.add(timerIndex, timers.reference(timerIndex));
         if (engine.canRun(timerIndex)) engine.onCallbackRegistered(timerIndex);
       }
     }

@@ -8,7 +8,7 @@ import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
 import { fromLoggedPayload, loggedBytes, payloadOfRun } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
-import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
+import { formatRunId, idempotencyKeyOf, keyRunOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { TaskFilter, TenantScope, WaitingTask } from "../../engine/scheduling/task-queues.ts";
@@ -266,7 +266,7 @@ function createClaim(state: State, run: Run): Claim {
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
     fencingToken: run.token,
-    idempotencyKey: idempotencyKeyOf({ timerId: id, runId, isManual, scheduledAtMs }),
+    idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun: keyRunOf(run), scheduledAtMs }),
     traceparent: run.metadata?.traceparent,
     isManual,
     scheduledAtMs,

@@ -1,6 +1,8 @@
 import type { KronErrorCode } from "../../primitives/errors.ts";
 import type { NotifiedTimer } from "../model/notification.ts";
+import { previousTimer } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
+import type { State } from "../state/state.ts";
 
 /** The outcome of a rejected record. The state is unchanged. */
 export interface Rejection {
@@ -15,6 +17,8 @@ export interface Rejection {
 export interface TimerOutcome {
   readonly kind: "timer";
   readonly timerIndex: number;
+  /** The runs that the record cancelled. Those that were running haven't finished yet. */
+  readonly cancelledRuns?: readonly Run[];
 }
 
 /** The outcome of an accepted record that doesn't involve a timer. */
@@ -30,6 +34,8 @@ export interface Applied {
   readonly outcomes: Outcome[];
   readonly timerIndexes: number[];
   readonly runs: Run[];
+  /** Running runs that were cancelled, or whose job was paused. They aren't in `runs`, because their state hasn't changed. */
+  readonly runsToStop: Run[];
   /** Indexes of timers that have finished and have no live runs left. */
   readonly evictable: number[];
   /** Indexes of jobs that `apply` created without a record. See `apply-alerts.ts`. */
@@ -38,7 +44,25 @@ export interface Applied {
   late?: NotifiedTimer[];
 }
 
+/** A record's context while it changes one timer. */
+export interface TimerChange {
+  readonly state: State;
+  readonly atMs: number;
+  readonly timerIndex: number;
+  readonly applied: Applied;
+}
+
 /** Creates the outcome for a rejected record. */
 export function rejected(code: KronErrorCode, reason: string): Rejection {
   return { kind: "rejected", code, reason };
 }
+
+/** Resolves a record's timer reference, which may be `previousTimer`, to a timer index. Returns undefined if there's no such timer. */
+export function resolveTimer(state: State, timer: number, { outcomes }: Applied): number | undefined {
+  if (timer !== previousTimer) return state.timers.resolve(timer);
+  const before = outcomes.at(-1);
+  return before?.kind === "timer" ? before.timerIndex : undefined;
+}
+
+/** The rejection for a record whose timer has been evicted or removed. */
+export const timerGone = rejected("KRON_TIMER_NOT_FOUND", "the timer no longer exists");

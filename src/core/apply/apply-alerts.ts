@@ -64,6 +64,7 @@ export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: 
   if (record[0] === Kind.ALL_RESUMED && outcome.kind === "accepted") expectAllFrom(context, record);
   if (outcome.kind !== "run" && outcome.kind !== "timer") return;
   const { timerIndex } = outcome;
+  if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) updateAlerts(context, record, run);
   // Notifications never trigger further notifications.
   if (context.state.definitionOf(timerIndex).notification !== undefined) {
     if (outcome.kind === "run" && outcome.state !== "running") onDeliveryAttempt(context, record, outcome);
@@ -90,8 +91,7 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
   const { state } = context;
   state.alerts.slowRuns.delete(run.id);
   if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, tookUsOf(record));
-  // Don't alert if the run only lost its retries because the user cancelled the timer.
-  else if (record[0] !== Kind.RUN_CANCELLED && state.timers.status.get(run.timerIndex) !== Status.CANCELLED) {
+  else if (run.cancellation === undefined) {
     onRunDead(context, run, run.failures?.at(-1)?.error as LoggedError);
   }
 }

@@ -69,7 +69,9 @@ export function trackProvisional(
   }
   const isScheduled =
     record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
-  if (outcome.kind !== "timer" || !isScheduled) return;
+  // A job may have kept its earlier due time.
+  if (outcome.kind !== "timer" || !isScheduled || state.timers.rank.get(outcome.timerIndex) !== state.recordCount)
+    return;
   const { timerIndex } = outcome;
   const { anchorMs, lastScheduledAtMs } = state.timers;
   // An imported timer brings its own anchor, and a recurring timer continues after its last occurrence, so neither depends on this clock.

@@ -402,7 +402,7 @@ function merge(facts: NotificationFacts, added: NotificationFacts): Notification
 export function onDeliveryAttempt(
   context: ApplyContext,
   [kind]: LogRecord,
-  { timerIndex, state: phase, startedAtMs }: Run,
+  { timerIndex, state: phase, startedAtMs, cancellation }: Run,
 ): void {
   const { state, atMs } = context;
   const { timers, alerts } = state;
@@ -415,7 +415,7 @@ export function onDeliveryAttempt(
     const { unsent, ...last } = group;
     const dueMs = Math.max(last.dueMs, startedAtMs);
     if (unsent === undefined || phase !== "finished") alerts.groups.set(key, { ...group, dueMs });
-    else if (kind === Kind.RUN_CANCELLED && !alerts.rules.some(([, , ruleKey]) => ruleKey === last.ruleKey)) {
+    else if (cancellation !== undefined && !alerts.rules.some(([, , ruleKey]) => ruleKey === last.ruleKey)) {
       // This is how a copy of the data drops inherited notifications. A follow-up would go to the original's channel.
       alerts.groups.delete(key);
     } else {

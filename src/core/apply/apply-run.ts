@@ -6,13 +6,16 @@
 
 import { assert, unreachable } from "../../primitives/assert.ts";
 import type { TimerDefinition } from "../model/definition.ts";
-import type { HistoryDetail, HistoryRow } from "../model/history.ts";
-import { type AttemptOutcome, outcomeCode, type RunOutcome, Status } from "../model/outcome.ts";
+import type { HistoryDetail } from "../model/history.ts";
+import { type AttemptOutcome, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
 import {
   Kind,
   type RunCancelled,
   type RunDue,
   type RunFailed,
+  type RunReleased,
+  type RunReopened,
+  type RunSnoozed,
   type RunStart,
   type RunStarted,
   type RunSucceeded,
@@ -22,11 +25,22 @@ import { maxInterruptionsOf } from "../model/retry.ts";
 import { lastAttemptOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
-import { type Applied, type Rejection, rejected } from "./applied.ts";
-import { addHistory, ensureNextDueTime, markEvictableIfDone, resolveTimer } from "./apply-timer.ts";
+import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
+import { movePendingRun, reactivate } from "./apply-job.ts";
+import { setPayload } from "./define-timer.ts";
+import { addRunning, endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
 
 /** The records that `applyRun` handles. */
-export type RunRecord = RunDue | RunTriggered | RunStarted | RunSucceeded | RunFailed | RunCancelled;
+export type RunRecord =
+  | RunDue
+  | RunTriggered
+  | RunReopened
+  | RunStarted
+  | RunSucceeded
+  | RunFailed
+  | RunSnoozed
+  | RunReleased
+  | RunCancelled;
 
 /** Applies one run record. A rejected record leaves the state unchanged. */
 export function applyRun(state: State, atMs: number, record: RunRecord, applied: Applied): Run | Rejection {
@@ -34,7 +48,9 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
     case Kind.RUN_DUE:
       return createDueRun(state, atMs, record, applied);
     case Kind.RUN_TRIGGERED:
-      return createTriggeredRun(state, atMs, record);
+      return createTriggeredRun(state, atMs, record, applied);
+    case Kind.RUN_REOPENED:
+      return reopen(state, atMs, record);
     case Kind.RUN_STARTED:
       return start(state, atMs, record);
     case Kind.RUN_SUCCEEDED:
@@ -44,6 +60,10 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED:
       return fail(state, atMs, record, applied);
+    case Kind.RUN_SNOOZED:
+      return snooze(state, atMs, record, applied);
+    case Kind.RUN_RELEASED:
+      return release(state, atMs, record, applied);
     case Kind.RUN_CANCELLED:
       return cancel(state, atMs, record, applied);
     default:
@@ -55,7 +75,7 @@ function createDueRun(state: State, atMs: number, record: RunDue, applied: Appli
   const { 1: timer, 2: scheduledAtMs, 3: nextAtMs, 4: missedCount, 5: start, 6: worker = 0, 7: waitedFor = 0 } = record;
   const { timers } = state;
   const timerIndex = resolveTimer(state, timer, applied);
-  if (timerIndex === undefined) return rejected("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
+  if (timerIndex === undefined) return timerGone;
   if (timers.status.get(timerIndex) !== Status.ACTIVE)
     return rejected("KRON_TIMER_STATE", "the timer is paused or finished");
   if (scheduledAtMs !== timers.nextAtMs.get(timerIndex) || scheduledAtMs === 0) {
@@ -67,49 +87,101 @@ function createDueRun(state: State, atMs: number, record: RunDue, applied: Appli
   }
   const rejection = checkOverlap(state, timerIndex, start, worker);
   if (rejection !== undefined) return rejection;
-  state.changes.touch(timerIndex);
-  timers.nextAtMs.set(timerIndex, nextAtMs);
-  timers.lastScheduledAtMs.set(timerIndex, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(timerIndex)));
-  timers.lastDueAtMs.set(timerIndex, atMs);
-  const run = createRun(state, atMs, timerIndex, {
-    isManual: false,
-    scheduledAtMs,
-    missedCount,
-    start,
-    worker,
-    payload: null,
-  });
+  const run = takeOccurrence(state, atMs, timerIndex, { nextAtMs, missedCount, start, worker });
   run.waitedFor = waitedFor;
   return run;
 }
 
-function createTriggeredRun(state: State, atMs: number, record: RunTriggered): Run | Rejection {
+/** Turns the occurrence in the timer's `nextAtMs` into a run. */
+function takeOccurrence(
+  state: State,
+  atMs: number,
+  timerIndex: number,
+  { nextAtMs, missedCount, start, worker }: Pick<NewRun, "missedCount" | "start" | "worker"> & { nextAtMs: number },
+): Run {
+  const { timers } = state;
+  const scheduledAtMs = timers.nextAtMs.get(timerIndex);
+  state.changes.touch(timerIndex);
+  timers.nextAtMs.set(timerIndex, nextAtMs);
+  timers.lastScheduledAtMs.set(timerIndex, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(timerIndex)));
+  timers.lastDueAtMs.set(timerIndex, atMs);
+  const newRun = { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null };
+  return createRun(state, atMs, timerIndex, newRun);
+}
+
+function createTriggeredRun(state: State, atMs: number, record: RunTriggered, applied: Applied): Run | Rejection {
   const [, timer, start, payload, worker = 0, startedBy = "", traceparent] = record;
   const timerIndex = state.timers.resolve(timer);
-  if (timerIndex === undefined) return rejected("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
-  if (state.timers.status.get(timerIndex) === Status.CANCELLED)
-    return rejected("KRON_TIMER_STATE", "the timer is cancelled");
+  if (timerIndex === undefined) return timerGone;
+  const isJob = state.isJob(timerIndex);
+  if (!isJob && state.timers.status.get(timerIndex) === Status.CANCELLED) return timerCancelled;
   const rejection = checkOverlap(state, timerIndex, start, worker);
   if (rejection !== undefined) return rejection;
-  const run = createRun(state, atMs, timerIndex, {
-    isManual: true,
-    scheduledAtMs: atMs,
-    missedCount: 0,
-    start,
-    worker,
-    payload,
-  });
-  if (startedBy !== "") run.metadata = { startedBy };
+  const newRun = { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, worker, payload };
+  const run = isJob
+    ? triggerJob({ state, atMs, timerIndex, applied }, newRun)
+    : createRun(state, atMs, timerIndex, newRun);
+  if (run.kind === "rejected") return run;
+  if (startedBy !== "") run.metadata = { ...run.metadata, startedBy };
   if (traceparent !== undefined) run.metadata = { ...run.metadata, traceparent };
   return run;
 }
 
-/** Enforces the overlap rule: unless the policy is `allow`, a timer has at most one running attempt and one waiting run. */
+/** Promotes a pending job, and gives a finished one a new run. */
+function triggerJob(job: TimerChange, newRun: NewRun): Run | Rejection {
+  const { state, atMs, timerIndex } = job;
+  const { payload, start, worker } = newRun;
+  const isFinished = isFinishedStatus(state.timers.status.get(timerIndex));
+  if (!isFinished && payload !== null) return rejected("KRON_TIMER_STATE", "the job hasn't finished");
+  state.changes.touch(timerIndex);
+  if (!isFinished) {
+    movePendingRun(job, atMs);
+    return takeOccurrence(state, atMs, timerIndex, { nextAtMs: 0, missedCount: 0, start, worker });
+  }
+  reactivate(state, timerIndex);
+  if (payload !== null) setPayload(state, timerIndex, payload);
+  return createRun(state, atMs, timerIndex, { ...newRun, payload: null });
+}
+
+/** Whether the timer's last run can be reopened: a job's unless it succeeded, and a recurring timer's if it's dead. */
+export function canReopen(state: State, timerIndex: number): boolean {
+  const { timers } = state;
+  const status = timers.status.get(timerIndex);
+  if (state.isJob(timerIndex)) return isFinishedStatus(status) && status !== Status.COMPLETED;
+  const isIdle = status !== Status.CANCELLED && timers.liveRuns.get(timerIndex) === 0;
+  return isIdle && outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD";
+}
+
+function reopen(state: State, atMs: number, [, timer, payload, startedBy = ""]: RunReopened): Run | Rejection {
+  const { timers } = state;
+  const timerIndex = timers.resolve(timer);
+  if (timerIndex === undefined) return timerGone;
+  if (!canReopen(state, timerIndex)) return rejected("KRON_TIMER_STATE", "the timer has no run to retry");
+  state.changes.touch(timerIndex);
+  reactivate(state, timerIndex);
+  const scheduledAtMs = timers.reopenScheduledAtMs.get(timerIndex);
+  const run = createRun(state, atMs, timerIndex, {
+    isManual: true,
+    scheduledAtMs: scheduledAtMs || atMs,
+    missedCount: 0,
+    start: 0,
+    worker: 0,
+    payload: state.isJob(timerIndex) ? null : payload,
+  });
+  if (scheduledAtMs !== 0) run.metadata = { keyRun: timers.reopenKeyRun.get(timerIndex) };
+  if (startedBy !== "") run.metadata = { ...run.metadata, startedBy };
+  return run;
+}
+
+const timerCancelled = rejected("KRON_TIMER_STATE", "the timer is cancelled");
+
+/** A job has one run at a time. Unless its policy is `allow`, a recurring timer has at most one running attempt and one waiting run. */
 function checkOverlap(state: State, timerIndex: number, start: RunStart, worker: number): Rejection | undefined {
   const { timers } = state;
   const definition = state.definitionOf(timerIndex);
-  if (definition.overlap !== "allow") {
-    if (start !== 0 && timers.liveRuns.get(timerIndex) > 0)
+  const isJob = isOneShot(definition);
+  if (isJob || definition.overlap !== "allow") {
+    if ((isJob || start !== 0) && timers.liveRuns.get(timerIndex) > 0)
       return rejected("KRON_CONFLICT", "a run is already in progress");
     if (start === 0 && timers.waitingRuns.get(timerIndex) > 0)
       return rejected("KRON_QUEUE_FULL", "a run is already waiting");
@@ -129,6 +201,7 @@ function checkCanStart(
   { worker, isPrefetched }: Omit<AttemptStart, "attempt">,
 ): Rejection | undefined {
   if (state.pauseOf(timerIndex) !== undefined) return rejected("KRON_CONFLICT", "all timers and jobs are paused");
+  if (state.isHeld(timerIndex)) return rejected("KRON_CONFLICT", "the job is paused");
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
     const { kind } = definition.target;
@@ -176,16 +249,16 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
     process: "",
     waitedFor: 0,
     metadata: undefined,
+    isSnoozed: false,
+    cancellation: undefined,
   };
   state.runs.add(run);
   if (timers.traceparents.size > 0 && !newRun.isManual) takeTraceparent(state, run);
-  // Only a manual trigger can run a finished timer.
-  if (newRun.isManual) state.evictable.delete(timerIndex);
   timers.liveRuns.add(timerIndex, 1);
   if (startsNow) addRunning(state, timerIndex, 1);
   else timers.waitingRuns.add(timerIndex, 1);
   if (startsNow && newRun.worker !== 0) leaseToWorker(state, run, newRun.worker);
-  if (startsNow) recordStart(state, run);
+  if (startsNow) recordStart(state, run, 0);
   return run;
 }
 
@@ -227,19 +300,23 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
   run.attempt = attempt;
   run.token = state.recordCount;
   run.startedAtMs = atMs;
+  const movedToMs = run.retryAtMs;
   run.retryAtMs = 0;
+  run.isSnoozed = false;
   run.worker = 0;
   if (worker !== 0) leaseToWorker(state, run, worker);
   if (attempt === 1) run.waitedFor = start.waitedFor ?? 0;
-  recordStart(state, run);
+  recordStart(state, run, movedToMs);
   return run;
 }
 
-/** Records which process is running the new attempt. For a first attempt with jitter, also records its delay beyond the jitter. */
-function recordStart(state: State, run: Run): void {
+/** Records which process is running the new attempt, and a first attempt's start delay if it wasn't due at the run's scheduled time. */
+function recordStart(state: State, run: Run, movedToMs: number): void {
   run.process = run.worker === 0 ? state.process : (state.workers.get(run.worker)?.process ?? "");
-  const jitterMs = run.attempt === 1 && !run.isManual ? jitterOf(state, run.timerIndex, run.scheduledAtMs) : 0;
-  if (jitterMs > 0) run.metadata = { ...run.metadata, lateMs: run.startedAtMs - run.scheduledAtMs - jitterMs };
+  if (run.attempt > 1 || run.metadata?.snoozeCount !== undefined) return;
+  const dueMs =
+    movedToMs || (run.isManual ? run.dueAtMs : run.scheduledAtMs + jitterOf(state, run.timerIndex, run.scheduledAtMs));
+  if (dueMs !== run.scheduledAtMs) run.metadata = { ...run.metadata, lateMs: run.startedAtMs - dueMs };
 }
 
 /** Leases the run's current attempt to a worker. */
@@ -252,16 +329,6 @@ export function leaseToWorker(state: State, run: Run, number: number): void {
   state.timers.lastToken.set(run.timerIndex, Math.max(run.token, state.timers.lastToken.get(run.timerIndex)));
 }
 
-/** Removes the run's current attempt from the running and leased counts. */
-export function endAttempt(state: State, run: Run): void {
-  addRunning(state, run.timerIndex, -1);
-  if (run.worker === 0) return;
-  state.leasedCount -= 1;
-  const worker = state.workers.get(run.worker);
-  assert(worker !== undefined, "a worker stays registered while it has runs");
-  worker.runningCount -= 1;
-}
-
 function succeed(state: State, atMs: number, record: RunSucceeded, applied: Applied): Run | Rejection {
   const { 1: id, 2: token, 3: tookUs, 4: nextAtMs, 5: result, 6: resultOmittedReason } = record;
   const run = state.runs.get(id);
@@ -270,7 +337,7 @@ function succeed(state: State, atMs: number, record: RunSucceeded, applied: Appl
   state.timers.succeededCount.add(run.timerIndex, 1);
   const isPlain = run.failures === null && result === null && resultOmittedReason === null;
   const detail = isPlain ? undefined : successDetail(run, result, resultOmittedReason);
-  return finish(state, atMs, run, { outcome: "SUCCEEDED", tookUs, nextAtMs, detail }, applied);
+  return finishRun(state, atMs, run, { outcome: "SUCCEEDED", tookUs, nextAtMs, detail }, applied);
 }
 
 function successDetail(run: Run, result: unknown, resultOmittedReason: string | null): HistoryDetail {
@@ -311,22 +378,55 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   });
   if (run.failures.length > maxStoredFailures) run.failures.splice(retainedFirstFailures, 1);
   run.interruptions += interrupted;
+  if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { tookUs, nextAtMs });
   const { retry } = state.definitionOf(run.timerIndex);
   const mayRetry =
     interrupted === 1 ? run.interruptions <= maxInterruptionsOf(retry) : run.attempt < lastAttemptOf(run, retry);
-  if (retryAtMs === 0 || !mayRetry || timers.status.get(run.timerIndex) === Status.CANCELLED) {
+  if (retryAtMs === 0 || !mayRetry) {
     timers.deadCount.add(run.timerIndex, 1);
     const detail = { failures: run.failures };
-    return finish(state, atMs, run, { outcome: "DEAD", tookUs, nextAtMs, detail }, applied);
+    return finishRun(state, atMs, run, { outcome: "DEAD", tookUs, nextAtMs, detail }, applied);
   }
-  endAttempt(state, run);
   timers.recordRetry(run.timerIndex, atMs);
   timers.lastTookUs.set(run.timerIndex, tookUs);
+  return waitUntil(state, run, retryAtMs);
+}
+
+function snooze(state: State, atMs: number, [, id, token, untilMs]: RunSnoozed, applied: Applied): Run | Rejection {
+  const run = state.runs.get(id);
+  if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+  state.changes.touch(run.timerIndex, run);
+  if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied);
+  run.attempt -= 1;
+  run.isSnoozed = true;
+  run.metadata = { ...run.metadata, snoozeCount: (run.metadata?.snoozeCount ?? 0) + 1 };
+  return waitUntil(state, run, untilMs);
+}
+
+/** Ends the current attempt, and makes the next one due at `dueMs`. */
+function waitUntil(state: State, run: Run, dueMs: number): Run {
+  endAttempt(state, run);
   // Save the first attempt's start delay, because the next attempt overwrites `startedAtMs`.
   run.metadata = { lateMs: run.startedAtMs - run.scheduledAtMs, ...run.metadata };
   run.state = "retrying";
-  run.retryAtMs = retryAtMs;
+  // At least 1, because 0 means that there's no due time.
+  run.retryAtMs = Math.max(1, dueMs);
   return run;
+}
+
+/** Undoes an attempt that never executed. It doesn't count toward `maxAttempts`, but its token isn't reused. */
+function release(state: State, atMs: number, [, id, token]: RunReleased, applied: Applied): Run | Rejection {
+  const run = state.runs.get(id);
+  if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+  state.changes.touch(run.timerIndex, run);
+  run.attempt -= 1;
+  if (run.attempt > 0) waitUntil(state, run, atMs);
+  else {
+    endAttempt(state, run);
+    state.timers.waitingRuns.add(run.timerIndex, 1);
+    Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
+  }
+  return run.cancellation === undefined ? run : finishCancelled(state, atMs, run, applied);
 }
 
 function cancel(state: State, atMs: number, record: RunCancelled, applied: Applied): Run | Rejection {
@@ -334,84 +434,8 @@ function cancel(state: State, atMs: number, record: RunCancelled, applied: Appli
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
   state.changes.touch(run.timerIndex, run);
-  const detail: HistoryDetail = {
-    reason,
-    ...(run.failures !== null && { failures: run.failures }),
-    ...(termination !== undefined && { termination }),
-  };
-  return finish(state, atMs, run, { outcome: "CANCELLED", tookUs: 0, nextAtMs, detail }, applied);
-}
-
-interface RunResult {
-  readonly outcome: RunOutcome;
-  readonly tookUs: number;
-  /** The next due time of a fixed-delay timer, or 0 for other schedules. */
-  readonly nextAtMs: number;
-  readonly detail: HistoryDetail | undefined;
-}
-
-function finish(state: State, atMs: number, run: Run, result: RunResult, applied: Applied): Run {
-  const { timers } = state;
-  const { outcome, tookUs } = result;
-  const detail = run.metadata === undefined ? result.detail : { ...result.detail, ...run.metadata };
-  const { timerIndex } = run;
-  const worker = state.workers.displayIdOf(run.worker);
-  if (run.state === "running") endAttempt(state, run);
-  if (run.state === "waiting") timers.waitingRuns.add(timerIndex, -1);
-  timers.liveRuns.add(timerIndex, -1);
-  run.state = "finished";
-  state.runs.remove(run);
-  timers.lastFinishedAtMs.set(timerIndex, atMs);
-  if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
-  timers.lastTookUs.set(timerIndex, tookUs);
-  timers.lastOutcome.set(timerIndex, outcomeCode(outcome));
-  const row: HistoryRow = {
-    outcome,
-    run: run.id,
-    isManual: run.isManual,
-    attempts: run.attempt,
-    scheduledAtMs: run.scheduledAtMs,
-    lastScheduledAtMs: run.scheduledAtMs,
-    dueAtMs: run.dueAtMs,
-    startedAtMs: run.startedAtMs,
-    finishedAtMs: atMs,
-    tookUs,
-    count: 1,
-    missedCount: run.missedCount,
-    process: run.process,
-    waitedFor: run.waitedFor,
-    detail: worker === undefined ? detail : { ...detail, worker, token: run.token },
-  };
-  addHistory(state, timerIndex, row, run.payload);
-  advanceTimer(state, atMs, run, result);
-  markEvictableIfDone(state, timerIndex, applied);
-  return run;
-}
-
-/** Advances the timer after a run. A fixed delay counts from the end of the run, and a one-time timer finishes with its only occurrence. */
-function advanceTimer(state: State, atMs: number, run: Run, result: RunResult): void {
-  const { timers } = state;
-  const { timerIndex } = run;
-  if (timers.nextAtMs.get(timerIndex) !== 0 || timers.status.get(timerIndex) === Status.CANCELLED) return;
-  const definition = state.definitionOf(timerIndex);
-  if (isOneShot(definition)) {
-    if (!run.isManual) timers.status.set(timerIndex, statusAfter(result.outcome));
-  } else if (definition.schedule.kind === "every" && !run.isManual && result.nextAtMs !== 0) {
-    // Even if the clock was set back, the timer must keep going without repeating an occurrence.
-    timers.nextAtMs.set(timerIndex, Math.max(result.nextAtMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
-  } else {
-    ensureNextDueTime(state, timerIndex, atMs);
-  }
-}
-
-function statusAfter(outcome: RunOutcome): number {
-  if (outcome === "DEAD") return Status.DEAD;
-  return outcome === "CANCELLED" ? Status.RUN_CANCELLED : Status.COMPLETED;
-}
-
-function addRunning(state: State, timerIndex: number, delta: 1 | -1): void {
-  state.timers.runningRuns.add(timerIndex, delta);
-  state.runningCount += delta;
+  run.cancellation = { reason, abort: true };
+  return finishCancelled(state, atMs, run, applied, { nextAtMs, detail: termination && { termination } });
 }
 
 /** The rejection for a record that refers to an unknown or lost worker. */

@@ -1,38 +1,67 @@
 /** The part of `apply` that handles timers: their definitions, their status, and occurrences that are missed or skipped. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import { taskHashOf } from "../../primitives/hash.ts";
 import type { TimerDefinition } from "../model/definition.ts";
-import type { HistoryRow } from "../model/history.ts";
 import { isStorableId } from "../model/ids.ts";
-import { isFinishedStatus, outcomeCode, type RunOutcome, Status } from "../model/outcome.ts";
+import { isFinishedStatus, Status } from "../model/outcome.ts";
 import { noPayload } from "../model/payload.ts";
 import {
+  CancelMode,
+  JobIntent,
   Kind,
-  previousTimer,
+  type LogRecord,
   type RecordsOf,
   type RunMissed,
   type RunSkippedOverlap,
   type TimerClockCorrected,
   type TimerCreated,
-  type TimerRestored,
+  type TimerOptionsInherited,
+  type TimerRemoved,
   type TimerUpdated,
   timerOf,
 } from "../model/record.ts";
+import type { Run } from "../model/run.ts";
 import { noTags } from "../model/tags.ts";
 import { isOneShot, isSameRecurrence } from "../plan/recurrence.ts";
 import { isPrivilegeChange } from "../policy/privileges.ts";
 import type { State } from "../state/state.ts";
-import type { NamedTombstone, Tombstone } from "../state/tombstones.ts";
-import { maxDurationMs } from "../time/duration.ts";
-import { type Applied, type Rejection, rejected, type TimerOutcome } from "./applied.ts";
+import {
+  type Applied,
+  type Rejection,
+  rejected,
+  resolveTimer,
+  type TimerChange,
+  type TimerOutcome,
+  timerGone,
+} from "./applied.ts";
 import { hasStaleDueTime } from "./apply-clock.ts";
+import { applyRestore } from "./apply-eviction.ts";
+import {
+  addPendingRun,
+  cancelJob,
+  cancelUnstartedRun,
+  hasAnythingToCancel,
+  hasPendingRun,
+  movePendingRun,
+  pinPayload,
+  reactivate,
+  requestRun,
+} from "./apply-job.ts";
+import { setDefinition, setPayload } from "./define-timer.ts";
+import {
+  addUnstarted,
+  cancelRuns,
+  ensureNextDueTime,
+  finishJobIfDone,
+  markEvictableIfDone,
+  setReopenable,
+} from "./finish-run.ts";
 
 /** Spans of already-run occurrences are merged if they start less than this far apart. */
 const aheadMergeMs = 3_600_000;
 
 /** The records that `applyTimer` handles. */
-export type TimerRecord = RecordsOf<"TIMER_"> | RunMissed | RunSkippedOverlap;
+export type TimerRecord = Exclude<RecordsOf<"TIMER_">, TimerRemoved> | RunMissed | RunSkippedOverlap;
 
 /** Applies one timer record. A rejected record leaves the state unchanged. */
 export function applyTimer(
@@ -41,20 +70,34 @@ export function applyTimer(
   record: TimerRecord,
   applied: Applied,
 ): TimerOutcome | Rejection {
-  if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record);
-  if (record[0] === Kind.TIMER_RESTORED) return restore(state, record, applied);
+  if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record, applied);
+  if (record[0] === Kind.TIMER_RESTORED) return applyRestore(state, record, applied);
   const timerIndex = resolveTimer(state, timerOf(record), applied);
-  if (timerIndex === undefined) return rejected("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
+  if (timerIndex === undefined) return timerGone;
   state.changes.touch(timerIndex);
+  const change = { state, atMs, timerIndex, applied };
   switch (record[0]) {
     case Kind.TIMER_UPDATED:
-      return update(state, atMs, timerIndex, record, applied);
+      return update(change, record);
+    case Kind.TIMER_OPTIONS_INHERITED:
+      return inheritOptions(state, timerIndex, record);
+    case Kind.TIMER_DECLARED: {
+      const { 2: time } = record;
+      state.timers.declaredTime.set(timerIndex, time);
+      return { kind: "timer", timerIndex };
+    }
     case Kind.TIMER_PAUSED:
-      return changeStatus(state, timerIndex, Status.ACTIVE, Status.PAUSED);
+      return changeStatus(change, Status.ACTIVE, Status.PAUSED);
     case Kind.TIMER_RESUMED:
-      return changeStatus(state, timerIndex, Status.PAUSED, Status.ACTIVE);
-    case Kind.TIMER_CANCELLED:
-      return cancel(state, atMs, timerIndex, applied);
+      return changeStatus(change, Status.PAUSED, Status.ACTIVE);
+    case Kind.TIMER_CANCELLED: {
+      const { 2: mode = CancelMode.LET_FINISH } = record;
+      return cancel(change, mode);
+    }
+    case Kind.TIMER_PROMOTED:
+      if (!state.isJob(timerIndex) || !hasPendingRun(state, timerIndex)) return noPendingRun;
+      movePendingRun(change, atMs);
+      return { kind: "timer", timerIndex };
     case Kind.TIMER_CLOCK_CORRECTED:
       return rewind(state, atMs, timerIndex, record);
     case Kind.RUN_MISSED:
@@ -65,70 +108,77 @@ export function applyTimer(
   }
 }
 
-/** Resolves a record's timer reference, which may be `previousTimer`, to a timer index. Returns undefined if there's no such timer. */
-export function resolveTimer(state: State, timer: number, { outcomes }: Applied): number | undefined {
-  if (timer !== previousTimer) return state.timers.resolve(timer);
-  const before = outcomes.at(-1);
-  return before?.kind === "timer" ? before.timerIndex : undefined;
-}
-
-/** Returns the first rejection that applying these records in order would produce. Their IDs must be distinct. Changes nothing. */
-export function checkCreations(state: State, records: readonly TimerCreated[]): Rejection | undefined {
+/**
+ * Returns the first rejection that applying a batch of `enqueue` records in order would produce. Their IDs must be distinct. Changes
+ * nothing.
+ */
+export function checkEnqueues(state: State, atMs: number, records: readonly LogRecord[]): Rejection | undefined {
   let { remainingCapacity } = state.timers;
   for (const record of records) {
-    const [, id] = record;
-    const existing = state.timers.indexOf(id);
-    const checked = checkCreation(state, record, existing, remainingCapacity);
-    if ("kind" in checked) return checked;
-    if (existing === undefined) remainingCapacity -= 1;
+    if (record[0] === Kind.TIMER_CREATED) {
+      const [, id] = record;
+      const existing = state.timers.indexOf(id);
+      const checked = checkCreation(state, record, existing, remainingCapacity);
+      if ("kind" in checked) return checked;
+      if (existing === undefined) remainingCapacity -= 1;
+    } else if (record[0] === Kind.TIMER_UPDATED && intentOf(record) === JobIntent.COALESCE) {
+      const timerIndex = state.timers.resolve(timerOf(record));
+      const checked = timerIndex === undefined ? timerGone : checkUpdate(state, atMs, timerIndex, record);
+      if ("kind" in checked) return checked;
+    }
   }
   return undefined;
 }
 
 /** Returns the new timer's definition, or a rejection. `existing` is the index of the timer that already has this ID, if any. */
 function checkCreation(
-  { timers, definitions }: State,
-  { 1: id, 2: definitionField, 4: nextAtMs }: TimerCreated,
+  state: State,
+  record: TimerCreated,
   existing: number | undefined,
   remainingCapacity: number,
 ): TimerDefinition | Rejection {
+  const { 1: id, 2: definitionField, 4: nextAtMs } = record;
   if (!isStorableId(id)) return rejected("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
-  if (existing !== undefined && timers.status.get(existing) !== Status.CANCELLED) {
+  if (existing !== undefined && !state.isIdFree(existing)) {
     return rejected("KRON_CONFLICT", "a timer with this ID already exists");
   }
-  if (existing === undefined && remainingCapacity === 0)
+  if (existing === undefined && remainingCapacity === 0) {
     return rejected("KRON_TIMERS_FULL", "the timer limit has been reached");
-  const definition = definitions.read(definitionField);
-  if (definition === undefined) return noDefinition();
-  return nextAtMs === 0 && isOneShot(definition) ? noDueTime() : definition;
+  }
+  const definition = state.definitions.read(definitionField);
+  if (definition === undefined) return noDefinition;
+  if (existing !== undefined && wouldCarryPayload(state, existing, definition, record)) return payloadInUse;
+  return nextAtMs === 0 && isOneShot(definition) ? noDueTime : definition;
 }
 
-function create(state: State, atMs: number, record: TimerCreated): TimerOutcome | Rejection {
+function create(state: State, atMs: number, record: TimerCreated, applied: Applied): TimerOutcome | Rejection {
   const { 1: id, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: group, 8: traceparent } = record;
   const { timers } = state;
   const existing = timers.indexOf(id);
   const definition = checkCreation(state, record, existing, timers.remainingCapacity);
   if ("kind" in definition) return definition;
-  if (existing !== undefined && wouldCarryPayload(state, existing, definition, record)) return payloadInUse();
   state.changes.touch(existing ?? timers.nextIndex);
   const timerIndex = existing ?? timers.insert(id);
-  if (existing !== undefined) pinPayload(state, timerIndex);
-  define(state, timerIndex, definition, payload);
+  if (existing === undefined) timers.status.set(timerIndex, Status.ACTIVE);
+  // A job's latest due time may have been bumped to just after now.
+  else reuseId(state, timerIndex, isOneShot(definition) ? atMs + 1 : Math.min(atMs, (nextAtMs || atMs + 1) - 1));
+  setDefinition(state, timerIndex, definition);
+  // Any runs that the ID still has are already cancelled, so there's nothing for this to supersede.
+  if (isOneShot(definition)) addPendingRun({ state, atMs, timerIndex, applied }, nextAtMs);
+  else startSchedule(state, atMs, timerIndex, nextAtMs);
+  setPayload(state, timerIndex, payload);
   if (existing !== undefined || tags.length > 0) timers.setTags(timerIndex, tags);
   timers.groups.set(timerIndex, group || undefined);
   if (existing !== undefined || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
-  state.evictable.delete(timerIndex);
-  timers.status.set(timerIndex, Status.ACTIVE);
   timers.createdAtMs.set(timerIndex, atMs);
   timers.anchorMs.set(timerIndex, anchorMs);
-  timers.nextAtMs.set(timerIndex, nextAtMs);
-  if (existing !== undefined) resetDueTimes(state, timerIndex, Math.min(atMs, nextAtMs === 0 ? atMs : nextAtMs - 1));
-  ensureNextDueTime(state, timerIndex, atMs);
   return { kind: "timer", timerIndex };
 }
 
 /** A re-created timer keeps its history and counters. Its due times are reset, except for the latest if that's at or before `cutoffMs`. */
-function resetDueTimes({ timers }: State, timerIndex: number, cutoffMs: number): void {
+function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
+  const { timers } = state;
+  pinPayload(state, timerIndex);
   if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) timers.lastScheduledAtMs.set(timerIndex, 0);
   timers.lastDueAtMs.set(timerIndex, 0);
   timers.busyUntilMs.set(timerIndex, 0);
@@ -136,42 +186,91 @@ function resetDueTimes({ timers }: State, timerIndex: number, cutoffMs: number):
   timers.aheadToMs.set(timerIndex, 0);
 }
 
-function update(
+/** Starts a recurring schedule. The definition must already be in place. */
+function startSchedule(state: State, atMs: number, timerIndex: number, nextAtMs: number): void {
+  const { timers } = state;
+  reactivate(state, timerIndex);
+  timers.nextAtMs.set(timerIndex, nextAtMs);
+  timers.rank.set(timerIndex, state.recordCount);
+  ensureNextDueTime(state, timerIndex, atMs);
+}
+
+function intentOf({ 6: intent = JobIntent.MOVE }: TimerUpdated): JobIntent {
+  return intent;
+}
+
+/** Returns the timer's new definition, or a rejection. */
+function checkUpdate(
   state: State,
   atMs: number,
   timerIndex: number,
   record: TimerUpdated,
-  applied: Applied,
-): TimerOutcome | Rejection {
-  const [, , definitionField, anchorMs, nextAtMs, payload, isNewWork = 0, tags, group, traceparent] = record;
-  const { timers, definitions } = state;
-  if (timers.status.get(timerIndex) === Status.CANCELLED) return rejected("KRON_TIMER_STATE", "the timer is cancelled");
-  if (nextAtMs !== -1 && isDue(state, atMs, timerIndex)) return occurrenceStillDue();
-  const definition = definitions.read(definitionField);
-  if (definition === undefined) return noDefinition();
-  const rejection = checkDueTime(state, timerIndex, definition, nextAtMs);
-  if (rejection !== undefined) return rejection;
-  if (isNewWork === 1 && nextAtMs === -1 && timers.nextAtMs.get(timerIndex) === 0) {
-    return rejected("KRON_CONFLICT", "the job has already started, so a new payload needs a new due time");
+): TimerDefinition | Rejection {
+  const { 2: definitionField, 4: nextAtMs } = record;
+  const { timers } = state;
+  const wasJob = state.isJob(timerIndex);
+  if (!wasJob && timers.status.get(timerIndex) === Status.CANCELLED) return timerCancelled;
+  if (!wasJob && nextAtMs !== -1 && isDue(state, atMs, timerIndex)) return occurrenceStillDue;
+  const definition = state.definitions.read(definitionField);
+  if (definition === undefined) return noDefinition;
+  if (wouldCarryPayload(state, timerIndex, definition, record)) return payloadInUse;
+  const isJob = isOneShot(definition);
+  if (nextAtMs === -1) {
+    const keepsSchedule = wasJob ? isJob : isSameRecurrence(state.definitionOf(timerIndex), definition);
+    return keepsSchedule ? definition : scheduleChanged;
   }
-  if (wouldCarryPayload(state, timerIndex, definition, record)) return payloadInUse();
-  if (isNewWork === 1) pinPayload(state, timerIndex);
-  define(state, timerIndex, definition, payload);
+  if (!isJob) {
+    const isIncreasing = nextAtMs === 0 || nextAtMs > timers.lastScheduledAtMs.get(timerIndex);
+    return isIncreasing ? definition : rejected("KRON_CONFLICT", "due times must increase");
+  }
+  if (nextAtMs === 0) return noDueTime;
+  if (!wasJob) return intentOf(record) === JobIntent.COALESCE ? scheduleChanged : definition;
+  return intentOf(record) === JobIntent.MOVE && !hasPendingRun(state, timerIndex) ? noPendingRun : definition;
+}
+
+function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejection {
+  const { state, atMs, timerIndex } = change;
+  const [, , , anchorMs, nextAtMs, payload, , tags, group, traceparent] = record;
+  const { timers } = state;
+  const definition = checkUpdate(state, atMs, timerIndex, record);
+  if ("kind" in definition) return definition;
+  const isEdit = nextAtMs === -1;
+  // Runs that this finishes go to the history with the old definition and payload.
+  const cancelledRuns = isEdit ? [] : replaceDueTime(change, record, definition);
+  setDefinition(state, timerIndex, definition);
+  setPayload(state, timerIndex, payload);
   if (tags !== undefined) {
     timers.setTags(timerIndex, tags);
     timers.groups.set(timerIndex, group || undefined);
   }
-  if (nextAtMs !== -1 || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
-  if (nextAtMs === -1) return { kind: "timer", timerIndex };
-  timers.anchorMs.set(timerIndex, anchorMs);
-  if (isOneShot(definition) && nextAtMs === timers.lastScheduledAtMs.get(timerIndex)) {
-    complete(state, timerIndex, applied);
-    return { kind: "timer", timerIndex };
+  if (!isEdit || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
+  if (!isEdit || anchorMs !== 0) timers.anchorMs.set(timerIndex, anchorMs);
+  if (!isEdit && !isOneShot(definition)) startSchedule(state, atMs, timerIndex, nextAtMs);
+  return cancelledRuns.length === 0 ? { kind: "timer", timerIndex } : { kind: "timer", timerIndex, cancelledRuns };
+}
+
+/** Handles a job's pending run when the timer is or becomes a job. Returns the runs that are superseded. */
+function replaceDueTime(change: TimerChange, record: TimerUpdated, definition: TimerDefinition): readonly Run[] {
+  const { 4: nextAtMs } = record;
+  const wasJob = change.state.isJob(change.timerIndex);
+  const intent = intentOf(record);
+  if (!isOneShot(definition)) {
+    if (wasJob) cancelUnstartedRun(change, "replaced");
+    return [];
   }
-  timers.nextAtMs.set(timerIndex, nextAtMs);
-  state.evictable.delete(timerIndex);
-  if (timers.status.get(timerIndex) !== Status.PAUSED) timers.status.set(timerIndex, Status.ACTIVE);
-  ensureNextDueTime(state, timerIndex, atMs);
+  if (!wasJob) return addPendingRun(change, nextAtMs);
+  if (intent !== JobIntent.MOVE) return requestRun(change, nextAtMs, intent === JobIntent.COALESCE);
+  movePendingRun(change, nextAtMs);
+  return [];
+}
+
+function inheritOptions(state: State, timerIndex: number, record: TimerOptionsInherited): TimerOutcome | Rejection {
+  const [, , definitionField, before] = record;
+  const definition = state.definitions.read(definitionField);
+  if (definition === undefined) return noDefinition;
+  const isCurrent = state.timers.definition.get(timerIndex) === before;
+  if (!isCurrent || !isSameRecurrence(state.definitionOf(timerIndex), definition)) return scheduleChanged;
+  setDefinition(state, timerIndex, definition);
   return { kind: "timer", timerIndex };
 }
 
@@ -183,91 +282,49 @@ export function wouldCarryPayload(
   change: TimerCreated | TimerUpdated,
 ): boolean {
   if (!isPrivilegeChange(state.definitionOf(timerIndex).target.kind, target.kind)) return false;
-  const keepsPayload = change[0] === Kind.TIMER_CREATED || change[6] === 1;
+  const keepsPayload = change[0] === Kind.TIMER_CREATED || intentOf(change) !== JobIntent.MOVE;
   const inherited = keepsPayload ? state.timers.payload(timerIndex) : null;
   return state.runs.ofTimer(timerIndex).some((run) => (run.payload ?? inherited ?? noPayload) !== noPayload);
 }
 
-function payloadInUse(): Rejection {
-  return rejected("KRON_CONFLICT", "an unfinished run has a payload for a different kind of target");
-}
+const payloadInUse = rejected("KRON_CONFLICT", "an unfinished run has a payload for a different kind of target");
+const noDefinition = rejected("KRON_CONFLICT", "the shared definition no longer exists");
+const noDueTime = rejected("KRON_OPTION_INVALID", "the schedule needs a due time after 1970-01-01T00:00Z");
+const noPendingRun = rejected("KRON_TIMER_STATE", "the job has no pending run");
+const scheduleChanged = rejected("KRON_CONFLICT", "the schedule has changed");
+const timerCancelled = rejected("KRON_TIMER_STATE", "the timer is cancelled");
+/** An occurrence that came due after the change was proposed needs an outcome before the schedule can change. */
+const occurrenceStillDue = rejected("KRON_CONFLICT", "an occurrence is due and has no outcome yet");
 
-/** Pins the timer's current payload to its unfinished runs, so that their retries don't pick up the new one. */
-function pinPayload(state: State, timerIndex: number): void {
-  const payload = state.timers.payload(timerIndex) ?? noPayload;
-  for (const run of state.runs.ofTimer(timerIndex)) {
-    state.changes.touch(timerIndex, run);
-    run.payload ??= payload;
-  }
-}
-
-/** Finishes a one-time timer whose due time has already been used, even if that was under an earlier schedule. */
-function complete(state: State, timerIndex: number, applied: Applied): void {
-  const { timers } = state;
-  timers.nextAtMs.set(timerIndex, 0);
-  if (!isFinishedStatus(timers.status.get(timerIndex))) timers.status.set(timerIndex, Status.COMPLETED);
-  markEvictableIfDone(state, timerIndex, applied);
-}
-
-/** The due time can only be kept if the schedule is unchanged. A recurring timer's new one must be later than its past occurrences. */
-function checkDueTime(
-  state: State,
-  timerIndex: number,
-  definition: TimerDefinition,
-  nextAtMs: number,
-): Rejection | undefined {
-  const { timers } = state;
-  if (nextAtMs === -1) {
-    const before = state.definitionOf(timerIndex);
-    return isSameRecurrence(before, definition) ? undefined : rejected("KRON_CONFLICT", "the schedule has changed");
-  }
-  const isOneTime = isOneShot(definition);
-  if (nextAtMs === 0) return isOneTime ? noDueTime() : undefined;
-  // For a one-time timer, an earlier time is simply a new occurrence. The misfire policy decides whether it's too late to run.
-  const isNew = isOneTime || nextAtMs > timers.lastScheduledAtMs.get(timerIndex);
-  return isNew ? undefined : rejected("KRON_CONFLICT", "due times must increase");
-}
-
-function define(state: State, timerIndex: number, definition: TimerDefinition, payload: unknown): void {
-  const { timers, definitions } = state;
-  const before = timers.definition.get(timerIndex);
-  // Add before dropping: both may be the same definition, with this timer as its last user.
-  timers.definition.set(timerIndex, definitions.addUser(definition));
-  if (before !== 0) definitions.dropUser(before);
-  timers.revision.set(timerIndex, state.recordCount);
-  if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
-  const hadLarge = timers.payloads.hasLarge(timerIndex);
-  timers.payloads.set(timerIndex, payload);
-  if (hadLarge || timers.payloads.hasLarge(timerIndex)) state.changes.touchLargePayload(timerIndex);
-}
-
-function noDefinition(): Rejection {
-  return rejected("KRON_CONFLICT", "the shared definition no longer exists");
-}
-
-function noDueTime(): Rejection {
-  return rejected("KRON_OPTION_INVALID", "the schedule needs a due time after 1970-01-01T00:00Z");
-}
-
-function changeStatus(state: State, timerIndex: number, from: number, to: number): TimerOutcome | Rejection {
+function changeStatus({ state, timerIndex, applied }: TimerChange, from: number, to: number): TimerOutcome | Rejection {
   const status = state.timers.status.get(timerIndex);
   if (isFinishedStatus(status)) return rejected("KRON_TIMER_STATE", "the timer has finished");
   if (status !== from)
     return rejected("KRON_TIMER_STATE", `the timer is ${from === Status.ACTIVE ? "already" : "not"} paused`);
   state.timers.status.set(timerIndex, to);
+  for (const run of state.isJob(timerIndex) ? state.runs.ofTimer(timerIndex) : []) {
+    if (run.state !== "running") applied.runs.push(run);
+    else if (to === Status.PAUSED) applied.runsToStop.push(run);
+  }
   return { kind: "timer", timerIndex };
 }
 
-function cancel(state: State, atMs: number, timerIndex: number, applied: Applied): TimerOutcome | Rejection {
+function cancel(change: TimerChange, mode: CancelMode): TimerOutcome | Rejection {
+  const { state, atMs, timerIndex, applied } = change;
   const { timers } = state;
-  if (timers.status.get(timerIndex) === Status.CANCELLED) {
-    return rejected("KRON_TIMER_STATE", "the timer is already cancelled");
+  const abort = mode === CancelMode.ABORT;
+  if (mode === CancelMode.UNLESS_RUNNING && timers.runningRuns.get(timerIndex) > 0) {
+    return rejected("KRON_TIMER_STATE", "the timer is running");
   }
-  if (isDue(state, atMs, timerIndex)) return occurrenceStillDue();
+  if (!hasAnythingToCancel(state, timerIndex, abort)) return rejected("KRON_TIMER_STATE", "there's nothing to cancel");
+  if (state.isJob(timerIndex)) return { kind: "timer", timerIndex, cancelledRuns: cancelJob(change, abort) };
+  if (isDue(state, atMs, timerIndex)) return occurrenceStillDue;
   timers.status.set(timerIndex, Status.CANCELLED);
   timers.nextAtMs.set(timerIndex, 0);
   markEvictableIfDone(state, timerIndex, applied);
-  return { kind: "timer", timerIndex };
+  const runs = state.runs.ofTimer(timerIndex);
+  const cancelledRuns = cancelRuns(state, atMs, runs, { reason: "timer-cancelled", abort }, applied);
+  return { kind: "timer", timerIndex, cancelledRuns };
 }
 
 /** Moves a timer back after the clock was ahead, while keeping track of the occurrences that have already run. */
@@ -307,11 +364,6 @@ function isDue(state: State, atMs: number, timerIndex: number): boolean {
   return nextAtMs !== 0 && nextAtMs <= atMs;
 }
 
-/** An occurrence that came due after the change was proposed needs an outcome before the schedule can change. */
-function occurrenceStillDue(): Rejection {
-  return rejected("KRON_CONFLICT", "an occurrence is due and has no outcome yet");
-}
-
 /** Records missed or skipped occurrences. The range must start at the timer's next due time, so nothing is counted twice. */
 function skipOccurrences(
   state: State,
@@ -333,30 +385,15 @@ function skipOccurrences(
   if (isOneTime && (count > 1 || nextAtMs !== 0))
     return rejected("KRON_CONFLICT", "a one-time timer has only one occurrence");
   const isMissed = kind === Kind.RUN_MISSED;
-  const outcome: RunOutcome = isMissed ? "MISSED" : "SKIPPED_OVERLAP";
+  const outcome = isMissed ? "MISSED" : "SKIPPED_OVERLAP";
   (isMissed ? timers.missedCount : timers.skippedCount).add(timerIndex, count);
   timers.nextAtMs.set(timerIndex, nextAtMs);
   timers.lastScheduledAtMs.set(timerIndex, Math.max(lastAtMs, timers.lastScheduledAtMs.get(timerIndex)));
-  timers.lastOutcome.set(timerIndex, outcomeCode(outcome));
-  addHistory(state, timerIndex, {
-    outcome,
-    run: 0,
-    isManual: false,
-    attempts: 0,
-    scheduledAtMs: firstAtMs,
-    lastScheduledAtMs: lastAtMs,
-    dueAtMs: atMs,
-    startedAtMs: 0,
-    finishedAtMs: atMs,
-    tookUs: 0,
-    count,
-    missedCount: 0,
-    process: "",
-    waitedFor: 0,
-    detail: reason === undefined ? undefined : { reason },
-  });
-  if (isOneTime) timers.status.set(timerIndex, Status.MISSED);
-  else ensureNextDueTime(state, timerIndex, atMs);
+  addUnstarted(state, atMs, timerIndex, { outcome, firstAtMs, lastAtMs, count, reason });
+  if (isOneTime) {
+    setReopenable(state, timerIndex, firstAtMs, 0);
+    finishJobIfDone(state, timerIndex, outcome);
+  } else ensureNextDueTime(state, timerIndex, atMs);
   markEvictableIfDone(state, timerIndex, applied);
   return { kind: "timer", timerIndex };
 }
@@ -365,128 +402,4 @@ function skipOccurrences(
 function isPossibleCount(firstAtMs: number, lastAtMs: number, count: number): boolean {
   if (firstAtMs === lastAtMs) return count === 1;
   return count >= 2 && count <= lastAtMs - firstAtMs + 1;
-}
-
-/**
- * Schedules an `every` timer one interval from now if it has no due time and no live run that would set one. Normally the record supplies
- * the due time, but an update or failure may have intervened since it was proposed.
- */
-export function ensureNextDueTime(state: State, timerIndex: number, atMs: number): void {
-  const { timers } = state;
-  if (timers.nextAtMs.get(timerIndex) !== 0 || timers.liveRuns.get(timerIndex) > 0) return;
-  const { schedule } = state.definitionOf(timerIndex);
-  if (schedule.kind !== "every") return;
-  const fromMs = Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex));
-  timers.nextAtMs.set(timerIndex, fromMs + Math.min(schedule.everyMs, maxDurationMs));
-}
-
-/**
- * Call when a timer or one of its runs finishes. A finished timer with no live runs is evictable. The most recently finished timers stay in
- * the state, and the rest are evicted.
- */
-export function markEvictableIfDone(state: State, timerIndex: number, applied: Applied): void {
-  const { timers, evictable } = state;
-  if (!isFinishedStatus(timers.status.get(timerIndex)) || timers.liveRuns.get(timerIndex) > 0) return;
-  evictable.add(timerIndex, state.recordCount);
-  applied.evictable.push(timerIndex);
-}
-
-/** Evicts the given timers, skipping any that are no longer evictable. */
-export function evictTimers(state: State, references: readonly number[]): void {
-  const { timers, evictable, changes } = state;
-  const timerIndexes: number[] = [];
-  const tombstones: NamedTombstone[] = [];
-  for (const reference of references) {
-    const timerIndex = timers.resolve(reference);
-    if (timerIndex === undefined || !evictable.has(timerIndex)) continue;
-    const definition = state.definitionOf(timerIndex);
-    // Only a one-time timer with a history row gets a tombstone. For the rest, remove any tombstone left by an earlier timer with this ID.
-    if (isOneShot(definition) && timers.lastRow.get(timerIndex) !== 0)
-      tombstones.push(tombstoneOf(state, timerIndex, definition));
-    else state.tombstones.delete(timers.ids.read(timerIndex));
-    changes.touch(timerIndex);
-    if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
-    evictable.delete(timerIndex);
-    state.definitions.dropUser(timers.definition.get(timerIndex));
-    timerIndexes.push(timerIndex);
-  }
-  timers.remove(timerIndexes);
-  // The runtime ID makes a good hash seed: it's random, and clients never see it.
-  state.tombstones.add(tombstones, state.runtimeId);
-}
-
-function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDefinition): NamedTombstone {
-  return {
-    id: timers.ids.read(timerIndex),
-    lastRow: timers.lastRow.get(timerIndex),
-    status: timers.status.get(timerIndex),
-    lastOutcome: timers.lastOutcome.get(timerIndex),
-    rowCount: timers.historyCount.get(timerIndex),
-    taskHash: taskHashOf(target.kind === "task" ? target.task : undefined),
-  };
-}
-
-function restore(state: State, record: TimerRestored, applied: Applied): TimerOutcome | Rejection {
-  const [, id, definitionField, lastRow] = record;
-  const tombstone = state.tombstones.get(id);
-  if (tombstone?.lastRow !== lastRow || state.timers.indexOf(id) !== undefined) {
-    return rejected("KRON_CONFLICT", "the ID has no tombstone for this history row");
-  }
-  if (state.timers.isFull) return rejected("KRON_TIMERS_FULL", "the timer limit has been reached");
-  const definition = state.definitions.read(definitionField);
-  if (definition === undefined || !isOneShot(definition))
-    return rejected("KRON_TIMER_STATE", "it isn't a one-time timer");
-  state.tombstones.delete(id);
-  const timerIndex = restoreTimer(state, record, tombstone);
-  markEvictableIfDone(state, timerIndex, applied);
-  return { kind: "timer", timerIndex };
-}
-
-/** Inserts the timer from an already validated record, and returns its index. */
-export function restoreTimer(state: State, record: TimerRestored, tombstone: Tombstone): number {
-  const [, id, definition, lastRow, payload, tags, lastError, ...numbers] = record;
-  const { timers } = state;
-  state.changes.touch(timers.nextIndex);
-  const timerIndex = timers.insert(id);
-  define(state, timerIndex, state.definitions.read(definition) as TimerDefinition, payload);
-  timers.setTags(timerIndex, tags);
-  timers.groups.set(timerIndex, record[16] || undefined);
-  if (lastError !== null) timers.lastErrors.set(timerIndex, lastError);
-  timers.status.set(timerIndex, tombstone.status);
-  timers.lastOutcome.set(timerIndex, tombstone.lastOutcome);
-  timers.historyCount.set(timerIndex, tombstone.rowCount);
-  timers.lastRow.set(timerIndex, lastRow);
-  for (const [at, name] of restoredColumns.entries()) timers[name].set(timerIndex, numbers[at] as number);
-  return timerIndex;
-}
-
-/** The columns that receive the trailing fields of `TimerRestored`, in order. */
-const restoredColumns = [
-  "createdAtMs",
-  "anchorMs",
-  "lastScheduledAtMs",
-  "lastFinishedAtMs",
-  "lastTookUs",
-  "lastToken",
-  "succeededCount",
-  "deadCount",
-  "missedCount",
-] as const;
-
-/** Adds a history row for the timer. The caller must already have called `changes.touch` for it. */
-export function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayload: unknown = null): void {
-  const { timers } = state;
-  const failure = row.detail?.failures?.at(-1);
-  if (failure !== undefined) timers.lastErrors.set(timerIndex, failure.error);
-  else if (row.outcome === "SUCCEEDED" && timers.lastErrors.size > 0) timers.lastErrors.delete(timerIndex);
-  timers.historyCount.add(timerIndex, 1);
-  state.historyCount += 1;
-  timers.lastRow.set(timerIndex, state.historyCount);
-  // Retention counts from `finishedAtMs`. A row dated 1970 would expire as soon as the clock is corrected.
-  const earliestMs = state.untrustedClock?.untilMs ?? 0;
-  state.historySink?.add(
-    timerIndex,
-    row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row,
-    ownPayload,
-  );
 }

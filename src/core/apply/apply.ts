@@ -16,13 +16,13 @@ import {
   type Entry,
   isMissedByChange,
   Kind,
+  kindName,
   type LogRecord,
   maxSkippedRecordNumber,
-  nextAtMsOf,
   type RequestRecorded,
+  type RunCancelRequested,
   type RunClaimed,
   type RunLogged,
-  type RunReleased,
   type RunRetryAdvanced,
   runOf,
   type WorkerHeartbeat,
@@ -39,10 +39,12 @@ import { appLeaseMs, isAppId } from "../state/worker-table.ts";
 import { type Accepted, type Applied, type Outcome, type Rejection, rejected } from "./applied.ts";
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, trackProvisional } from "./apply-clock.ts";
+import { evictTimers, removeTimer } from "./apply-eviction.ts";
 import { applyNode } from "./apply-nodes.ts";
-import { applyRun, endAttempt, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
-import { applyTimer, checkCreations, evictTimers } from "./apply-timer.ts";
+import { applyRun, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
+import { applyTimer, checkEnqueues } from "./apply-timer.ts";
 import { applyToken } from "./apply-tokens.ts";
+import { cancelRuns } from "./finish-run.ts";
 
 const accepted: Accepted = { kind: "accepted" };
 
@@ -56,7 +58,7 @@ export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
  * normally catches that earlier.
  */
 export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
-  const applied: Applied = { outcomes: [], timerIndexes: [], runs: [], evictable: [] };
+  const applied: Applied = { outcomes: [], timerIndexes: [], runs: [], runsToStop: [], evictable: [] };
   const atMs = entry[0];
   const beforeMs = state.atMs;
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
@@ -92,7 +94,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
   const atMs = entry[0];
   const last = Math.min(at + count, entry.length - 1);
   const rejection =
-    id === atomicBatch ? checkBatch(state, entry.slice(at + 1, last + 1) as LogRecord[]) : checkDuplicate(state, id);
+    checkDuplicate(state, id) ?? checkEnqueues(state, atMs, entry.slice(at + 1, last + 1) as LogRecord[]);
   const runs: number[] = [];
   let hasChanged = false;
   for (let i = at + 1; i <= last; i++) {
@@ -101,7 +103,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     const outcome = rejection ?? applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
     after?.(record, outcome);
-    hasChanged ||= outcome.kind === "run" || (outcome.kind === "timer" && isScheduling(record));
+    hasChanged ||= outcome.kind === "run" || (outcome.kind !== "rejected" && isRequestedChange(record));
     if (outcome.kind !== "run") continue;
     // A run that's created and claimed in the same request is listed only once.
     if (runs.at(-2) === outcome.id) runs.pop();
@@ -113,22 +115,15 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
   return last;
 }
 
-function checkBatch(state: State, records: readonly LogRecord[]): Rejection | undefined {
-  return checkCreations(
-    state,
-    records.filter((record) => record[0] === Kind.TIMER_CREATED),
-  );
-}
-
 function checkDuplicate(state: State, requestId: string): Rejection | undefined {
   const originalRuns = state.requests.get(requestId)?.runs;
   return originalRuns && { ...duplicateRequest, originalRuns };
 }
 
-/** A claim may also update a timer with its task's options. That's a side effect, and doesn't count as scheduling. */
-function isScheduling(record: LogRecord): boolean {
+/** A worker's claim may come with records that are only side effects. Those don't count as the request having been applied. */
+function isRequestedChange(record: LogRecord): boolean {
   if (record[0] === Kind.RUN_MISSED) return isMissedByChange(record);
-  return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
+  return record[0] !== Kind.TIMER_OPTIONS_INHERITED && kindName(record[0]).startsWith("TIMER_");
 }
 
 const duplicateRequest = rejected("KRON_CONFLICT", "the request has already been applied");
@@ -140,6 +135,7 @@ function validateRecord(state: State, record: LogRecord): void {
   } else if (
     record[0] === Kind.TIMER_CREATED ||
     record[0] === Kind.TIMER_UPDATED ||
+    record[0] === Kind.TIMER_OPTIONS_INHERITED ||
     record[0] === Kind.TIMER_RESTORED
   ) {
     const { 2: definition } = record;
@@ -149,9 +145,15 @@ function validateRecord(state: State, record: LogRecord): void {
 
 function applyRecord(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
   const outcome = changeState(state, atMs, record, applied);
+  if (outcome.kind === "run") markIfFinished(outcome, record);
+  else if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) markIfFinished(run, record);
   if (state.untrustedClock !== undefined) trackProvisional(state, state.untrustedClock, atMs, record, outcome);
   if (hasAlerts(state)) updateAlerts({ state, atMs, applied }, record, outcome);
   return outcome;
+}
+
+function markIfFinished(run: Run, record: LogRecord): void {
+  if (run.state === "finished") run.finishedBy = record;
 }
 
 function changeState(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
@@ -164,12 +166,15 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED:
+    case Kind.RUN_REOPENED:
+    case Kind.RUN_SNOOZED:
+    case Kind.RUN_RELEASED:
     case Kind.RUN_CANCELLED:
       return trackChange(applied, applyRun(state, atMs, record, applied));
     case Kind.RUN_CLAIMED:
       return trackChange(applied, claim(state, atMs, record));
-    case Kind.RUN_RELEASED:
-      return trackChange(applied, release(state, atMs, record));
+    case Kind.RUN_CANCEL_REQUESTED:
+      return trackChange(applied, requestCancellation(state, atMs, record, applied));
     case Kind.RUN_RETRY_ADVANCED:
       return trackChange(applied, advanceRetry(state, atMs, record));
     case Kind.RUN_LOGGED:
@@ -183,6 +188,9 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.TIMER_PAUSED:
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
+    case Kind.TIMER_PROMOTED:
+    case Kind.TIMER_DECLARED:
+    case Kind.TIMER_OPTIONS_INHERITED:
     case Kind.TIMER_CLOCK_CORRECTED:
     case Kind.TIMER_RESTORED:
     case Kind.RUN_MISSED:
@@ -192,6 +200,10 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       const [, timers] = record;
       evictTimers(state, timers);
       return accepted;
+    }
+    case Kind.TIMER_REMOVED: {
+      const [, id] = record;
+      return removeTimer(state, id, applied) ?? accepted;
     }
     case Kind.IDS_DROPPED: {
       const [, jobsThrough, deadThrough] = record;
@@ -377,24 +389,12 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection 
   return outcome;
 }
 
-/** Undoes an attempt that never executed. It doesn't count toward `maxAttempts`, but its token isn't reused. */
-function release(state: State, atMs: number, record: RunReleased): Run | Rejection {
-  const [, id, token] = record;
+function requestCancellation(state: State, atMs: number, record: RunCancelRequested, applied: Applied): Outcome {
+  const [, id, reason, abort] = record;
   const run = state.runs.get(id);
-  if (run === undefined || run.state !== "running" || run.token !== token) {
-    return rejected("KRON_CONFLICT", "the attempt is no longer current");
-  }
-  state.changes.touch(run.timerIndex, run);
-  endAttempt(state, run);
-  run.attempt -= 1;
-  if (run.attempt === 0) {
-    state.timers.waitingRuns.add(run.timerIndex, 1);
-    Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
-  } else {
-    // At least 1, because 0 means that there's no retry.
-    Object.assign(run, { state: "retrying", retryAtMs: Math.max(1, atMs) });
-  }
-  return run;
+  if (run === undefined) return rejected("KRON_RUN_NOT_FOUND", "the run has already finished");
+  const cancelledRuns = cancelRuns(state, atMs, [run], { reason, abort: abort === 1 }, applied);
+  return { kind: "timer", timerIndex: run.timerIndex, cancelledRuns };
 }
 
 /** Stores log lines and progress on the run. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */

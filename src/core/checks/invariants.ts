@@ -3,7 +3,7 @@
  * Takes time linear in the size of the state.
  */
 
-import { isFinishedStatus, Status } from "../model/outcome.ts";
+import { isFinishedStatus, outcomeOf, Status, statusAfter } from "../model/outcome.ts";
 import { lastAttemptOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
@@ -90,14 +90,28 @@ function checkTimer(state: State, timerIndex: number, runCounts: RunCounts | und
 function checkStatus(state: State, timerIndex: number, name: string, problems: string[]): void {
   const { timers } = state;
   const status = timers.status.get(timerIndex);
-  if (status < Status.ACTIVE || status > Status.RUN_CANCELLED)
-    problems.push(`${name} has the unknown status ${status}`);
+  if (status < Status.ACTIVE || status > Status.MISSED) problems.push(`${name} has the unknown status ${status}`);
   if (isFinishedStatus(status) && timers.nextAtMs.get(timerIndex) !== 0)
     problems.push(`${name} is finished but has a due time`);
   const isEvictable = isFinishedStatus(status) && timers.liveRuns.get(timerIndex) === 0;
   if (isEvictable !== state.evictable.has(timerIndex)) {
     problems.push(isEvictable ? `${name} is finished but not evictable` : `${name} is evictable but not finished`);
   }
+}
+
+/** A job has at most one run that can still start an attempt, and its state derives from its runs. */
+function checkJob({ timers, runs }: State, timerIndex: number, name: string, problems: string[]): void {
+  const liveRuns = runs.ofTimer(timerIndex);
+  const currentCount =
+    liveRuns.filter(({ cancellation }) => cancellation === undefined).length +
+    Number(timers.nextAtMs.get(timerIndex) !== 0);
+  if (currentCount > 1) problems.push(`${name} is a job with ${currentCount} runs that aren't cancelled`);
+  const status = timers.status.get(timerIndex);
+  if (!isFinishedStatus(status)) return;
+  const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
+  if (liveRuns.length > 0) problems.push(`${name} is a finished job with an unfinished run`);
+  else if (outcome === undefined || status !== statusAfter(outcome))
+    problems.push(`${name} is a job whose state doesn't match its last run`);
 }
 
 /** The status and due time must be consistent with the schedule. */
@@ -109,6 +123,7 @@ function checkSchedule(state: State, timerIndex: number, name: string, problems:
   const isOneTime = isOneShot(definition);
   const isFinished = isFinishedStatus(status) && status !== Status.CANCELLED;
   if (isFinished && !isOneTime) problems.push(`${name} is recurring but marked completed or dead`);
+  if (isOneTime) checkJob(state, timerIndex, name, problems);
   if (nextAtMs === 0) {
     const canLackDueTime =
       isFinishedStatus(status) || timers.liveRuns.get(timerIndex) > 0 || definition.schedule.kind === "cron";
@@ -192,6 +207,8 @@ function checkNumbers(state: State, run: Run, problems: string[]): void {
   const { id, token } = run;
   if (!Number.isInteger(id) || id < 1 || id > state.recordCount)
     problems.push(`run ${id} wasn't created by any record`);
+  if (run.cancellation !== undefined && run.state !== "running")
+    problems.push(`run ${id} is cancelled but still pending`);
   if (run.interruptions > run.attempt) problems.push(`run ${id} has more interruptions than attempts`);
   if (token > state.recordCount) problems.push(`run ${id} has a token that wasn't issued by any record`);
   if (run.attempt > 0 && token < id) problems.push(`run ${id} has a token older than the run itself`);
@@ -215,7 +232,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
       }
       break;
     case "retrying":
-      if (run.attempt < 1 || !hasExpectedFailures || !hasToken || run.retryAtMs === 0) {
+      if (!hasExpectedFailures || (run.attempt > 0 && !hasToken) || run.retryAtMs === 0) {
         problems.push(`run ${run.id} is retrying but has no valid failure`);
       }
       break;

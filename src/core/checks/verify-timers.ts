@@ -9,11 +9,11 @@ import { isKronError } from "../../primitives/errors.ts";
 import type { Rejection, TimerOutcome } from "../apply/applied.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { Status } from "../model/outcome.ts";
-import { countOf, Kind, type LogRecord, type RecordOf, type RecordsOf } from "../model/record.ts";
+import { countOf, Kind, type LogRecord, nextAtMsOf, type RecordOf, type RecordsOf } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import { fixedDelayDueMs } from "../plan/misfire.ts";
 import { countOccurrences, isFixedDelay, isOneShot, nextOccurrence, type Recurrence } from "../plan/recurrence.ts";
-import { floatColumn } from "../state/column.ts";
+import { byteColumn, floatColumn } from "../state/column.ts";
 import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
 import { formatInstant } from "../time/instant.ts";
@@ -40,6 +40,9 @@ export class TimerVerifier {
   /** Per timer index: the due time that must be consumed next (0 for none), and the last one consumed. */
   readonly #expectedMs = floatColumn();
   readonly #lastMs = floatColumn();
+  /** Per timer index: 1 if it was a job as of its last record, and how many history rows it had. */
+  readonly #wasJob = byteColumn();
+  readonly #rowCount = floatColumn();
   /** Indexes of timers whose time zone is unknown here, or has different rules than on the machine that wrote the log. */
   readonly #zoneMismatches = new Set<number>();
 
@@ -54,13 +57,57 @@ export class TimerVerifier {
   /** Checks an applied record and its outcome. */
   onRecord(index: number, atMs: number, record: LogRecord, outcome: Exclude<TimerOutcome | Run, Rejection>): void {
     const { timerIndex } = outcome;
+    const { timers } = this.#state;
     this.#count(record);
+    if (this.#state.isJob(timerIndex)) this.#onJobRecord(index, atMs, record, timerIndex);
+    else this.#onRecurringRecord(index, atMs, record, timerIndex);
+    this.#wasJob.set(timerIndex, Number(this.#state.isJob(timerIndex)));
+    this.#rowCount.set(timerIndex, timers.historyCount.get(timerIndex));
+  }
+
+  /** Only a request may give a job a pending run, and that run must start or get a history row before it's gone. */
+  #onJobRecord(index: number, atMs: number, record: LogRecord, timerIndex: number): void {
+    const { timers } = this.#state;
+    const beforeMs = this.#expectedMs.get(timerIndex);
+    const afterMs = timers.nextAtMs.get(timerIndex);
+    const id = timers.idOf(timerIndex);
+    if (record[0] === Kind.RUN_DUE || record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP) {
+      const { 2: firstMs } = record;
+      this.#consume(index, timerIndex, { firstMs, lastMs: firstMs, count: 1, nextMs: 0 });
+      return;
+    }
+    if ((record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) && nextAtMsOf(record) !== -1) {
+      const [kind, , , anchorMs, nextAtMs] = record;
+      const wasRecurring = kind === Kind.TIMER_UPDATED && this.#wasJob.get(timerIndex) === 0;
+      if (wasRecurring) this.#checkDropped(index, atMs, timerIndex, "update");
+      this.#checkRequestedTime(index, timerIndex, anchorMs, nextAtMs);
+    } else if (beforeMs === 0 && afterMs !== 0) {
+      this.#findings.problem("occurrence-off-schedule", index, id, "The job got a run that nothing requested");
+    } else if (beforeMs !== 0 && afterMs === 0) {
+      const hasRow = timers.historyCount.get(timerIndex) > this.#rowCount.get(timerIndex);
+      if (record[0] === Kind.RUN_TRIGGERED) this.tally.ran += 1;
+      else if (!hasRow) this.#findings.problem("occurrence-dropped", index, id, "The job's pending run has no outcome");
+    }
+    this.adopt(timerIndex);
+  }
+
+  #checkRequestedTime(index: number, timerIndex: number, anchorMs: number, nextMs: number): void {
+    const { schedule } = this.#state.definitionOf(timerIndex);
+    const requestedMs = anchorMs + (schedule.kind === "after" ? schedule.afterMs : 0);
+    // A time that an earlier run has used is bumped. See `unusedDueMs`.
+    const isBumped = nextMs > requestedMs && nextMs <= this.#state.timers.lastScheduledAtMs.get(timerIndex) + 1;
+    if (!isBumped) this.#checkEqual(index, timerIndex, requestedMs, nextMs);
+  }
+
+  #onRecurringRecord(index: number, atMs: number, record: LogRecord, timerIndex: number): void {
     switch (record[0]) {
       case Kind.TIMER_CREATED:
       case Kind.TIMER_UPDATED: {
         const [kind, , , anchorMs, nextAtMs] = record;
         if (nextAtMs === -1) break;
-        if (kind === Kind.TIMER_UPDATED) this.#checkDropped(index, atMs, timerIndex, "update");
+        // `apply` cancels the pending run of a job that becomes a recurring timer.
+        if (kind === Kind.TIMER_UPDATED && this.#wasJob.get(timerIndex) === 0)
+          this.#checkDropped(index, atMs, timerIndex, "update");
         this.#onScheduleStarted(index, timerIndex, anchorMs, nextAtMs);
         break;
       }
@@ -71,9 +118,6 @@ export class TimerVerifier {
         if (aheadFromMs !== 0) this.#checkNext(index, timerIndex, nextAtMs - 1, nextAtMs);
         break;
       }
-      case Kind.TIMER_RESTORED:
-        this.adopt(timerIndex);
-        break;
       case Kind.TIMER_CANCELLED:
         this.#checkDropped(index, atMs, timerIndex, "cancellation");
         this.#expectedMs.set(timerIndex, 0);
@@ -91,7 +135,10 @@ export class TimerVerifier {
       }
       default:
         // A new timer record needs a case above, unless it never changes a due time.
-        record satisfies Exclude<LogRecord, RecordsOf<"TIMER_">> | RecordOf<"TIMER_PAUSED" | "TIMER_RESUMED">;
+        record satisfies
+          | Exclude<LogRecord, RecordsOf<"TIMER_">>
+          | RecordOf<"TIMER_PAUSED" | "TIMER_RESUMED" | "TIMER_OPTIONS_INHERITED">
+          | JobRecord;
         // A fixed delay counts from the end of the run, so that record may already have set the next due time.
         if (this.#expectedMs.get(timerIndex) === 0) this.#expect(timerIndex, 0);
     }
@@ -103,6 +150,8 @@ export class TimerVerifier {
     const nextMs = timers.nextAtMs.get(timerIndex);
     const lastMs = timers.lastScheduledAtMs.get(timerIndex);
     this.#expectedMs.set(timerIndex, nextMs);
+    this.#wasJob.set(timerIndex, Number(timers.has(timerIndex) && this.#state.isJob(timerIndex)));
+    this.#rowCount.set(timerIndex, timers.historyCount.get(timerIndex));
     // An update may have moved the timer back to due times that an earlier schedule already used.
     this.#lastMs.set(timerIndex, nextMs === 0 || lastMs < nextMs ? lastMs : 0);
   }
@@ -161,16 +210,11 @@ export class TimerVerifier {
     this.#zoneMismatches.delete(timerIndex);
     this.#lastMs.set(timerIndex, 0);
     const definition = this.#state.definitionOf(timerIndex);
-    const { schedule } = definition;
     const lastMs = this.#state.timers.lastScheduledAtMs.get(timerIndex);
-    // An instant used by the previous schedule isn't used again.
-    this.#expect(timerIndex, isOneShot(definition) && nextMs === lastMs ? 0 : nextMs);
+    this.#expect(timerIndex, nextMs);
     // If the clock was set back, the previous schedule has already used the occurrences up to `lastMs`.
     const doneMs = Math.max(anchorMs, lastMs);
-    // A one-time timer rescheduled for its latest due time or earlier is due 1 ms after that time instead.
-    if (schedule.kind === "at") this.#checkEqual(index, timerIndex, nextMs === lastMs + 1 ? nextMs : anchorMs, nextMs);
-    else if (schedule.kind === "after") this.#checkEqual(index, timerIndex, anchorMs + schedule.afterMs, nextMs);
-    else if (!isFixedDelay(definition)) this.#checkNext(index, timerIndex, doneMs, nextMs);
+    if (!isFixedDelay(definition)) this.#checkNext(index, timerIndex, doneMs, nextMs);
     // A fixed-delay timer has no due time until its current run finishes.
     else if (nextMs !== 0) this.#checkEqual(index, timerIndex, doneMs + fixedDelayDueMs(definition, 0), nextMs);
   }
@@ -262,6 +306,9 @@ export class TimerVerifier {
   }
 }
 
+/** Records that never reach a recurring timer, or don't affect it. */
+type JobRecord = RecordOf<"TIMER_RESTORED" | "TIMER_PROMOTED" | "TIMER_DECLARED" | "TIMER_REMOVED">;
+
 interface Consumed {
   readonly firstMs: number;
   readonly lastMs: number;
@@ -281,6 +328,7 @@ function formatTime(ms: number): string {
 
 /** Identifies a kind of finding. */
 export type FindingCode =
+  | "attempt-not-allowed"
   | "attempt-out-of-order"
   | "attempts-exceeded"
   | "clock-went-back"

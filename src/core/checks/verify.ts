@@ -6,7 +6,7 @@
 import type { Outcome } from "../apply/applied.ts";
 import { apply } from "../apply/apply.ts";
 import { type Entry, Kind, type KindName, kindName, type LogRecord, startsAttempt, tokenOf } from "../model/record.ts";
-import { formatRunId, lastAttemptOf, type Run } from "../model/run.ts";
+import { formatRunId, lastAttemptOf, outcomeFrom, type Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
 import { Findings, type RecurrenceOf, TimerVerifier } from "./verify-timers.ts";
 
@@ -72,6 +72,7 @@ export class LogVerifier {
         this.timers.onRecord(index, atMs, record, outcome);
         break;
       case "timer":
+        for (const run of outcome.cancelledRuns ?? []) this.runs.onCancelled(record, run);
         this.timers.onRecord(index, atMs, record, outcome);
         break;
       default:
@@ -84,6 +85,7 @@ interface LiveRun {
   attempt: number;
   token: number;
   isRunning: boolean;
+  isCancelled: boolean;
   /** The attempt limit as of the run's creation or its last failure. */
   maxAttempts: number;
 }
@@ -100,13 +102,13 @@ interface RunCounts {
   failed: number;
   timedOut: number;
   lost: number;
-  /** Attempts that were released before they executed. These aren't included in `attempts`. */
+  /** Attempts that were released before they executed, or that snoozed. These aren't included in `attempts`. */
   released: number;
 }
 
 /**
- * Verifies, from the records alone, that a run's attempts never overlap or exceed their limit, that fencing tokens increase, and that no
- * run is lost.
+ * Verifies, from the records alone, that a run's attempts never overlap or exceed their limit, that a cancelled run or paused job
+ * starts none, that fencing tokens increase, and that no run is lost.
  */
 export class RunVerifier {
   readonly tally: RunCounts = {
@@ -145,8 +147,12 @@ export class RunVerifier {
         this.#onRunCreated(index, run, startsAttempt(record));
         break;
       case Kind.RUN_TRIGGERED:
-        this.tally.manual += 1;
+        this.tally[run.isManual ? "manual" : "scheduled"] += 1;
         this.#onRunCreated(index, run, startsAttempt(record));
+        break;
+      case Kind.RUN_REOPENED:
+        this.tally.manual += 1;
+        this.#onRunCreated(index, run, false);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED: {
@@ -160,13 +166,14 @@ export class RunVerifier {
         break;
       case Kind.RUN_FAILED:
         this.tally.failed += 1;
-        this.#failAttempt(index, run, tokenOf(record));
+        this.#endAttempt(index, run, tokenOf(record));
         break;
       case Kind.RUN_TIMED_OUT:
         this.tally.timedOut += 1;
-        this.#failAttempt(index, run, tokenOf(record));
+        this.#endAttempt(index, run, tokenOf(record));
         break;
       case Kind.RUN_RELEASED:
+      case Kind.RUN_SNOOZED:
         this.tally.released += 1;
         this.#release(index, run, tokenOf(record));
         break;
@@ -174,16 +181,27 @@ export class RunVerifier {
       case Kind.RUN_LEASE_EXPIRED: {
         const { 8: interrupted } = record;
         this.tally.lost += 1;
-        this.#failAttempt(index, run, tokenOf(record));
+        this.#endAttempt(index, run, tokenOf(record));
         if (interrupted === 1) this.#allowRetry(run);
         break;
       }
-      case Kind.RUN_CANCELLED:
-        this.tally.cancelled += 1;
-        this.#live.delete(run.id);
-        break;
       default:
     }
+    this.#countIfFinished(record, run);
+  }
+
+  /** Call for each run that a record cancelled. */
+  onCancelled(record: LogRecord, run: Run): void {
+    const live = this.#live.get(run.id);
+    if (live !== undefined) live.isCancelled = true;
+    this.#countIfFinished(record, run);
+  }
+
+  #countIfFinished(record: LogRecord, run: Run): void {
+    const outcome = outcomeFrom(record, run);
+    if (outcome === "DEAD") this.tally.dead += 1;
+    if (outcome === "CANCELLED") this.tally.cancelled += 1;
+    if (outcome !== undefined) this.#live.delete(run.id);
   }
 
   /** Compares the unfinished runs according to the records with those in the state. */
@@ -209,13 +227,25 @@ export class RunVerifier {
   #adopt(run: Run): void {
     const { attempt, token } = run;
     const maxAttempts = Math.max(this.#maxAttempts(run), run.state === "retrying" ? attempt + 1 : attempt);
-    this.#live.set(run.id, { attempt, token, isRunning: run.state === "running", maxAttempts });
+    this.#live.set(run.id, {
+      attempt,
+      token,
+      isRunning: run.state === "running",
+      isCancelled: run.cancellation !== undefined,
+      maxAttempts,
+    });
   }
 
   #onRunCreated(index: number, run: Run, startsNow: boolean): void {
     if (run.id <= this.#lastRun) this.#problem("token-not-increasing", index, run, `follows run ${this.#lastRun}`);
     this.#lastRun = run.id;
-    const live: LiveRun = { attempt: 0, token: 0, isRunning: false, maxAttempts: this.#maxAttempts(run) };
+    const live: LiveRun = {
+      attempt: 0,
+      token: 0,
+      isRunning: false,
+      isCancelled: false,
+      maxAttempts: this.#maxAttempts(run),
+    };
     this.#live.set(run.id, live);
     if (startsNow) this.#startAttempt(index, run, live);
   }
@@ -236,15 +266,13 @@ export class RunVerifier {
     if (run.attempt > live.maxAttempts) {
       this.#problem("attempts-exceeded", index, run, `started attempt ${run.attempt} (limit: ${live.maxAttempts})`);
     }
+    if (live.isCancelled || this.#state.isHeld(run.timerIndex)) {
+      this.#problem("attempt-not-allowed", index, run, "started an attempt although it was cancelled or paused");
+    }
     this.#lastToken = run.token;
     live.attempt = run.attempt;
     live.token = run.token;
     live.isRunning = true;
-  }
-
-  #failAttempt(index: number, run: Run, token: number): void {
-    if (run.state === "finished") this.tally.dead += 1;
-    this.#endAttempt(index, run, token);
   }
 
   #endAttempt(index: number, run: Run, token: number): void {
@@ -252,9 +280,7 @@ export class RunVerifier {
     if (live === undefined || !live.isRunning || live.token !== token) {
       this.#problem("attempt-out-of-order", index, run, "finished an attempt that wasn't running");
     }
-    if (run.state === "finished") {
-      this.#live.delete(run.id);
-    } else if (live !== undefined) {
+    if (live !== undefined) {
       live.isRunning = false;
       live.maxAttempts = this.#maxAttempts(run);
     }

@@ -33,6 +33,11 @@ export type ScheduleSpec =
   | { readonly kind: "after"; readonly afterMs: number }
   | { readonly kind: "at" };
 
+/** Whether the schedule has exactly one occurrence. */
+export function isOneTimeSchedule({ kind }: ScheduleSpec): boolean {
+  return kind === "at" || kind === "after";
+}
+
 /** A cron schedule. */
 export type CronSpec = Extract<ScheduleSpec, { kind: "cron" }>;
 

@@ -47,12 +47,7 @@ export function attemptOutcomeOf(code: number): AttemptOutcome | undefined {
   return attemptOutcomes[code - 1];
 }
 
-/**
- * A timer's stored status. Whether it's orphaned, running, or retrying is derived from other data.
- *
- * `RUN_CANCELLED` is a one-time timer whose run was cancelled. Unlike a cancelled timer, it keeps its ID reserved, so declaring it again
- * doesn't rerun it.
- */
+/** A timer's stored status. Whether it's orphaned, running, or retrying is derived from its runs. */
 export const Status = {
   ACTIVE: 1,
   PAUSED: 2,
@@ -60,7 +55,6 @@ export const Status = {
   DEAD: 4,
   CANCELLED: 5,
   MISSED: 6,
-  RUN_CANCELLED: 7,
 } as const;
 
 /** Whether a timer with this status has finished, and so won't run again unless it's triggered or rescheduled. */
@@ -71,17 +65,18 @@ export function isFinishedStatus(status: number): boolean {
 /** The user-facing states of a finished timer. */
 export type FinishedState = "completed" | "dead" | "missed" | "cancelled";
 
-/**
- * Derives a finished timer's state from its status and last `outcomeCode`. A later successful manual run makes it `completed`, unless the
- * timer was cancelled.
- */
-export function finishedStateOf(status: number, lastOutcome: number): FinishedState {
-  const outcome = outcomeOf(lastOutcome);
+/** Returns the user-facing name of a finished status. */
+export function finishedStateOf(status: number): FinishedState {
   if (status === Status.CANCELLED) return "cancelled";
-  if (outcome === "SUCCEEDED") return "completed";
   if (status === Status.DEAD) return "dead";
-  if (status === Status.RUN_CANCELLED) return "cancelled";
-  return status === Status.MISSED || outcome === "MISSED" ? "missed" : "completed";
+  return status === Status.MISSED ? "missed" : "completed";
+}
+
+/** Returns the status of a job whose last run had this outcome. */
+export function statusAfter(outcome: RunOutcome): number {
+  if (outcome === "SUCCEEDED") return Status.COMPLETED;
+  if (outcome === "DEAD") return Status.DEAD;
+  return outcome === "CANCELLED" ? Status.CANCELLED : Status.MISSED;
 }
 
 /** Every `FinishedState`. */

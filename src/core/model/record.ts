@@ -77,9 +77,16 @@ export const Kind = {
   RUN_LEASE_EXPIRED: 32,
   RUN_RETRY_ADVANCED: 33,
   RUN_LOGGED: 36,
+  RUN_REOPENED: 37,
+  RUN_SNOOZED: 38,
+  RUN_CANCEL_REQUESTED: 39,
   WORKER_REGISTERED: 40,
   WORKER_HEARTBEAT: 41,
   WORKER_LOST: 42,
+  TIMER_PROMOTED: 44,
+  TIMER_REMOVED: 45,
+  TIMER_DECLARED: 46,
+  TIMER_OPTIONS_INHERITED: 47,
   REQUEST_RECORDED: 50,
   RULES_DECLARED: 70,
   DEADLINES_PASSED: 71,
@@ -169,12 +176,20 @@ export type TimerCreated = readonly [
   group?: string,
   traceparent?: string,
 ];
+/** What a `TimerUpdated` that gives a job a due time is asking for. See `apply-job.ts`. */
+export const JobIntent = {
+  /** Move the pending run. Rejected if there's none. */
+  MOVE: 0,
+  /** Run at this time, whatever the job has done before. */
+  REQUEST: 1,
+  /** Like `REQUEST`, but a pending run that hasn't started keeps its due time. */
+  COALESCE: 2,
+} as const;
+/** One of the values of `JobIntent`. */
+export type JobIntent = (typeof JobIntent)[keyof typeof JobIntent];
 /**
- * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the anchor, due time, and status. Omitting `tags` keeps the current
- * tags and group.
- *
- * `reusesId` is 1 if this reuses a one-time timer's ID for new work. Its unfinished runs then keep their payload, and if `nextAtMs` is -1,
- * the job must not have started.
+ * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the due time and status, and an `anchorMs` of 0 then keeps the anchor.
+ * Omitting `tags` keeps the current tags and group.
  */
 export type TimerUpdated = readonly [
   kind: typeof Kind.TIMER_UPDATED,
@@ -183,17 +198,39 @@ export type TimerUpdated = readonly [
   anchorMs: number,
   nextAtMs: number,
   payload: unknown,
-  reusesId?: 0 | 1,
+  intent?: JobIntent,
   tags?: readonly string[],
   group?: string,
   traceparent?: string,
 ];
-/** Stops the timer from starting runs until it's resumed. Manual triggers still work. `timer` may be `previousTimer`. */
+/** Stops a job from starting attempts, or a recurring timer from creating runs, until it's resumed. `timer` may be `previousTimer`. */
 export type TimerPaused = readonly [kind: typeof Kind.TIMER_PAUSED, timer: number];
 /** Resumes the timer. Occurrences that passed during the pause either have an outcome already or fall under the misfire policy. */
 export type TimerResumed = readonly [kind: typeof Kind.TIMER_RESUMED, timer: number];
-/** Permanently stops the timer from starting runs. */
-export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer: number];
+/** What a `TimerCancelled` does about running attempts. */
+export const CancelMode = {
+  LET_FINISH: 0,
+  ABORT: 1,
+  /** Reject the record if there are any. This is the first step of removing a timer. */
+  UNLESS_RUNNING: 2,
+} as const;
+/** One of the values of `CancelMode`. */
+export type CancelMode = (typeof CancelMode)[keyof typeof CancelMode];
+/** Cancels the timer's unfinished runs, as `RunCancelRequested` would, and ends a recurring timer's schedule. */
+export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer: number, mode?: CancelMode];
+/** Makes a job's pending run due now. */
+export type TimerPromoted = readonly [kind: typeof Kind.TIMER_PROMOTED, timer: number];
+/** Deletes a finished timer or its tombstone, which frees the ID. */
+export type TimerRemoved = readonly [kind: typeof Kind.TIMER_REMOVED, id: string];
+/** The job was declared. `time` comes from `declaredTimeOf`, and `timer` may be `previousTimer`. */
+export type TimerDeclared = readonly [kind: typeof Kind.TIMER_DECLARED, timer: number, time: number];
+/** Brings the options that the timer inherits from its task up to date, unless its definition is no longer number `before`. */
+export type TimerOptionsInherited = readonly [
+  kind: typeof Kind.TIMER_OPTIONS_INHERITED,
+  timer: number,
+  definition: unknown,
+  before: number,
+];
 /**
  * The wall clock was ahead and has been corrected, so the timer resumes at the earlier `nextAtMs`. Occurrences from `aheadFromMs` through
  * the latest one have already run. That field is 0 for schedules without fixed instants. `nextAtMs` may only move later if the timer
@@ -229,6 +266,8 @@ export type TimerRestored = readonly [
   succeededCount: number,
   deadCount: number,
   missedCount: number,
+  reopenScheduledAtMs: number,
+  reopenKeyRun: number,
   group?: string,
 ];
 /** The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be reused. */
@@ -257,6 +296,8 @@ export type RunDue = readonly [
 /**
  * A manually triggered run, which doesn't consume an occurrence. A null `payload` means the timer's. `worker` is as in `RunDue`, and `by`
  * says who triggered it.
+ *
+ * A job must have no live run. If it's pending, its pending run becomes the run, and if it has finished, `payload` replaces its own.
  */
 export type RunTriggered = readonly [
   kind: typeof Kind.RUN_TRIGGERED,
@@ -267,6 +308,11 @@ export type RunTriggered = readonly [
   by?: string,
   traceparent?: string,
 ];
+/**
+ * Retries a timer's last run, which has finished without succeeding, as a new run with the same idempotency key and scheduled time.
+ * `payload` and `by` are as in `RunTriggered`.
+ */
+export type RunReopened = readonly [kind: typeof Kind.RUN_REOPENED, timer: number, payload: unknown, by?: string];
 /**
  * Starts an attempt of a waiting or retrying run. `prefetched` is 1 for a prefetched attempt, which executes once a slot is free (see
  * `prefetch.ts`). Counting those, a timer may have up to twice its `concurrency` running.
@@ -306,7 +352,19 @@ export type RunFailed = readonly [
   termination?: Termination | null,
   interrupted?: 0 | 1,
 ];
-/** A run was cancelled. `nextAtMs` is as in `RunSucceeded`, and `termination` is as in `RunFailed`. */
+/** The handler asked to be called again at `untilMs`. The attempt doesn't count. */
+export type RunSnoozed = readonly [kind: typeof Kind.RUN_SNOOZED, run: number, token: number, untilMs: number];
+/**
+ * The run starts no more attempts. Unless it's running, it finishes now. If `abort` is 1, its running attempt is also aborted, by this
+ * leader or the next.
+ */
+export type RunCancelRequested = readonly [
+  kind: typeof Kind.RUN_CANCEL_REQUESTED,
+  run: number,
+  reason: CancelReason,
+  abort: 0 | 1,
+];
+/** An aborted attempt has stopped, which finishes its run. `nextAtMs` is as in `RunSucceeded`, and `termination` is as in `RunFailed`. */
 export type RunCancelled = readonly [
   kind: typeof Kind.RUN_CANCELLED,
   run: number,
@@ -422,6 +480,10 @@ export type LogRecord =
   | TimerPaused
   | TimerResumed
   | TimerCancelled
+  | TimerPromoted
+  | TimerRemoved
+  | TimerDeclared
+  | TimerOptionsInherited
   | TimerClockCorrected
   | TimersEvicted
   | TimerRestored
@@ -431,6 +493,9 @@ export type LogRecord =
   | RunStarted
   | RunSucceeded
   | RunFailed
+  | RunSnoozed
+  | RunReopened
+  | RunCancelRequested
   | RunCancelled
   | RunMissed
   | RunSkippedOverlap
@@ -481,7 +546,8 @@ export function kindName(kind: number): KindName | undefined {
 /** Returns the record's timer reference, which may be `previousTimer`. */
 export function timerOf(
   record:
-    | Exclude<RecordsOf<"TIMER_">, TimerCreated | TimerRestored>
+    | Exclude<RecordsOf<"TIMER_">, TimerCreated | TimerRestored | TimerRemoved>
+    | RunReopened
     | RunDue
     | RunTriggered
     | RunMissed
@@ -492,7 +558,7 @@ export function timerOf(
 
 /** Returns the record's run ID. */
 export function runOf(
-  record: Exclude<RecordsOf<"RUN_">, RunDue | RunTriggered | RunMissed | RunSkippedOverlap>,
+  record: Exclude<RecordsOf<"RUN_">, RunDue | RunTriggered | RunReopened | RunMissed | RunSkippedOverlap>,
 ): number {
   return record[1];
 }
@@ -517,7 +583,7 @@ export function workerOf(record: RunDue | RunTriggered | RunStarted | RunClaimed
 }
 
 /** Returns the attempt's fencing token. */
-export function tokenOf(record: RunSucceeded | RunFailed | RunReleased): number {
+export function tokenOf(record: RunSucceeded | RunFailed | RunReleased | RunSnoozed): number {
   return record[2];
 }
 

@@ -153,6 +153,31 @@ export class RetryAfterError extends Error {
   }
 }
 
+/**
+ * Throw this from a handler to run again after `delay`, with the same idempotency key. A snooze isn't a failure: it doesn't use up an
+ * attempt, lengthen the backoff, or raise an alert. Check `context.snoozeCount` to give up eventually.
+ *
+ * @example
+ * ```ts
+ * if (!(await isReady(payload))) throw new SnoozeError("30s");
+ * ```
+ */
+export class SnoozeError extends Error {
+  override name = "SnoozeError";
+
+  /** Throws `KRON_DURATION_INVALID` if `delay` isn't a valid duration. */
+  constructor(delay: DurationInput) {
+    super("The handler snoozed");
+    Object.defineProperty(this, retryInstruction, { value: { snoozeMs: parseDuration(delay, "delay") } });
+  }
+}
+
+/** Returns how long to snooze for, or undefined unless this is a `SnoozeError`. */
+export function snoozeMsOf({ 4: details }: LoggedError): number | undefined {
+  const snoozeMs = details?.snoozeMs;
+  return typeof snoozeMs === "number" && Number.isSafeInteger(snoozeMs) && snoozeMs >= 0 ? snoozeMs : undefined;
+}
+
 /** Whether this error rules out further attempts. */
 export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
   return name === nonRetriableName || details?.noRetry === true;

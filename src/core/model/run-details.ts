@@ -71,6 +71,10 @@ export interface RunMetadata {
   readonly traceparent?: string;
   /** The first attempt's start delay. Only stored if it can't be derived from the run's other times: with jitter, or after a failure. */
   readonly lateMs?: number;
+  /** How many times the handler has snoozed. */
+  readonly snoozeCount?: number;
+  /** Only set on a reopened run: the `keyRunOf` the run that it retries. */
+  readonly keyRun?: number;
   readonly log?: StoredLog;
   /** The most recently reported progress. */
   readonly progress?: unknown;

@@ -1,12 +1,15 @@
 /** A live run, from the moment its occurrence comes due until it has an outcome. */
 
 import { formatInstant } from "../time/instant.ts";
-import type { AttemptOutcome, Termination } from "./outcome.ts";
-import type { LoggedError } from "./record.ts";
+import type { AttemptOutcome, RunOutcome, Termination } from "./outcome.ts";
+import { type CancelReason, Kind, type LoggedError, type LogRecord } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
 import type { RunMetadata } from "./run-details.ts";
 
-/** A run is `waiting` for its first attempt, `running` an attempt, `retrying` (waiting for its next attempt), or `finished`. */
+/**
+ * A run is `waiting` for its first attempt, `running` an attempt, `retrying` (waiting until `retryAtMs`), or `finished`. A run that was
+ * snoozed or moved is stored as `retrying` too; see `isBackingOff`.
+ */
 export type RunState = "waiting" | "running" | "retrying" | "finished";
 
 /** An unsuccessful attempt. Times are in epoch milliseconds, and the duration is in microseconds. */
@@ -31,6 +34,13 @@ export const maxStoredFailures = 20;
 /** How many of the stored failures are the earliest ones. */
 export const retainedFirstFailures = 4;
 
+/** A request to cancel a run, which is stored on the run until its attempt ends. */
+export interface Cancellation {
+  readonly reason: CancelReason;
+  /** Whether the running attempt is to be aborted, rather than left to finish. */
+  readonly abort: boolean;
+}
+
 /** An unfinished run. Only `apply` modifies it. */
 export interface Run {
   readonly kind: "run";
@@ -39,13 +49,13 @@ export interface Run {
   /** The timer's index and reference. */
   readonly timerIndex: number;
   readonly timer: number;
-  /** Whether the run was triggered manually rather than by the schedule. */
+  /** Whether the run was triggered or reopened manually rather than by the schedule. */
   readonly isManual: boolean;
   readonly scheduledAtMs: number;
   /** When the run was created in the log. */
   readonly dueAtMs: number;
   readonly missedCount: number;
-  /** The run's own payload, from a manual trigger or pinned when its timer was rescheduled. Null means the timer's. See `payloadOfRun`. */
+  /** The run's own payload, from a manual trigger or pinned when a newer run superseded it. Null means the timer's. See `payloadOfRun`. */
   payload: unknown;
   state: RunState;
   /** The current or latest attempt number, or 0 before the first. */
@@ -67,6 +77,28 @@ export interface Run {
   waitedFor: number;
   /** Replaced rather than mutated. */
   metadata: RunMetadata | undefined;
+  /** Whether its latest attempt ended in a snooze. */
+  isSnoozed: boolean;
+  cancellation: Cancellation | undefined;
+  /** The record that finished the run. An entry's consumers need it, because they only see the run as it is after the whole entry. */
+  finishedBy?: LogRecord;
+}
+
+/** Whether the run is waiting to retry after a failed or interrupted attempt. */
+export function isBackingOff({ state, attempt, isSnoozed }: Run): boolean {
+  return state === "retrying" && attempt > 0 && !isSnoozed;
+}
+
+/** Whether a handler may have seen the run's idempotency key. */
+export function hasStarted({ attempt, metadata }: Run): boolean {
+  return attempt > 0 || metadata?.snoozeCount !== undefined || metadata?.keyRun !== undefined;
+}
+
+/** Returns the run's outcome if `record` is what finished it. */
+export function outcomeFrom(record: LogRecord, run: Run): RunOutcome | undefined {
+  if (run.finishedBy !== record) return undefined;
+  if (record[0] === Kind.RUN_SUCCEEDED) return "SUCCEEDED";
+  return run.cancellation === undefined ? "DEAD" : "CANCELLED";
 }
 
 /** Returns the highest attempt number the run may reach, barring further interruptions. */
@@ -111,18 +143,20 @@ export function parseRunId(text: string): number | undefined {
   return Number.isSafeInteger(id) && formatRunId(id) === text ? id : undefined;
 }
 
-/** The fields that identify an occurrence. */
-export interface OccurrenceIdentity {
+/** Returns the number of the run that its idempotency key is named after, or 0 if the key comes from its scheduled time. */
+export function keyRunOf({ id, isManual, metadata }: Pick<Run, "id" | "isManual" | "metadata">): number {
+  return metadata?.keyRun ?? (isManual ? id : 0);
+}
+
+/** The fields that identify a unit of work. */
+export interface RunIdentity {
   readonly timerId: string;
-  readonly runId: string;
-  readonly isManual: boolean;
+  /** See `keyRunOf`. */
+  readonly keyRun: number;
   readonly scheduledAtMs: number;
 }
 
-/**
- * Returns a key that's unique to an occurrence and the same for all of its attempts. It's based on the due time, or on the run ID for a
- * manual run.
- */
-export function idempotencyKeyOf({ timerId, runId, isManual, scheduledAtMs }: OccurrenceIdentity): string {
-  return `${timerId}:${isManual ? runId : formatInstant(scheduledAtMs)}`;
+/** Returns a key that's unique to a unit of work, and the same for all of its attempts and retries. */
+export function idempotencyKeyOf({ timerId, keyRun, scheduledAtMs }: RunIdentity): string {
+  return `${timerId}:${keyRun === 0 ? formatInstant(scheduledAtMs) : formatRunId(keyRun)}`;
 }

@@ -6,6 +6,7 @@ import {
   type CronSpec,
   dayMatches,
   dstPolicies,
+  isOneTimeSchedule,
   type JitterMode,
   type MisfirePolicy,
   type OverlapPolicy,
@@ -162,7 +163,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
   readonly dst?: DstPolicy | undefined;
   /** Whether either (`"or"`, the default) or both (`"and"`) of the day-of-month and day-of-week fields must match. Only with `cron`. */
   readonly dayMatch?: DayMatch | undefined;
-  /** What to do when an occurrence comes due while the previous run is unfinished. Defaults to `"delay"`. */
+  /** What to do when an occurrence comes due while the previous run is unfinished. Defaults to `"delay"`. Jobs ignore it. */
   readonly overlap?: OverlapPolicy | undefined;
   /**
    * What to do with occurrences that came due while nothing could run them. Defaults to `"once"`, within a day. One-time timers have no
@@ -206,7 +207,13 @@ export type OneOf<Choices> = {
 
 /** The options for `schedule(id, options)`: exactly one of `cron`, `every`, `after`, or `at`, plus any of the rest. */
 export type ScheduleOptions<Payload = unknown> = TimerOptions<Payload> &
-  OneOf<Pick<TimerOptions, "cron" | "every" | "after" | "at">>;
+  OneOf<Pick<TimerOptions, "cron" | "every" | "after" | "at">> & {
+    /**
+     * Treat the call as a declaration, like a call before `start()`: an unchanged `after` or `at` doesn't ask for another run. Use it for
+     * a job that you schedule after `start()` on every boot.
+     */
+    readonly declare?: boolean | undefined;
+  };
 
 /** `Value`, if it's plain data. Anything else is replaced with a type whose name explains the problem in the compiler's error. */
 export type PlainData<Value> = Value extends Uint8Array
@@ -275,6 +282,8 @@ export function parseScheduleOptions(
   const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor };
   const fields: Record<string, unknown> = { schedule, target: parseTarget(raw, labelFor) };
   for (const policy of policies) parsePolicy(policy, raw, context, fields);
+  // A job's runs never overlap.
+  if (isOneTimeSchedule(schedule)) Object.assign(fields, { overlap: "delay", concurrency: 0 });
   const inheritedOptions = raw.task === undefined ? 0 : inheritedBits(raw);
   if (inheritedOptions !== 0) fields.inheritedOptions = inheritedOptions;
   // Every required field has a row with a default or a parser.

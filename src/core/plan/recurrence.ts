@@ -6,7 +6,7 @@
  */
 
 import { stableHash } from "../../primitives/hash.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
 import type { Span } from "../state/clock-history.ts";
 import type { State } from "../state/state.ts";
 import type { Cron } from "../time/cron.ts";
@@ -107,5 +107,5 @@ export function jitterOf(state: State, timerIndex: number, scheduledAtMs: number
 
 /** Whether the timer has exactly one occurrence. */
 export function isOneShot(definition: TimerDefinition): boolean {
-  return definition.schedule.kind === "at" || definition.schedule.kind === "after";
+  return isOneTimeSchedule(definition.schedule);
 }

@@ -1,20 +1,21 @@
 /**
- * Plans the records for `schedule` and other changes to due times. Runtimes and offline commands share this logic.
+ * Plans the records for `schedule`, `enqueue`, and `update`. Runtimes and offline commands share this logic.
  *
- * A call is either a declaration or a request. A declaration means "make sure this timer exists". Apps repeat it on every start, so it
- * leaves an identical one-time timer alone. A request means "run this": `after` counts from the call, whatever the timer has done before.
- *
- * A one-time timer's due times increase like any other timer's, so no two of its occurrences share an idempotency key.
+ * A call for a job asks for a run only if it names a new time: an `at` that differs from the job's, or an `after`, which counts from the
+ * call. The exception is a declaration, which apps repeat on every start. An unchanged `after` or `at` is then the same time. Any call
+ * that doesn't ask for a run is an edit.
  */
 
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { hasPendingRun, unusedDueMs } from "../apply/apply-job.ts";
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
 import { defaultMisfire, oneShotMisfire, type TimerDefinition } from "../model/definition.ts";
 import { definitionKey, ownDefinition } from "../model/definition-codec.ts";
-import { isFinishedStatus, Status } from "../model/outcome.ts";
+import { splitScopedId } from "../model/ids.ts";
 import { isEqualPayload } from "../model/payload.ts";
 import {
+  JobIntent,
   Kind,
   type LogRecord,
   type MissReason,
@@ -47,6 +48,8 @@ export interface TimerRequest {
   readonly requestedAtMs: number;
   /** Whether the call is a declaration rather than a request. Defaults to false. */
   readonly isDeclared?: boolean | undefined;
+  /** Set by `update`, which either edits the timer or moves it to a new time, and by `enqueue` with `unique: "waiting"`. */
+  readonly intent?: "edit" | "move" | "coalesce" | undefined;
   /** Set for an imported timer. Its schedule counts from `fromMs`, and a one-time timer runs no matter how old it is. */
   readonly imported?: { readonly fromMs?: number | undefined; readonly isPaused: boolean } | undefined;
 }
@@ -63,13 +66,13 @@ export interface SchedulePlan {
   /** Records an outcome for occurrences that were due under the old schedule. Must be written before `change`. */
   readonly missed: LogRecord | undefined;
   readonly change: TimerCreated | TimerUpdated;
-  /** Records a one-time timer that's too old to run as missed. Must follow `change` in the same entry. */
+  /** Records a job that's too old to run as missed. Must follow `change` in the same entry. */
   readonly late?: RunMissed;
 }
 
 /**
  * Returns the records that make the timer match `request`, or undefined if it already does. `definitionField` is the definition in its
- * record form. Due times are kept if the schedule is unchanged, unless the call requests another run of a one-time timer.
+ * record form. Throws `KRON_TIMER_STATE` for a move if the job has no pending run.
  */
 export function planSchedule(
   context: PlanContext,
@@ -88,62 +91,106 @@ export function planSchedule(
 function planChange(context: PlanContext, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {
   const { state } = context;
   const { timers } = state;
-  const { id, definition, key, atMs, tags = noTags, group, isDeclared = false } = request;
+  const { id, definition, intent } = request;
   const payload = request.payload ?? null;
   const timerIndex = timers.indexOf(id);
-  if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) {
+  if (timerIndex !== undefined && isEdit(state, timerIndex, request)) {
+    return planEdit(context, timerIndex, request, definitionField);
+  }
+  if (timerIndex === undefined || (intent !== "move" && state.isIdFree(timerIndex))) {
     const [anchorMs, nextAtMs] = firstTimes(context, request, previousDueMs(context, timerIndex));
     const created = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload] as const;
-    const change: TimerCreated =
-      tags.length === 0 && group === undefined ? created : [...created, ...labelFields(request)];
+    const hasLabels = (request.tags?.length ?? 0) > 0 || request.group !== undefined;
+    const change: TimerCreated = hasLabels ? [...created, ...labelFields(request)] : created;
     return withMissedIfLate(context, request, { change, missed: undefined });
   }
-  const timer = timers.reference(timerIndex);
-  const isSamePayload = isEqualPayload(timers.payload(timerIndex), payload);
-  const hasSameLabels = isSameTags(timers.ownTags(timerIndex), tags) && timers.groups.get(timerIndex) === group;
-  const newLabels = hasSameLabels ? ([] as const) : labelFields(request);
-  const isSameDefinition =
-    state.definitions.keyOf(timers.definition.get(timerIndex)) === key ||
-    isSameExceptInherited(state.definitionOf(timerIndex), definition);
-  const { schedule } = definition;
-  const fixedMs = schedule.kind === "after" ? request.imported?.fromMs : atMs;
-  const isSameSchedule =
-    (isSameDefinition || isSameRecurrence(state.definitionOf(timerIndex), definition)) &&
-    (fixedMs === undefined || fixedMs === timers.anchorMs.get(timerIndex));
-  const dueMs = fixedMs === undefined ? undefined : fixedMs + (schedule.kind === "after" ? schedule.afterMs : 0);
-  // An import never repeats a one-time timer that has already run here.
-  if (request.imported !== undefined && dueMs === timers.lastScheduledAtMs.get(timerIndex)) return undefined;
-  // A one-time timer's run keeps its payload, so a new payload needs a new run.
-  const isNewWork = isOneShot(definition) && !isSamePayload;
-  if (isSameSchedule && !(isNewWork && timers.nextAtMs.get(timerIndex) === 0) && !requestsNewRun(request)) {
-    if (isSameDefinition && isSamePayload && newLabels.length === 0) return undefined;
-    return {
-      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isNewWork ? 1 : 0, ...newLabels],
-      missed: undefined,
-    };
+  if (intent === "move" && state.isJob(timerIndex) && !hasPendingRun(state, timerIndex)) {
+    const message = `Cannot move "${splitScopedId(id).name}": it has no pending run`;
+    throw new KronError("KRON_TIMER_STATE", message, { hint: "Use schedule to ask for another run" });
   }
   const missed = planMissedOccurrences(context, timerIndex, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), missed?.[3] ?? 0);
-  // This instant was already used under an earlier schedule. Only a request for a one-time timer that has since been moved needs another
-  // run.
-  const isNewWorkFlag = isOneShot(state.definitionOf(timerIndex)) ? 1 : 0;
-  if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || isNewWorkFlag === 0)) {
-    return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload, 0, ...newLabels], missed };
-  }
   const [anchorMs, nextAtMs] = firstTimes(context, request, lastMs, timers.aheadOf(timerIndex));
-  const waitsForFinish = isFixedDelay(definition) && state.runs.ofTimer(timerIndex).some((run) => !run.isManual);
-  const nextMs = waitsForFinish ? 0 : nextAtMs;
+  const waitsForFinish =
+    isFixedDelay(definition) && state.runs.ofTimer(timerIndex).some((run) => !run.isManual && !run.cancellation);
   const change: TimerUpdated = [
     Kind.TIMER_UPDATED,
-    timer,
+    timers.reference(timerIndex),
     definitionField,
     anchorMs,
-    nextMs,
+    waitsForFinish ? 0 : nextAtMs,
     payload,
-    isNewWorkFlag,
-    ...newLabels,
+    jobIntentOf(request),
+    ...changedLabels(state, timerIndex, request),
   ];
   return withMissedIfLate(context, request, { change, missed });
+}
+
+function jobIntentOf({ definition, intent }: TimerRequest): JobIntent {
+  if (!isOneShot(definition) || intent === "move") return JobIntent.MOVE;
+  return intent === "coalesce" ? JobIntent.COALESCE : JobIntent.REQUEST;
+}
+
+/** Whether the call leaves the timer's due times and runs alone. */
+function isEdit(state: State, timerIndex: number, request: TimerRequest): boolean {
+  const { timers } = state;
+  const { definition, atMs, intent, isDeclared, imported } = request;
+  const isSameSchedule = (): boolean => isSameRecurrence(state.definitionOf(timerIndex), definition);
+  if (intent === "edit") return true;
+  if (!isOneShot(definition)) return !state.isIdFree(timerIndex) && isSameSchedule();
+  if (intent !== undefined || !state.isJob(timerIndex)) return false;
+  const anchorMs = timers.anchorMs.get(timerIndex);
+  if (isDeclared !== true) return atMs === anchorMs && isSameSchedule() && !state.isIdFree(timerIndex);
+  // Rolling back to a declaration or repeating an import must not repeat a run, and a restart must not undo an operator's move.
+  const { schedule } = definition;
+  const fixedMs = schedule.kind === "after" ? imported?.fromMs : atMs;
+  const dueMs = fixedMs === undefined ? undefined : fixedMs + (schedule.kind === "after" ? schedule.afterMs : 0);
+  if (dueMs === timers.lastScheduledAtMs.get(timerIndex)) return true;
+  if (declaredTimeOf(request) === timers.declaredTime.get(timerIndex)) return true;
+  return isSameSchedule() && (fixedMs === undefined || fixedMs === anchorMs);
+}
+
+/** Identifies the time that a job's declaration names: its `at`, or its `after` plus 1. Returns undefined for any other call. */
+export function declaredTimeOf({
+  definition: { schedule },
+  atMs,
+  isDeclared,
+  imported,
+}: TimerRequest): number | undefined {
+  if (isDeclared !== true || imported !== undefined) return undefined;
+  return schedule.kind === "after" ? schedule.afterMs + 1 : atMs;
+}
+
+function planEdit(
+  { state, nowMs }: PlanContext,
+  timerIndex: number,
+  request: TimerRequest,
+  definitionField: unknown,
+): SchedulePlan | undefined {
+  const { timers } = state;
+  const { definition, key, atMs, payload = null } = request;
+  const before = state.definitionOf(timerIndex);
+  const labels = changedLabels(state, timerIndex, request);
+  // A declaration may bring back the kind of schedule that the job had before it was moved.
+  const anchorMs = atMs ?? (before.schedule.kind === definition.schedule.kind ? 0 : nowMs);
+  const isSameDefinition =
+    state.definitions.keyOf(timers.definition.get(timerIndex)) === key || isSameExceptInherited(before, definition);
+  const isSameAnchor = anchorMs === 0 || anchorMs === timers.anchorMs.get(timerIndex);
+  if (isSameDefinition && isSameAnchor && labels.length === 0 && isEqualPayload(timers.payload(timerIndex), payload)) {
+    return undefined;
+  }
+  const timer = timers.reference(timerIndex);
+  return {
+    change: [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, -1, payload, JobIntent.MOVE, ...labels],
+    missed: undefined,
+  };
+}
+
+/** Returns `labelFields`, or no fields if the timer already has these tags and this group. */
+function changedLabels({ timers }: State, timerIndex: number, request: TimerRequest) {
+  const isSame =
+    isSameTags(timers.ownTags(timerIndex), request.tags) && timers.groups.get(timerIndex) === request.group;
+  return isSame ? ([] as const) : labelFields(request);
 }
 
 /** Returns a record's `tags` and `group` fields, which are always written together. */
@@ -151,72 +198,9 @@ function labelFields({ tags = noTags, group }: TimerRequest): readonly [tags: re
   return group === undefined ? [tags] : [tags, group];
 }
 
-/**
- * Plans a change to a timer, for `Commands.change` to write. Returns no records if nothing needs to change. The last record is the change
- * itself, unless a `RUN_DUE` follows it, and the earlier ones prepare for it.
- *
- * Every due time needs an outcome, and `kron doctor` recomputes them all from the schedule, so:
- *
- * - Use `RUN_MISSED` to skip occurrences, including future ones. It must start at the timer's `nextAtMs`, which is 0 if there's no due time
- *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? fixedDelayDueMs(definition, ms)`. Any
- *   later schedule also starts after the skipped occurrences.
- * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `firstTimes`, and any due occurrences
- *   need the record from `planMissedOccurrences` first. It also replaces the definition and payload. To keep them, pass
- *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
- */
-export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
-
-/** A plan must fit into one log entry. Once the timer is cancelled, the scheduler cancels any runs beyond this limit. */
-const maxRecordsPerCancel = 10_000;
-
-/** Cancels a timer, along with its due occurrences and its waiting or retrying runs. */
-export const planCancel: ChangePlan = (context, timerIndex) => {
-  const { timers, runs } = context.state;
-  if (timers.status.get(timerIndex) === Status.CANCELLED) return [];
-  const missed = planMissedOccurrences(context, timerIndex, "cancelled");
-  const records: LogRecord[] = missed === undefined ? [] : [missed];
-  for (const run of runs.ofTimer(timerIndex)) {
-    if (records.length === maxRecordsPerCancel) break;
-    if (run.state !== "running") records.push([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0]);
-  }
-  records.push([Kind.TIMER_CANCELLED, timers.reference(timerIndex)]);
-  return records;
-};
-
-/** Pauses a timer. Throws `KRON_TIMER_STATE` if it has finished. */
-export const planPause: ChangePlan = ({ state }, timerIndex) =>
-  requireUnfinished(state, timerIndex) === Status.PAUSED
-    ? []
-    : [[Kind.TIMER_PAUSED, state.timers.reference(timerIndex)]];
-
-/**
- * Resumes a timer. Occurrences that passed during the pause are recorded as missed, or left to the misfire policy if `catchUp` is set. An
- * overdue one-time timer runs no matter how late it is. Throws `KRON_TIMER_STATE` if the timer has finished.
- */
-export function planResume(catchUp: boolean): ChangePlan {
-  return (context, timerIndex) => {
-    const { state, nowMs } = context;
-    if (requireUnfinished(state, timerIndex) === Status.ACTIVE) return [];
-    const timer = state.timers.reference(timerIndex);
-    const resumed: LogRecord = [Kind.TIMER_RESUMED, timer];
-    if (isOneShot(state.definitionOf(timerIndex))) {
-      const atMs = state.timers.nextAtMs.get(timerIndex);
-      return atMs === 0 || atMs > nowMs ? [resumed] : [resumed, [Kind.RUN_DUE, timer, atMs, 0, 0, 0]];
-    }
-    const missed = catchUp ? undefined : planMissedOccurrences(context, timerIndex, "paused");
-    return missed === undefined ? [resumed] : [missed, resumed];
-  };
-}
-
-function requireUnfinished({ timers }: State, timerIndex: number): number {
-  const status = timers.status.get(timerIndex);
-  if (!isFinishedStatus(status)) return status;
-  throw new KronError("KRON_TIMER_STATE", `Timer "${timers.idOf(timerIndex)}" was not changed: the timer has finished`);
-}
-
-/** Whether every such call requests a new run. Other calls describe a desired state, and so are idempotent. */
-export function requestsNewRun({ definition, isDeclared }: TimerRequest): boolean {
-  return definition.schedule.kind === "after" && isDeclared !== true;
+/** Whether resending the call could cause another run. Other calls describe a desired state, and so are idempotent. */
+export function mayRequestRun({ definition, isDeclared, intent }: TimerRequest): boolean {
+  return isOneShot(definition) && isDeclared !== true && intent !== "edit";
 }
 
 /** Returns a cancelled timer's latest due time, or 0 if there's none or the clock has since been set back. */
@@ -237,7 +221,8 @@ function withMissedIfLate({ state, nowMs }: PlanContext, request: TimerRequest, 
     request.imported === undefined &&
     definition.misfire.withinMs === oneShotMisfire.withinMs &&
     atMs < state.clockHistory.trustedNowMs(state.atMs, nowMs) - defaultMisfire.withinMs;
-  return isOverLimit || isOutdated
+  // A coalesced request may leave the due time as it is.
+  return (isOverLimit || isOutdated) && request.intent !== "coalesce"
     ? { ...plan, late: [Kind.RUN_MISSED, previousTimer, dueMs, dueMs, 1, 0, "late"] }
     : plan;
 }
@@ -248,7 +233,7 @@ function isSameExceptInherited(existing: TimerDefinition, requested: TimerDefini
   return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(requested));
 }
 
-/** Returns the record that marks a timer's due occurrences as missed before its schedule changes, or undefined if none are due. */
+/** Returns the record that marks a recurring timer's due occurrences as missed before its schedule changes, if any are due. */
 export function planMissedOccurrences(
   { state, recurrences, nowMs }: PlanContext,
   timerIndex: number,
@@ -256,7 +241,7 @@ export function planMissedOccurrences(
 ): RunMissed | RunSkippedOverlap | undefined {
   const { timers } = state;
   const firstMs = timers.nextAtMs.get(timerIndex);
-  if (firstMs === 0 || firstMs > nowMs) return undefined;
+  if (firstMs === 0 || firstMs > nowMs || state.isJob(timerIndex)) return undefined;
   const id = timers.idOf(timerIndex);
   assert(id !== undefined, "the timer exists");
   const definition = state.definitionOf(timerIndex);
@@ -288,9 +273,4 @@ function firstTimes(
   const usedThroughMs = Math.max(fromMs, lastMs);
   const recurrence = { ...recurrences.create(id, definition, fromMs), ahead };
   return [fromMs, nextOccurrence(recurrence, usedThroughMs) ?? fixedDelayDueMs(definition, usedThroughMs)];
-}
-
-/** Returns `requestedMs`, bumped to just after `lastMs` if necessary. After a clock step back, the timer doesn't wait for the clock. */
-function unusedDueMs(requestedMs: number, lastMs: number, nowMs: number): number {
-  return requestedMs === lastMs || (requestedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : requestedMs;
 }

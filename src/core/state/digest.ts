@@ -88,7 +88,7 @@ function hashRun(hasher: Hasher, run: Run): void {
   for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) hasher.number(number);
   hasher.number(run.worker);
   hasher.number(run.interruptions);
-  hasher.value([run.payload, run.process, run.waitedFor, run.metadata]);
+  hasher.value([run.payload, run.process, run.waitedFor, run.metadata, run.isSnoozed, run.cancellation]);
   hashFailures(hasher, run.failures);
 }
 

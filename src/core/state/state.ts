@@ -1,8 +1,9 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
 import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
+import { Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
 import { maxTaskLimit } from "../policy/task-limit.ts";
 import { Alerts } from "./alerts.ts";
@@ -82,6 +83,24 @@ export class State {
   pauseOf(timerIndex: number): Pause | undefined {
     const pause = this.pauses.ofTimer(this.timers, timerIndex);
     return pause !== undefined && this.definitionOf(timerIndex).notification === undefined ? pause : undefined;
+  }
+
+  /** Whether this is a paused job, whose runs start no attempts. Pausing a recurring timer doesn't affect the runs it already has. */
+  isHeld(timerIndex: number): boolean {
+    return this.timers.status.get(timerIndex) === Status.PAUSED && this.isJob(timerIndex);
+  }
+
+  /** Whether the timer is cancelled, so that its ID can be used for something new. A job's last attempt may still be running. */
+  isIdFree(timerIndex: number): boolean {
+    const { status, nextAtMs, liveRuns } = this.timers;
+    if (status.get(timerIndex) === Status.CANCELLED) return true;
+    if (nextAtMs.get(timerIndex) !== 0 || liveRuns.get(timerIndex) === 0 || !this.isJob(timerIndex)) return false;
+    return this.runs.ofTimer(timerIndex).every(({ cancellation }) => cancellation !== undefined);
+  }
+
+  /** Whether the timer runs once, rather than on a recurring schedule. */
+  isJob(timerIndex: number): boolean {
+    return isOneTimeSchedule(this.definitionOf(timerIndex).schedule);
   }
 
   definitionOf(timerIndex: number): TimerDefinition {

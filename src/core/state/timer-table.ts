@@ -76,6 +76,13 @@ export class TimerTable {
   readonly expectedMs = floatColumn();
   /** The duration of the longest success. Only tracked while a rule subscribes to `slow`. */
   readonly longestMs = floatColumn();
+  /** The sequence number of the record that last set the schedule or a job's due time. It breaks ties between equal due times. */
+  readonly rank = floatColumn();
+  /** The `declaredTimeOf` a job's latest declaration, or 0 if it was never declared. */
+  readonly declaredTime = floatColumn();
+  /** The scheduled time and `keyRunOf` the latest run that didn't succeed, which `retry` reuses. */
+  readonly reopenScheduledAtMs = floatColumn();
+  readonly reopenKeyRun = floatColumn();
 
   readonly ids = new IdTable();
   #indexCount = 0;

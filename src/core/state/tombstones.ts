@@ -79,8 +79,8 @@ const scratch = {
 };
 
 /** Returns the user-facing state of an evicted timer. */
-export function stateOfTombstone({ status, lastOutcome }: Tombstone): FinishedState {
-  return finishedStateOf(status, lastOutcome);
+export function stateOfTombstone({ status }: Tombstone): FinishedState {
+  return finishedStateOf(status);
 }
 
 /** Tombstones, keyed by the hash of their ID. Only `apply` modifies this. */
@@ -231,7 +231,7 @@ export class Tombstones {
       }
     });
     for (const [stateByte, count] of countsByStateByte.entries()) {
-      if (count > 0) this.counts[finishedStateOf(stateByte >> 4, stateByte & 15)] += count;
+      if (count > 0) this.counts[finishedStateOf(stateByte >> 4)] += count;
       this.#size += count;
     }
   }

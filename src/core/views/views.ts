@@ -13,7 +13,7 @@ import type { ScheduleOptions } from "../options/options.ts";
  * - `paused` applies even while an earlier run is still going.
  * - `orphaned` means that no running process has its handler.
  * - `missed` means that it has finished without running its last occurrence.
- * - `cancelled` means that the timer was cancelled or, for a one-time timer, that its run was.
+ * - `cancelled` means that a recurring timer was cancelled, or that a job's last run was.
  */
 export type TimerState =
   | "scheduled"
@@ -167,8 +167,8 @@ export interface RunView extends RunDiagnostics {
   readonly runId: string;
   readonly timerId: string;
   readonly tenant: Tenant;
-  /** `waiting` for a slot or for the previous run, `running`, or `retrying` (between attempts). */
-  readonly state: "waiting" | "running" | "retrying";
+  /** `scheduled` if it snoozed or was moved, `waiting` for a slot or for the previous run, `running`, or `retrying` after a failure. */
+  readonly state: "scheduled" | "waiting" | "running" | "retrying";
   /** Whether the run was triggered manually. */
   readonly isManual: boolean;
   /** The current or latest attempt number, or 0 before the first. */
@@ -180,7 +180,7 @@ export interface RunView extends RunDiagnostics {
   readonly dueAtMs: number;
   /** When the current or latest attempt started. */
   readonly startedAtMs: number | undefined;
-  /** When the next attempt is due, if the run is retrying. */
+  /** When the next attempt is due, if the run is retrying or scheduled. */
   readonly retryAtMs: number | undefined;
   /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
@@ -199,7 +199,7 @@ export interface RunView extends RunDiagnostics {
 }
 
 /** The states of an unfinished run. */
-export const runStates: readonly RunView["state"][] = ["waiting", "running", "retrying"];
+export const runStates: readonly RunView["state"][] = ["scheduled", "waiting", "running", "retrying"];
 
 /** A run counts as late if it starts at least this long after its due time. */
 export const minLateMs = 1_000;
@@ -265,7 +265,7 @@ export interface HistoryEntry extends RunDiagnostics {
 export type SearchState = "scheduled" | "paused" | "waiting" | "running" | "retrying" | "finished";
 
 /** Every `SearchState`. */
-export const searchStates: readonly SearchState[] = ["scheduled", "paused", ...runStates, "finished"];
+export const searchStates: readonly SearchState[] = ["paused", ...runStates, "finished"];
 
 /** One search result. Fields without a value are absent. */
 export interface SearchItem {

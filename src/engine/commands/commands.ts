@@ -1,35 +1,48 @@
-/** Turns API calls (schedule, pause, resume, cancel, trigger) into log records. */
+/** Turns API calls such as `schedule`, `cancel`, and `trigger` into log records. */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
 import { wouldCarryPayload } from "../../core/apply/apply-timer.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
-import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
+import { Status } from "../../core/model/outcome.ts";
 import { loggedBytes } from "../../core/model/payload.ts";
-import { Kind, type LogRecord, nextAtMsOf, previousTimer, timerOf } from "../../core/model/record.ts";
+import {
+  CancelMode,
+  Kind,
+  type LogRecord,
+  nextAtMsOf,
+  previousTimer,
+  type RunTriggered,
+  timerOf,
+} from "../../core/model/record.ts";
 import { formatRunId } from "../../core/model/run.ts";
-import { isOneShot } from "../../core/plan/recurrence.ts";
 import {
   type ChangePlan,
-  type PlanContext,
   planCancel,
+  planJobTrigger,
   planPause,
+  planPromote,
+  planRemove,
   planResume,
+} from "../../core/plan/change-plans.ts";
+import {
+  declaredTimeOf,
+  mayRequestRun,
+  type PlanContext,
   planSchedule,
-  requestsNewRun,
+  type SchedulePlan,
 } from "../../core/plan/schedule-plan.ts";
 import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
-import { findTimer } from "./find-timer.ts";
+import { findTimer, isEvicted } from "./find-timer.ts";
 import { KeyedMutex } from "./keyed-mutex.ts";
 import {
   checkIdConflict,
   checkOutboxRowChange,
-  type RegisteredCallbacks,
   type Registration,
   taskOf,
   weightOf,
@@ -50,12 +63,20 @@ export interface TriggerResult {
   readonly timerId: string;
   readonly runId: string;
   readonly state: "running" | "waiting";
+  /** Only set for a job that hadn't finished, which doesn't get another run: whether its pending run was made due now. */
+  readonly action?: "promoted" | "unchanged" | undefined;
 }
 
-/** The result of `pause`, `resume`, or `cancel`. `changed` is false if the call was a no-op. */
+/** The result of `pause`, `resume`, `cancel`, `promote`, or `remove`. `changed` is false if the call was a no-op. */
 export interface ChangeResult {
   readonly timerId: string;
   readonly changed: boolean;
+}
+
+/** What a `ChangePlan` did. `run` is the number of the run that it created or changed, if any. */
+export interface PlanResult {
+  readonly changed: boolean;
+  readonly run?: number | undefined;
 }
 
 /** A `ChangePlan` that looks up its own timer. */
@@ -65,7 +86,6 @@ export type TimerPlan = (context: PlanContext) => readonly LogRecord[];
 interface ScheduleCall {
   readonly registration: Registration;
   readonly attach: ((timerIndex: number) => void) | undefined;
-  readonly caller: RegisteredCallbacks | undefined;
 }
 
 /** A `schedule` call that's waiting for the timer's lock. A later call can replace it. */
@@ -107,16 +127,11 @@ export class Commands {
 
   /**
    * Creates the timer, or updates it if its definition has changed. `attach` receives the timer's index before any run can start. Waiting
-   * calls are coalesced so that only the last one executes, because an app may postpone a timer on every request. `caller` tracks the
-   * callbacks that the calling process has already registered. Rejects with `KRON_ID_TAKEN`.
+   * calls are coalesced so that only the last one executes, because an app may postpone a timer on every request. Rejects with `KRON_ID_TAKEN`.
    */
-  schedule(
-    registration: Registration,
-    attach?: ScheduleCall["attach"],
-    caller?: RegisteredCallbacks,
-  ): Promise<ScheduleResult> {
+  schedule(registration: Registration, attach?: ScheduleCall["attach"]): Promise<ScheduleResult> {
     const { id } = registration;
-    const call: ScheduleCall = { registration, attach, caller };
+    const call: ScheduleCall = { registration, attach };
     const pending = this.#pendingSchedules.get(id);
     if (pending !== undefined && mayReplace(registration, pending.call.registration)) {
       pending.call = call;
@@ -143,7 +158,7 @@ export class Commands {
     const change = (): Promise<ScheduleResult> =>
       new Promise((resolve, reject) => {
         const registration = buildRegistration(this.#timers.indexOf(id));
-        this.#schedule({ registration, attach: undefined, caller: undefined }, resolve, reject);
+        this.#schedule({ registration, attach: undefined }, resolve, reject);
       });
     return this.#withLock(id, change);
   }
@@ -183,37 +198,42 @@ export class Commands {
     reject: (error: KronError | undefined) => void,
     tries: number,
   ): boolean {
-    const { caller } = call;
     const registration = withCurrentClock(call.registration, this.#engine.clock);
-    const { id } = registration;
-    const attach = (index: number): void => {
-      call.attach?.(index);
-      caller?.add(index, this.#timers.reference(index));
-      if (registration.isDeclared === true) this.#engine.finishedTimers.markDeclared(index);
-    };
-    const { data, taskDefaults } = this.#engine;
+    const { id, intent } = registration;
+    const attach = (index: number): void => call.attach?.(index);
+    const { data, taskDefaults, logWriter } = this.#engine;
     const timerIndex = this.#timers.indexOf(id);
-    const isNew = timerIndex === undefined || this.#timers.status.get(timerIndex) === Status.CANCELLED;
-    const isLateDeclaration = registration.isDeclared !== true && this.#isRegisteringCallback(call, timerIndex);
-    const effective = isLateDeclaration ? { ...registration, isDeclared: true } : registration;
-    const requestId = dedupeKeyOf(effective);
+    const isNew = timerIndex === undefined || (intent === undefined && data.isIdFree(timerIndex));
+    const requestId = dedupeKeyOf(registration);
     const isDuplicate = requestId !== undefined && data.requests.get(requestId) !== undefined;
-    const takenError =
-      isNew || isDuplicate ? undefined : checkIdConflict(data.definitionOf(timerIndex), effective, "schedule");
-    if (takenError !== undefined) {
-      reject(takenError);
+    const filled = taskDefaults.fill(registration, tenantOf(id));
+    // Refer to a shared definition by number, which is shorter.
+    const definition = data.definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
+    let plan: SchedulePlan | undefined;
+    try {
+      if (!isDuplicate && intent !== undefined) findTimer(data, id);
+      const takenError =
+        isNew || isDuplicate || intent === "edit"
+          ? undefined
+          : checkIdConflict(data.definitionOf(timerIndex), registration, "schedule");
+      if (takenError !== undefined) throw takenError;
+      plan = isDuplicate ? undefined : planSchedule(this.#planContext(), registration, definition);
+    } catch (error) {
+      // This may be a retry from the log's callback, which must not throw.
+      if (!isKronError(error)) throw error;
+      reject(error);
       return false;
     }
-    const filled = taskDefaults.fill(registration, tenantOf(id));
-    const number = data.definitions.numberOf(filled.key);
-    // Refer to a shared definition by number, which is shorter.
-    const definition = number === 0 ? encodeDefinition(filled.definition) : number;
-    const plan = isDuplicate ? undefined : planSchedule(this.#planContext(), effective, definition);
+    const declaredTime = declaredTimeOf(registration);
     if (plan === undefined) {
-      // For a duplicate request, the timer may have been cancelled in the meantime.
-      if (!isNew) {
+      // For a duplicate request, the timer may be gone by now.
+      if (timerIndex !== undefined) {
         attach(timerIndex);
         this.#engine.onCallbackRegistered(timerIndex);
+        const isFirstDeclaration =
+          declaredTime !== undefined && declaredTime !== this.#timers.declaredTime.get(timerIndex);
+        if (isFirstDeclaration)
+          logWriter.propose([Kind.TIMER_DECLARED, this.#timers.reference(timerIndex), declaredTime]);
       }
       resolve({ timerId: id, action: "unchanged" });
       return false;
@@ -247,17 +267,18 @@ export class Commands {
           this.#heldTimers.set(id, outcome.timerIndex);
           this.#engine.scheduler.beginChange(outcome.timerIndex);
         }
-        resolve({ timerId: id, action: isNew ? "created" : "updated" });
+        resolve({ timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" });
       } else if (outcome.kind === "rejected" && outcome.code === "KRON_TIMERS_FULL") {
         reject(rejectionError(id, outcome));
       } else {
         this.#schedule(call, resolve, reject, tries + 1);
       }
     };
-    const { logWriter } = this.#engine;
-    const startsPaused = isNew && registration.imported?.isPaused === true;
+    const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
     const propose = (): void => {
       logWriter.propose(change, settle, weightOf(registration));
+      if (declaredTime !== undefined)
+        logWriter.propose([Kind.TIMER_DECLARED, previousTimer, declaredTime], ignoreOutcome);
       if (late !== undefined) logWriter.propose(late, ignoreOutcome);
       if (startsPaused) logWriter.propose([Kind.TIMER_PAUSED, previousTimer], ignoreOutcome);
     };
@@ -267,24 +288,6 @@ export class Commands {
       logWriter.together(requestId, propose);
     });
     return true;
-  }
-
-  /**
-   * Whether this call merely registers a one-time timer's callback: it's the process's first call for the timer, and either the process is
-   * starting up or the timer is waiting for a callback.
-   */
-  #isRegisteringCallback(
-    { registration: { definition }, caller }: ScheduleCall,
-    timerIndex: number | undefined,
-  ): boolean {
-    if (caller === undefined || definition.target.kind !== "callback" || !isOneShot(definition)) return false;
-    if (timerIndex !== undefined && caller.has(timerIndex, this.#timers.reference(timerIndex))) return false;
-    if (caller.isStarting(this.#engine.clock.monotonicMs())) return true;
-    return (
-      timerIndex !== undefined &&
-      !isFinishedStatus(this.#timers.status.get(timerIndex)) &&
-      !this.#engine.canRun(timerIndex)
-    );
   }
 
   /** Warns about a timer that will never run. `nextAtMs` is 0 if it has no further occurrences. */
@@ -297,43 +300,69 @@ export class Commands {
     );
   }
 
-  async pause(id: string): Promise<ChangeResult> {
-    return this.#withLock(id, () => this.#changeStatus(id, planPause));
+  pause(id: string, requestId?: string): Promise<ChangeResult> {
+    return this.change(id, planPause, requestId);
   }
 
-  /**
-   * Occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. A one-time timer runs either way.
-   */
-  async resume(id: string, catchUp = false): Promise<ChangeResult> {
-    return this.#withLock(id, () => this.#changeStatus(id, planResume(catchUp)));
+  /** A recurring timer's occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. */
+  resume(id: string, catchUp = false, requestId?: string): Promise<ChangeResult> {
+    return this.change(id, planResume(catchUp), requestId);
   }
 
-  /** Cancels a timer permanently, along with its waiting and retrying runs. A running attempt may finish unless `abort` is true. */
-  async cancel(id: string, abort: boolean): Promise<ChangeResult> {
+  /** Cancels a timer or job, along with its runs. A running attempt may finish unless `abort` is true. */
+  cancel(id: string, abort: boolean, requestId?: string): Promise<ChangeResult> {
+    return this.change(id, planCancel(abort), requestId);
+  }
+
+  /** Makes a job's pending run due now. */
+  promote(id: string, requestId?: string): Promise<ChangeResult> {
+    return this.change(id, planPromote, requestId);
+  }
+
+  /** Deletes a timer or job that isn't running, and frees its ID. */
+  async remove(id: string, requestId?: string): Promise<ChangeResult> {
+    const { data, logWriter } = this.#engine;
     return this.#withLock(id, async () => {
-      const timer = this.#timers.reference(findTimer(this.#engine.data, id));
-      const result = await this.#change(id, planCancel, undefined);
-      if (abort && result.changed) this.abortRuns(timer);
-      return result;
+      // Its history has been pruned, so it couldn't be restored, and only the tombstone is left.
+      if (isEvicted(data, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, requestId);
+      else await this.#change(id, planRemove, requestId);
+      return { timerId: id, changed: true };
     });
   }
 
   /**
-   * Changes a timer's due times by proposing the records from `plan`, once earlier changes have completed. No occurrence starts in the
-   * meantime, and if one was already in flight, `plan` is called again. Clients retry requests that get no response, so a change that isn't
-   * idempotent needs a `requestId`. Rejects with `KRON_TIMER_NOT_FOUND`, or with whatever `plan` throws.
+   * Changes a timer by proposing the records from `plan`, once earlier changes have completed. No occurrence starts in the meantime, and
+   * if the change loses a race, `plan` is called again. Clients retry requests that get no response, so pass on their `requestId`. Rejects
+   * with `KRON_TIMER_NOT_FOUND`, or with whatever `plan` throws.
    */
   async change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
-    return this.#withLock(id, () => this.#change(id, plan, requestId));
+    const { changed } = await this.#withLock(id, () => this.#change(id, plan, requestId));
+    return { timerId: id, changed };
   }
 
-  async #change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
-    const { data } = this.#engine;
+  /** Like `change`, for a plan that has to read the history first. The timer stays in the state until the change has completed. */
+  changeAfter(id: string, createPlan: () => Promise<ChangePlan>, requestId: string | undefined): Promise<PlanResult> {
+    return this.#engine.finishedTimers.withPinned(new Set([id]), () =>
+      this.#withLock(
+        id,
+        async () => this.#originalResult(requestId) ?? this.#change(id, await createPlan(), requestId),
+      ),
+    );
+  }
+
+  #originalResult(requestId: string | undefined): PlanResult | undefined {
+    const original = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId);
+    return original && { changed: true, run: original.runs[0] };
+  }
+
+  async #change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<PlanResult> {
+    const { data, finishedTimers } = this.#engine;
     for (let tries = 0; ; tries++) {
-      if (requestId !== undefined && data.requests.get(requestId) !== undefined) return { timerId: id, changed: true };
+      const original = this.#originalResult(requestId);
+      if (original !== undefined) return original;
       const timerIndex = findTimer(data, id);
       const records = plan(this.#planContext(), timerIndex);
-      if (records.length === 0) return { timerId: id, changed: false };
+      if (records.length === 0) return { changed: false };
       this.#engine.requireOpen();
       const settled = this.#propose(records, requestId);
       // Without this, a timer with a backlog would always start its next occurrence first.
@@ -342,21 +371,16 @@ export class Commands {
         this.#engine.scheduler.endChange(timerIndex);
         this.#engine.rearm();
       });
-      if (outcome.kind === "timer") return { timerId: id, changed: true };
-      // We lost a race with an occurrence or another call.
+      if (outcome.kind !== "rejected") return { changed: true, run: outcome.kind === "run" ? outcome.id : undefined };
+      // We lost a race with an occurrence, an attempt, or an eviction.
       if (tries === maxConflictRetries) throw rejectionError(id, outcome);
+      await finishedTimers.restore(id);
     }
   }
 
-  /** Aborts a cancelled timer's running attempts. `timer` is its reference. */
-  abortRuns(timer: number): void {
-    const timerIndex = this.#timers.resolve(timer);
-    if (timerIndex === undefined) return;
-    for (const run of this.#engine.data.runs.ofTimer(timerIndex)) this.#engine.abort(run, "timer-cancelled");
-  }
-
   /**
-   * Creates an extra run now, subject to the overlap policy. Doesn't consume an occurrence. Repeating a `requestId` returns the same run.
+   * Gives a recurring timer an extra run now, subject to its overlap policy. A finished job gets a new run, and an unfinished one is
+   * promoted. Repeating a `requestId` returns the same run.
    */
   async trigger(
     id: string,
@@ -368,44 +392,19 @@ export class Commands {
     allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
     const originalRun = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
-    if (originalRun !== undefined) return this.#duplicateTriggerResult(id, originalRun);
+    if (originalRun !== undefined) return this.#triggerResult(id, originalRun);
     // Yielding when there's nothing to wait for would let later calls overtake this one.
     const unlocked = this.#locks.whenUnlocked(id);
     if (unlocked !== undefined) await unlocked;
     const restoring = this.#engine.finishedTimers.restore(id);
     if (restoring !== undefined) await restoring;
-    return this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
-  }
-
-  /**
-   * Like `trigger`, but resolves to undefined unless `condition` still holds once earlier changes have completed. Later changes wait for
-   * this one, so they see its run.
-   */
-  async triggerIf(
-    id: string,
-    condition: () => boolean,
-    payload: unknown,
-    requestId?: string,
-    by?: string,
-  ): Promise<TriggerResult | undefined> {
-    return this.#withLock(id, async () =>
-      condition() ? this.#trigger(id, payload, loggedBytes(payload), requestId, by) : undefined,
-    );
-  }
-
-  async #trigger(
-    id: string,
-    payload: unknown,
-    payloadBytes: number,
-    requestId?: string,
-    by?: string,
-    traceparent?: string,
-    allowed?: AllowedTargets,
-  ): Promise<TriggerResult> {
     for (let tries = 0; ; tries++) {
       const timerIndex = findTimer(this.#engine.data, id);
       this.#engine.requireOpen();
       if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(timerIndex), allowed);
+      if (this.#engine.data.isJob(timerIndex)) {
+        return this.#withLock(id, () => this.#triggerJob(id, this.planTrigger(payload, by, traceparent), requestId));
+      }
       this.#checkCanTrigger(id, timerIndex);
       const worker = this.#engine.scheduler.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
@@ -416,7 +415,7 @@ export class Commands {
         this.#engine.scheduler.replaceRuns(timerIndex);
       const outcome = await this.#engine.logWriter.submit(record, 64 + payloadBytes, requestId);
       if (outcome.kind === "rejected" && outcome.originalRuns?.[0] !== undefined) {
-        return this.#duplicateTriggerResult(id, outcome.originalRuns[0]);
+        return this.#triggerResult(id, outcome.originalRuns[0]);
       }
       if (outcome.kind === "run") {
         return { timerId: id, runId: formatRunId(outcome.id), state: startsNow ? "running" : "waiting" };
@@ -427,9 +426,27 @@ export class Commands {
     }
   }
 
-  /** Builds the response to a duplicate request. */
-  #duplicateTriggerResult(timerId: string, run: number): TriggerResult {
-    const state = this.#engine.data.runs.get(run)?.state === "waiting" ? "waiting" : "running";
+  async #triggerJob(id: string, plan: ChangePlan, requestId: string | undefined): Promise<TriggerResult> {
+    const { data } = this.#engine;
+    let liveRun: number | undefined;
+    let wasFinished = false;
+    const { changed, run } = await this.#change(
+      id,
+      (context, timerIndex) => {
+        liveRun = data.runs.ofTimer(timerIndex).at(-1)?.id;
+        wasFinished = data.evictable.has(timerIndex);
+        return plan(context, timerIndex);
+      },
+      requestId,
+    );
+    // A repeated request that only promoted the job has no run of its own.
+    const result = this.#triggerResult(id, run ?? liveRun ?? data.runs.ofTimer(findTimer(data, id))[0]?.id ?? 0);
+    return wasFinished ? result : { ...result, action: changed ? "promoted" : "unchanged" };
+  }
+
+  /** Describes a run that may have started or finished since it was triggered. */
+  #triggerResult(timerId: string, run: number): TriggerResult {
+    const state = (this.#engine.data.runs.get(run)?.state ?? "running") === "running" ? "running" : "waiting";
     return { timerId, runId: formatRunId(run), state };
   }
 
@@ -462,29 +479,20 @@ export class Commands {
     return this.#wasHeapFull;
   }
 
-  async #changeStatus(id: string, plan: ChangePlan): Promise<ChangeResult> {
-    const timerIndex = findTimer(this.#engine.data, id);
-    const records = plan(this.#planContext(), timerIndex);
-    if (records.length === 0) return { timerId: id, changed: false };
-    this.#engine.requireOpen();
-    const outcome = await this.#propose(records);
-    if (outcome.kind === "timer") return { timerId: id, changed: true };
-    // A concurrent call made the same change, which isn't an error.
-    if (this.#timers.has(timerIndex) && plan(this.#planContext(), timerIndex).length === 0)
-      return { timerId: id, changed: false };
-    throw rejectionError(id, outcome);
-  }
-
   /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. */
-  #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
+  async #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
     const { logWriter } = this.#engine;
-    const mainIndex = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
-    return logWriter.together(undefined, () => {
-      for (const record of records.slice(0, mainIndex)) logWriter.propose(record, ignoreOutcome);
-      const settled = logWriter.submit(records[mainIndex] as LogRecord, undefined, requestId);
-      for (const record of records.slice(mainIndex + 1)) logWriter.propose(record, ignoreOutcome);
-      return settled;
+    const main = records.at(-1) as LogRecord;
+    const outcome = await logWriter.together(undefined, () => {
+      for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
+      return logWriter.submit(main, 64 + loggedBytes(payloadOf(main)), requestId);
     });
+    if (outcome.kind !== "timer" || main[0] !== Kind.TIMER_CANCELLED || main[2] !== CancelMode.UNLESS_RUNNING)
+      return outcome;
+    // The second step of `planRemove`. It's only rejected if the ID has been reused, and then the old timer is gone anyway.
+    const id = this.#timers.idOf(outcome.timerIndex);
+    if (id !== undefined) await logWriter.submit([Kind.TIMER_REMOVED, id]);
+    return outcome;
   }
 
   /**
@@ -545,8 +553,11 @@ export class Commands {
   }
 
   /** Returns a plan that triggers a run without starting it in the same entry. The plan throws the same errors as `trigger`. */
-  planTrigger(payload: unknown, by?: string): ChangePlan {
-    return ({ state }, timerIndex) => {
+  planTrigger(payload: unknown, by?: string, traceparent?: string): ChangePlan {
+    return (context, timerIndex) => {
+      const { state } = context;
+      const record = triggerRecord(this.#timers.reference(timerIndex), payload, undefined, by, traceparent);
+      if (state.isJob(timerIndex)) return planJobTrigger(context, timerIndex, record);
       const id = this.#timers.idOf(timerIndex) ?? "";
       const { overlap } = state.definitionOf(timerIndex);
       this.#checkCanTrigger(id, timerIndex);
@@ -556,7 +567,7 @@ export class Commands {
       if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(timerIndex) > 0) {
         throw new KronError("KRON_QUEUE_FULL", `Timer "${id}" already has a waiting run`);
       }
-      return [triggerRecord(this.#timers.reference(timerIndex), payload, undefined, by)];
+      return [record];
     };
   }
 
@@ -589,6 +600,12 @@ export class Commands {
   }
 }
 
+function payloadOf(record: LogRecord): unknown {
+  const { 3: triggered } = record[0] === Kind.RUN_TRIGGERED ? record : [];
+  const { 2: reopened } = record[0] === Kind.RUN_REOPENED ? record : [];
+  return triggered ?? reopened ?? undefined;
+}
+
 /** If `worker` is set, it starts the first attempt immediately. Otherwise the run waits. */
 function triggerRecord(
   timer: number,
@@ -596,7 +613,7 @@ function triggerRecord(
   worker: number | undefined,
   by: string | undefined,
   traceparent?: string,
-): LogRecord {
+): RunTriggered {
   const record = [Kind.RUN_TRIGGERED, timer, worker === undefined ? 0 : 1, payload ?? null] as const;
   if (traceparent !== undefined) return [...record, worker ?? 0, wellFormed(by ?? ""), traceparent];
   if (by !== undefined) return [...record, worker ?? 0, wellFormed(by)];
@@ -606,7 +623,7 @@ function triggerRecord(
 /** Returns the request's deduplication key, or undefined if repeating it is harmless. The key includes the timer ID, and so the tenant. */
 function dedupeKeyOf(registration: Registration): string | undefined {
   const { id, requestId } = registration;
-  return requestId !== undefined && requestsNewRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
+  return requestId !== undefined && mayRequestRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
 }
 
 /**

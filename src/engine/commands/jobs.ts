@@ -1,15 +1,17 @@
-/** Enqueues jobs. A job is stored as a one-time timer that targets a task. */
+/** Enqueues jobs, singly or in atomic batches. */
 
+import { hasPendingRun } from "../../core/apply/apply-job.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
-import { encodeDefinition } from "../../core/model/definition-codec.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import { parseNewTimerId, tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { checkPayload, toLoggedPayload } from "../../core/model/payload.ts";
-import { atomicBatch, Kind, type TimerCreated } from "../../core/model/record.ts";
+import { atomicBatch, Kind, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
+import { policyOptions } from "../../core/options/option-table.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -17,6 +19,7 @@ import type { Engine } from "../engine.ts";
 import type { Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { ScheduleResult } from "./commands.ts";
+import { isEvicted } from "./find-timer.ts";
 import {
   checkTombstoneConflict,
   parseRegistration,
@@ -24,6 +27,7 @@ import {
   rejectTakenIds,
   weightOf,
 } from "./registration.ts";
+import type { KeyedDefinition } from "./task-defaults.ts";
 
 /** The limit on total payload size per call, since the whole batch must fit in one log entry. */
 const maxPayloadBytes = 8 * 1024 * 1024;
@@ -85,7 +89,7 @@ function optionsKey(options: object, isNested = false): string | undefined {
 }
 
 interface PlannedJob {
-  readonly record: TimerCreated;
+  readonly record: TimerCreated | TimerUpdated;
   readonly definition: TimerDefinition;
   readonly nowMs: number;
   readonly weight: number;
@@ -94,14 +98,16 @@ interface PlannedJob {
 /** Creates jobs. */
 export class Jobs {
   readonly #engine: Engine;
+  /** A job whose history has been pruned stays evicted, so each request only tries once. */
+  readonly #restoreTried = new WeakSet<Registration>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
   }
 
   /**
-   * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`.
-   * Rejects with `KRON_ID_TAKEN`, or with `KRON_PAYLOAD_INVALID` if the payloads are too large in total. See `Runtime.enqueue` for
+   * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`,
+   * or as `updated` if it coalesces. The first job's `requestId` deduplicates the whole batch. Rejects with `KRON_ID_TAKEN`, or with `KRON_PAYLOAD_INVALID` if the payloads are too large in total. See `Runtime.enqueue` for
    * `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
@@ -122,52 +128,93 @@ export class Jobs {
         { hint: "Split the batch across several calls. Each call is atomic on its own" },
       );
     }
+    const { data } = this.#engine;
     this.#engine.requireOpen();
+    const tryAgain = (): void => {
+      try {
+        this.#enqueue(jobs, areIdsNew, resolve, reject);
+      } catch (error) {
+        reject(error);
+      }
+    };
+    const restoring = areIdsNew ? undefined : this.#restoreReused(jobs);
+    if (restoring !== undefined) {
+      restoring.then(tryAgain, reject);
+      return;
+    }
+    const [first] = jobs;
+    const requestId = first?.requestId === undefined ? undefined : `enqueue ${first.id}\n${first.requestId}`;
+    if (requestId !== undefined && data.requests.get(requestId) !== undefined) {
+      resolve(jobs.map(({ id }) => ({ timerId: id, action: "unchanged" })));
+      return;
+    }
     rejectTakenIds(jobs, (id) => this.#definitionOf(id));
     const planned = new Map<string, PlannedJob>();
     const results = jobs.map((job): ScheduleResult => {
       const { id } = job;
       const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasTombstone(job));
-      if (!exists) planned.set(id, this.#plan(job));
-      return { timerId: id, action: exists ? "unchanged" : "created" };
+      if (exists && job.intent !== "coalesce") return { timerId: id, action: "unchanged" };
+      planned.set(id, this.#plan(job));
+      return { timerId: id, action: exists ? "updated" : "created" };
     });
     if (planned.size === 0) {
       resolve(results);
       return;
     }
-    this.#propose([...planned.values()], (outcome, error) => {
+    this.#propose([...planned.values()], requestId, (outcome, error) => {
       if (outcome === undefined) reject(error);
       else if (outcome.kind !== "rejected") resolve(results);
-      else if (outcome.code !== "KRON_CONFLICT")
-        reject(new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`));
-      else {
-        // A concurrent call took one of the IDs, or a shared definition is gone. Nothing was created, so start over with the new state.
-        try {
-          this.#enqueue(jobs, areIdsNew, resolve, reject);
-        } catch (thrown) {
-          reject(thrown);
-        }
-      }
+      // A concurrent call took one of the IDs, or a job or shared definition is gone. Nothing changed, so start over with the new state.
+      else if (outcome.code === "KRON_TIMER_NOT_FOUND" || outcome.code === "KRON_CONFLICT") tryAgain();
+      else reject(new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`));
     });
+  }
+
+  /**
+   * Restores the evicted jobs that are about to get another run at a fixed time, so that its idempotency key differs from their last one.
+   * Returns undefined if there are none.
+   */
+  #restoreReused(jobs: readonly Registration[]): Promise<unknown> | undefined {
+    const { data, finishedTimers } = this.#engine;
+    const ids = jobs.flatMap((job) => {
+      const isCandidate = job.atMs !== undefined && !this.#restoreTried.has(job) && isEvicted(data, job.id);
+      if (!isCandidate || (job.intent !== "coalesce" && data.tombstones.get(job.id)?.status !== Status.CANCELLED))
+        return [];
+      this.#restoreTried.add(job);
+      return job.id;
+    });
+    return ids.length === 0 ? undefined : Promise.all(ids.map((id) => finishedTimers.restore(id)));
   }
 
   #plan(job: Registration): PlannedJob {
     const { data, recurrences, clock, taskDefaults } = this.#engine;
-    const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
+    const { definition, key } = taskDefaults.fill(this.#withMostUrgentPriority(job), tenantOf(job.id));
     const definitionField = data.definitions.numberOf(key) || encodeDefinition(definition);
     const nowMs = clock.nowMs();
     const record = planSchedule({ state: data, recurrences, nowMs }, job, definitionField)?.change;
-    assert(record?.[0] === Kind.TIMER_CREATED, "a job with a free ID is created");
+    assert(record !== undefined, "a request for a run always has a record");
     return { record, definition, nowMs, weight: weightOf(job) };
   }
 
+  /** A request that coalesces with a pending run never makes that run less urgent. */
+  #withMostUrgentPriority(job: Registration): KeyedDefinition {
+    const { data, taskDefaults } = this.#engine;
+    const timerIndex = job.intent === "coalesce" ? data.timers.indexOf(job.id) : undefined;
+    if (timerIndex === undefined || !hasPendingRun(data, timerIndex)) return job;
+    const { priority = 0 } = taskDefaults.of(timerIndex).definition;
+    if (priority >= (taskDefaults.fill(job, tenantOf(job.id)).definition.priority ?? 0)) return job;
+    const inheritedOptions = (job.definition.inheritedOptions ?? 0) & ~policyOptions.priority.inheritBit;
+    const definition = { ...job.definition, priority, inheritedOptions };
+    return { definition, key: definitionKey(definition) };
+  }
+
   /** The batch is created or rejected as a whole, so `settle` is only attached to the first job. */
-  #propose(jobs: readonly PlannedJob[], settle: Settle): void {
+  #propose(jobs: readonly PlannedJob[], requestId: string | undefined, settle: Settle): void {
     const { logWriter, scheduler } = this.#engine;
-    logWriter.together(jobs.length > 1 ? atomicBatch : undefined, () => {
+    logWriter.together(requestId ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
       for (const [index, { record, definition, nowMs, weight }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, weight);
-        scheduler.onJobCreated(definition, record, nowMs);
+        if (record[0] === Kind.TIMER_CREATED) scheduler.onJobCreated(definition, record, nowMs);
       }
     });
   }
@@ -187,8 +234,6 @@ export class Jobs {
   #definitionOf(id: string): TimerDefinition | undefined {
     const { data } = this.#engine;
     const timerIndex = data.timers.indexOf(id);
-    return timerIndex === undefined || data.timers.status.get(timerIndex) === Status.CANCELLED
-      ? undefined
-      : data.definitionOf(timerIndex);
+    return timerIndex === undefined || data.isIdFree(timerIndex) ? undefined : data.definitionOf(timerIndex);
   }
 }

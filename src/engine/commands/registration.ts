@@ -4,12 +4,11 @@ import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey } from "../../core/model/definition-codec.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { toLoggedPayload } from "../../core/model/payload.ts";
-import { optionError } from "../../core/options/option-parser.ts";
+import { isPlainObject, optionError, parseBoolean } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { TimerRequest } from "../../core/plan/schedule-plan.ts";
 import { clockToleranceMs } from "../../core/state/clock-history.ts";
-import { floatColumn } from "../../core/state/column.ts";
 import type { Tombstone } from "../../core/state/tombstones.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { rejectRedacted } from "../../core/views/redact.ts";
@@ -59,36 +58,6 @@ export function checkOutboxRowChange(
   });
 }
 
-/** How long after `start()` a process still counts as starting up. It may be waiting for a database before it registers its callbacks. */
-const startupWindowMs = 60_000;
-
-/**
- * Tracks the timers that one process has registered callbacks for. Every process has to register its callbacks again, and may do so after
- * `start()`. Such a call counts as a declaration.
- */
-export class RegisteredCallbacks {
-  /** For each timer index, the timer's reference at registration time, plus 1. A mismatch means that the index has been reused. */
-  readonly #references = floatColumn();
-  #startupEndsMonotonicMs = Number.POSITIVE_INFINITY;
-
-  /** Call when `start()` has completed. */
-  onStarted(monotonicMs: number): void {
-    this.#startupEndsMonotonicMs = monotonicMs + startupWindowMs;
-  }
-
-  isStarting(monotonicMs: number): boolean {
-    return monotonicMs < this.#startupEndsMonotonicMs;
-  }
-
-  has(timerIndex: number, reference: number): boolean {
-    return this.#references.get(timerIndex) === reference + 1;
-  }
-
-  add(timerIndex: number, reference: number): void {
-    this.#references.set(timerIndex, reference + 1);
-  }
-}
-
 /** Parses `id` and `options`, without copying the payload. Throws the same errors as `parseScheduleOptions`. */
 export function parseRegistration(
   id: unknown,
@@ -98,7 +67,8 @@ export function parseRegistration(
   isDeclared = false,
   requestedMonotonicMs?: number,
 ): Registration {
-  const request = parseScheduleOptions(id, options, (schedule) =>
+  const { declare, rest } = splitDeclare(options);
+  const request = parseScheduleOptions(id, rest, (schedule) =>
     // The ID has been validated by now.
     recurrences.compile(id as string, schedule),
   );
@@ -120,8 +90,15 @@ export function parseRegistration(
     group,
     requestedAtMs,
     requestedMonotonicMs,
-    isDeclared,
+    isDeclared: isDeclared || declare,
   };
+}
+
+/** `declare` describes the call rather than the timer, so it isn't in the options table. */
+function splitDeclare(options: unknown): { readonly declare: boolean; readonly rest: unknown } {
+  if (!isPlainObject(options) || !("declare" in options)) return { declare: false, rest: options };
+  const { declare = false, ...rest } = options;
+  return { declare: parseBoolean(declare, "declare"), rest };
 }
 
 /** Catches Unix seconds passed as milliseconds. That's a time before 1974, so the timer would run immediately instead of when intended. */
@@ -129,11 +106,6 @@ function rejectUnixSeconds(atMs: number, nowMs: number): void {
   if (atMs < 1e9 || atMs >= 1e11 || nowMs < 1e12) return;
   const hint = `If ${atMs} is a Unix time in seconds, multiply it by 1000`;
   throw optionError("at", `Expected at to be a recent or future time, got ${formatInstant(atMs)}`, hint);
-}
-
-/** Whether `enqueue` could have created this definition. The log stores an enqueued job as a task with `after: 0`. */
-export function isLikeEnqueuedJob({ target, schedule }: TimerDefinition): boolean {
-  return target.kind === "task" && schedule.kind === "after" && schedule.afterMs === 0;
 }
 
 // An ID belongs to one task. If two tasks could share it, one of the jobs would never run, and its caller would get the other's result.

@@ -1,22 +1,21 @@
 /** Cancels and retries individual runs. */
 
-import type { Outcome } from "../../core/apply/applied.ts";
+import { canReopen } from "../../core/apply/apply-run.ts";
 import { type HistorySource, newestRun } from "../../core/model/history.ts";
-import { outcomeOf } from "../../core/model/outcome.ts";
+import { wellFormed } from "../../core/model/logged-error.ts";
 import { noPayload } from "../../core/model/payload.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
-import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
-import { isOneShot } from "../../core/plan/recurrence.ts";
-import type { ChangePlan } from "../../core/plan/schedule-plan.ts";
+import { formatRunId, isBackingOff, parseRunId, type Run } from "../../core/model/run.ts";
+import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
 import { isPrivilegeChange } from "../../core/policy/privileges.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { didYouMeanRun } from "../../primitives/suggest.ts";
 import type { Engine } from "../engine.ts";
-import { overlapAllowsStart } from "../scheduling/occurrences.ts";
-import { hasDied } from "../views.ts";
 import type { Commands } from "./commands.ts";
 import { findTimer } from "./find-timer.ts";
 
+/** One `retry` skips the backoff of at most this many runs, so that its records fit in a log entry. */
+const maxAdvancedRuns = 10_000;
 /** The "did you mean" search looks at no more than this many runs. */
 const maxRunsForSuggestions = 1_000;
 
@@ -28,8 +27,8 @@ export interface RunCancelResult {
 }
 
 /**
- * The result of `retry`. Either a retrying run's next attempt was brought forward, or a dead run was replaced by a new run (`isNewRun`)
- * with the same payload.
+ * The result of `retry`. Either a retrying run's next attempt was brought forward, or a finished run was reopened. A reopened
+ * run has a new run ID (`isNewRun`), and the same idempotency key and scheduled time.
  */
 export interface RetryResult {
   readonly timerId: string;
@@ -38,8 +37,8 @@ export interface RetryResult {
   readonly isNewRun: boolean;
 }
 
-/** The payload that a retry passes to the new run, and the task that the dead run executed, if any. */
-interface DeadPayload {
+/** A dead run's own payload, and the task that it was for, if any. */
+interface OwnPayload {
   readonly payload: unknown;
   readonly task: string | undefined;
 }
@@ -49,8 +48,6 @@ export class RunCommands {
   readonly #engine: Engine;
   readonly #commands: Commands;
   readonly #history: HistorySource;
-  /** The range of history rows that `planRetry` has scanned, and the sequence numbers of those with their own payload. */
-  #deadRuns: { first: number; readonly last: number; readonly withOwnPayload: Set<number> } | undefined;
 
   constructor(engine: Engine, commands: Commands, history: HistorySource) {
     this.#engine = engine;
@@ -80,205 +77,109 @@ export class RunCommands {
     }
   }
 
-  /** Cancels a waiting or retrying run, or aborts a running attempt. */
+  /** Cancels a run. A running attempt is aborted, and the run finishes when it stops. */
   async cancel(runId: string): Promise<RunCancelResult> {
     const run = this.find(runId);
     const timerId = this.#engine.data.timers.idOf(run.timerIndex) ?? "";
-    if (run.state !== "running") {
-      const outcome = await this.#propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
-      if (outcome.kind === "rejected")
-        throw new KronError(outcome.code, `Run "${runId}" was not cancelled: ${outcome.reason}`);
-      return { timerId, runId, state: "cancelled" };
-    }
-    this.#engine.abort(run, "requested");
-    return { timerId, runId, state: "stopping" };
+    this.#engine.requireOpen();
+    const outcome = await this.#engine.logWriter.submit([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
+    if (outcome.kind === "rejected")
+      throw new KronError(outcome.code, `Cannot cancel run "${runId}": ${outcome.reason}`);
+    return { timerId, runId, state: run.finishedBy?.[0] === Kind.RUN_CANCEL_REQUESTED ? "cancelled" : "stopping" };
   }
 
   /**
-   * Starts the next attempt of the timer's oldest retrying run now or, if its last run is dead, creates a new run. Throws `KRON_TIMER_STATE`
-   * if there's nothing to retry. Idempotent for a given `requestId`.
+   * Skips the backoff of the timer's retrying runs or, if it has none, reopens its last run. Throws `KRON_TIMER_STATE` if there's nothing
+   * to retry. Idempotent for a given `requestId`.
    */
-  retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
-    const { finishedTimers } = this.#engine;
-    return finishedTimers.withPinned(new Set([timerId]), async () => {
-      const restoring = finishedTimers.restore(timerId);
-      if (restoring !== undefined) await restoring;
-      return this.#retry(timerId, requestId, by);
-    });
-  }
-
-  async #retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
+  async retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
     const { data } = this.#engine;
-    const timerIndex = findTimer(data, timerId);
-    const duplicate = this.#duplicateRetryResult(timerId, requestId);
-    if (duplicate !== undefined) return duplicate;
-    const run = data.runs.ofTimer(timerIndex).find(({ state }) => state === "retrying");
-    if (run !== undefined) return this.#skipBackoff(timerId, run, requestId);
-    this.#requireDead(timerId, timerIndex);
-    const lastRow = data.timers.lastRow.get(timerIndex);
-    const dead = await this.#readDeadPayload(timerId);
-    const isStillDead = (): boolean => {
-      // A concurrent retry may have won the race.
-      if (data.timers.lastRow.get(timerIndex) !== lastRow || data.timers.liveRuns.get(timerIndex) > 0) return false;
-      this.#checkTarget(timerId, timerIndex, dead);
-      return true;
-    };
-    const triggered = await this.#commands.triggerIf(timerId, isStillDead, dead?.payload, requestId, by);
-    return triggered === undefined ? this.#retry(timerId, requestId, by) : { ...triggered, isNewRun: true };
+    const { run = 0 } = await this.#commands.changeAfter(
+      timerId,
+      () => this.planRetry(findTimer(data, timerId), by),
+      requestId,
+    );
+    return this.#retryResult(timerId, run, requestId);
   }
 
-  /**
-   * Returns a plan that works like `retry`, except that it advances all of the timer's retrying runs. The history is read up front so that
-   * the plan itself is fast. Both steps can throw `retry`'s errors.
-   */
-  async planRetry(timerId: string, timerIndex: number, by?: string): Promise<ChangePlan> {
-    const { runs } = this.#engine.data;
-    if (runs.ofTimer(timerIndex).some(({ state }) => state === "retrying")) {
-      return (_, index) =>
-        runs
-          .ofTimer(index)
-          .flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_RETRY_ADVANCED, id] as const] : []));
-    }
-    this.#requireDead(timerId, timerIndex);
-    const dead = (await this.#mayHaveOwnPayload(timerIndex)) ? await this.#readDeadPayload(timerId) : undefined;
-    const trigger = this.#commands.planTrigger(dead?.payload, by);
-    return (context, index) => {
-      this.#requireDead(timerId, index);
-      this.#checkTarget(timerId, index, dead);
-      return trigger(context, index);
-    };
-  }
-
-  /**
-   * Returns false if the timer's last run died with the timer's own payload, as nearly all jobs do. Dead runs are scanned once for all
-   * timers, which is much faster than a search per timer.
-   */
-  async #mayHaveOwnPayload(timerIndex: number): Promise<boolean> {
+  /** Returns the plan for `retry`. The history is read up front, so that the plan itself is synchronous. */
+  async planRetry(timerIndex: number, by?: string): Promise<ChangePlan> {
     const { timers } = this.#engine.data;
-    const { count } = this.#history;
-    const seq = timers.lastRow.get(timerIndex);
-    this.#deadRuns ??= { first: count + 1, last: count, withOwnPayload: new Set() };
-    const scanned = this.#deadRuns;
-    if (seq > scanned.last || outcomeOf(timers.lastOutcome.get(timerIndex)) !== "DEAD" || this.#isDueAgain(timerIndex))
-      return true;
-    if (seq < scanned.first) {
-      for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: scanned.first, above: seq - 1 })) {
-        for (const row of rows) if (row.hasOwnPayload) scanned.withOwnPayload.add(row.seq);
+    const lastRow = timers.lastRow.get(timerIndex);
+    const own = await this.#readOwnPayload(timerIndex);
+    return ({ state }, index) => {
+      const retrying = state.runs.ofTimer(index).filter(isBackingOff).slice(0, maxAdvancedRuns);
+      // The last record gives the result, which names the oldest run.
+      if (retrying.length > 0) return retrying.reverse().map(({ id }): LogRecord => [Kind.RUN_RETRY_ADVANCED, id]);
+      if (!canReopen(state, index)) {
+        throw stateError(state, index, "retry", "it has no failed run", "Use trigger to run it again");
       }
-      scanned.first = seq;
-    }
-    return scanned.withOwnPayload.has(seq) || (await this.#history.gaps()).isDamaged === true;
+      if (timers.lastRow.get(index) !== lastRow && this.#mayHaveOwnPayload(index)) {
+        throw stateError(state, index, "retry", "another run has just died", "Try again");
+      }
+      const { kind } = state.definitionOf(index).target;
+      if (own?.task !== undefined && own.payload !== noPayload && isPrivilegeChange("task", kind)) {
+        const reason = `its dead run has a payload for task "${own.task}", but the target is now ${kind}`;
+        throw stateError(state, index, "retry", reason, "Use trigger to start a new run");
+      }
+      const record = [Kind.RUN_REOPENED, timers.reference(index), own?.payload ?? null] as const;
+      return [by === undefined ? record : [...record, wellFormed(by)]];
+    };
   }
 
-  /** Whether a one-time timer has been rescheduled. If so, its payload belongs to the upcoming run, and a retry must not use it. */
-  #isDueAgain(timerIndex: number): boolean {
+  /** Only a recurring timer's triggered run can have had a payload of its own. */
+  #mayHaveOwnPayload(timerIndex: number): boolean {
     const { data } = this.#engine;
-    return data.timers.nextAtMs.get(timerIndex) !== 0 && isOneShot(data.definitionOf(timerIndex));
-  }
-
-  /** Throws `KRON_TIMER_STATE` if a retry would pass a task's payload to a command, module or request. */
-  #checkTarget(timerId: string, timerIndex: number, dead: DeadPayload | undefined): void {
-    const { kind } = this.#engine.data.definitionOf(timerIndex).target;
-    if (dead?.task === undefined || dead.payload === noPayload || !isPrivilegeChange("task", kind)) return;
-    const message = `The dead run of timer "${timerId}" has a payload for task "${dead.task}", but the target is now ${kind}`;
-    throw new KronError("KRON_TIMER_STATE", message, { hint: "Use `kron timer trigger` to start a new run" });
-  }
-
-  #requireDead(timerId: string, timerIndex: number): void {
-    const { timers } = this.#engine.data;
-    const isDead = hasDied(timers, timerIndex) || outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD";
-    if (isDead && timers.liveRuns.get(timerIndex) === 0) return;
-    throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead or retrying run`, {
-      hint: "Use `kron timer trigger` to run it outside its schedule",
-    });
+    return !data.isJob(timerIndex) && canReopen(data, timerIndex) && data.timers.reopenKeyRun.get(timerIndex) !== 0;
   }
 
   /**
-   * Returns the payload of the last dead run, or undefined if it used the timer's payload or has been pruned. Throws
+   * Returns the payload of the timer's dead run, or undefined if it used the timer's payload or has been pruned. Throws
    * `KRON_SNAPSHOT_CORRUPT` if the history is damaged, because running with the wrong payload is worse than not running.
    */
-  async #readDeadPayload(timerId: string): Promise<DeadPayload | undefined> {
-    const history = this.#history;
+  async #readOwnPayload(timerIndex: number): Promise<OwnPayload | undefined> {
+    if (!this.#mayHaveOwnPayload(timerIndex)) return undefined;
     const { timers } = this.#engine.data;
-    const timerIndex = findTimer(this.#engine.data, timerId);
-    const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
-    const row = await newestRun(history, { timerId, outcomes: ["DEAD"] });
-    if (row?.finishedAtMs !== finishedAtMs && (await history.gaps()).isDamaged) {
+    const timerId = timers.idOf(timerIndex) as string;
+    const seq = timers.lastRow.get(timerIndex);
+    const row = await newestRun(this.#history, { timerId, below: seq + 1, above: seq - 1 });
+    if (row === undefined && (await this.#history.gaps()).isDamaged) {
       throw new KronError(
         "KRON_SNAPSHOT_CORRUPT",
         `Cannot recover the payload for timer "${timerId}" because its history is damaged`,
-        {
-          hint: "Run it with `kron timer trigger --payload …` or `kron.trigger(id, { payload })`",
-        },
+        { hint: "Run it with `kron timer trigger --payload …` or `kron.trigger(id, { payload })`" },
       );
     }
-    if (row === undefined || !(row.hasOwnPayload || this.#isDueAgain(timerIndex))) return undefined;
-    return { payload: row.payload ?? noPayload, task: row.task };
+    return row?.hasOwnPayload === true ? { payload: row.payload ?? noPayload, task: row.task } : undefined;
   }
 
-  /** Starts a run's next attempt now. Throws `KRON_TIMER_STATE` unless the run is retrying. */
+  /** Makes a run's next attempt due now. Throws `KRON_TIMER_STATE` unless the run is waiting to retry. */
   async retryRun(runId: string, requestId?: string): Promise<RetryResult> {
-    const duplicate = this.#duplicateRetryResult("", requestId);
-    if (duplicate !== undefined) return duplicate;
+    const { data, logWriter } = this.#engine;
+    const timerIdOf = (run: Run | undefined): string => (run && data.timers.idOf(run.timerIndex)) ?? "";
+    const [original] = (requestId === undefined ? undefined : data.requests.get(requestId)?.runs) ?? [];
+    if (original !== undefined) return this.#retryResult(timerIdOf(data.runs.get(original)), original, requestId);
     const run = this.find(runId);
-    if (run.state === "retrying")
-      return this.#skipBackoff(this.#engine.data.timers.idOf(run.timerIndex) ?? "", run, requestId);
-    throw new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
+    const timerId = timerIdOf(run);
+    const notRetrying = new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
+    if (!isBackingOff(run)) throw notRetrying;
+    this.#engine.requireOpen();
+    const outcome = await logWriter.submit([Kind.RUN_RETRY_ADVANCED, run.id], undefined, requestId);
+    if (outcome.kind === "rejected" && outcome.originalRuns === undefined) throw notRetrying;
+    return this.#retryResult(timerId, run.id, requestId);
   }
 
-  /** Returns the result for a duplicate request, or undefined if the request is new. */
-  #duplicateRetryResult(timerId: string, requestId: string | undefined): RetryResult | undefined {
-    const { runs, timers, requests } = this.#engine.data;
-    const original = requestId === undefined ? undefined : requests.get(requestId);
-    if (original === undefined) return undefined;
-    const [id = 0, token = 0] = original.runs;
+  #retryResult(timerId: string, id: number, requestId: string | undefined): RetryResult {
+    const { runs, requests } = this.#engine.data;
     const run = runs.get(id);
-    const runState = run?.state;
-    const state = runState === "waiting" || runState === "retrying" ? "waiting" : "running";
-    // If a run was created and started by the same record, its first attempt's token equals the run's number.
-    const resolvedTimerId = (run && timers.idOf(run.timerIndex)) ?? timerId;
-    return { timerId: resolvedTimerId, runId: formatRunId(id), state, isNewRun: token === 0 || token === id };
-  }
-
-  /** Skips a run's backoff. For a task, or during a shutdown or pause, the run becomes due and waits until a process can start it. */
-  async #skipBackoff(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
-    const { scheduler, isWindingDown } = this.#engine;
-    if (!isWindingDown && !scheduler.isInPause(run.timerIndex) && scheduler.tasks.taskOf(run.timerIndex) === undefined)
-      return await this.#startNow(timerId, run, requestId);
-    const runId = formatRunId(run.id);
-    const outcome = await this.#propose([Kind.RUN_RETRY_ADVANCED, run.id], requestId);
-    if (outcome.kind === "rejected" && outcome.originalRuns === undefined) {
-      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" was not retried: ${outcome.reason}`);
-    }
-    return { timerId, runId, state: "waiting", isNewRun: false };
-  }
-
-  async #startNow(timerId: string, run: Run, requestId: string | undefined): Promise<RetryResult> {
-    const { scheduler, data } = this.#engine;
-    const runId = formatRunId(run.id);
-    // Check before reserving a slot, which would otherwise leak.
-    this.#engine.requireOpen();
-    if (!this.#engine.canRun(run.timerIndex)) {
-      throw new KronError("KRON_TIMER_STATE", `No running process can execute timer "${timerId}"`);
-    }
-    const worker = scheduler.pickExecutor(run.timerIndex)?.worker;
-    if (worker === undefined || !overlapAllowsStart(data, run, 0)) {
-      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" can't start now because all slots are busy`, {
-        hint: "It will start once it's due and a slot is free",
-      });
-    }
-    const attempt = run.attempt + 1;
-    const record: LogRecord =
-      worker === 0 ? [Kind.RUN_STARTED, run.id, attempt] : [Kind.RUN_CLAIMED, run.id, attempt, worker];
-    scheduler.reserveSlot(worker);
-    const outcome = await this.#propose(record, requestId);
-    if (outcome.kind === "rejected" && outcome.originalRuns === undefined)
-      throw new KronError(outcome.code, `Run "${runId}" was not started: ${outcome.reason}`);
-    return { timerId, runId, state: "running", isNewRun: false };
-  }
-
-  async #propose(record: LogRecord, requestId?: string): Promise<Outcome> {
-    this.#engine.requireOpen();
-    return this.#engine.logWriter.submit(record, undefined, requestId);
+    // A request stores a token of 0 for a run that it created without starting.
+    const token = requestId === undefined ? undefined : requests.get(requestId)?.runs[1];
+    const isNewRun = token === undefined ? run?.failures === null : token === 0;
+    return {
+      timerId,
+      runId: formatRunId(id),
+      state: (run?.state ?? "running") === "running" ? "running" : "waiting",
+      isNewRun,
+    };
   }
 }

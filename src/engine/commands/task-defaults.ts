@@ -6,8 +6,9 @@
  */
 
 import type { CronSpec, TimerDefinition } from "../../core/model/definition.ts";
-import { definitionKey } from "../../core/model/definition-codec.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { Kind, type TimerOptionsInherited } from "../../core/model/record.ts";
 import type { RawOptions } from "../../core/options/option-parser.ts";
 import { withTaskOptions } from "../../core/options/options.ts";
 import type { State } from "../../core/state/state.ts";
@@ -65,10 +66,20 @@ export class TaskDefaults {
     return filled;
   }
 
+  /** Returns the record that brings a timer's inherited options up to date, or undefined if they are. Propose it before an attempt. */
+  recordFor(timerIndex: number): TimerOptionsInherited | undefined {
+    const { timers, definitions } = this.#state;
+    const before = timers.definition.get(timerIndex);
+    const { definition, key } = this.of(timerIndex);
+    if (key === definitions.keyOf(before)) return undefined;
+    const field = definitions.numberOf(key) || encodeDefinition(definition);
+    return [Kind.TIMER_OPTIONS_INHERITED, timers.reference(timerIndex), field, before];
+  }
+
   /** Applies the task's options to a definition. Returns `original` itself if there are none to apply. */
   fill(original: KeyedDefinition, tenant: Tenant): KeyedDefinition {
     const { target, notification } = original.definition;
-    // A notification accumulates items in its payload, which an update record would roll back.
+    // A notification follows its rule's options rather than its task's.
     if (target.kind !== "task" || notification !== undefined) return original;
     const defaults = this.#byTask.get(target.task);
     const filled = defaults === undefined ? original : this.#withOptions(original, target.task, defaults);

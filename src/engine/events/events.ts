@@ -15,7 +15,7 @@ import {
   startsAttempt,
   tookUsOf,
 } from "../../core/model/record.ts";
-import { formatRunId, type Run } from "../../core/model/run.ts";
+import { formatRunId, outcomeFrom, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
@@ -25,7 +25,7 @@ import type { TypesOf } from "./event-types.ts";
 /**
  * What happened to a run, and which optional fields of `RunEvent` come with it.
  *
- * - `RUN_DUE`: An occurrence became due, or the timer was triggered.
+ * - `RUN_DUE`: An occurrence became due, or the timer was triggered or retried.
  * - `RUN_STARTED`: An attempt is starting. Its start is already on disk.
  * - `RUN_CLAIMED`: A worker started an attempt. Emitted instead of `RUN_STARTED`, with `workerId` and `fencingToken`.
  * - `RUN_RELEASED`: An attempt was released before it started. The run is waiting for a free slot or worker.
@@ -36,6 +36,7 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_LOST`: The attempt's process or thread exited, or the runtime was killed. Has `durationMs` and `error`.
  * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
  * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
+ * - `RUN_SNOOZED`: The handler threw a `SnoozeError`, so the run is scheduled again. Has `retryAtMs`.
  * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`.
  * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason` and
  *   `termination`.
@@ -96,7 +97,7 @@ export interface MissedEvent {
   readonly reason: string;
 }
 
-/** A timer was created, updated, paused, resumed or cancelled. */
+/** A timer was created, updated, paused, resumed, cancelled, promoted or removed. */
 export interface TimerEvent {
   readonly type: TypesOf<"timer">;
   readonly timerId: string;
@@ -176,7 +177,7 @@ export interface KronEvents {
   run: [event: RunEvent];
   /** Occurrences were missed or skipped. */
   missed: [event: MissedEvent];
-  /** A timer was created, updated, paused, resumed or cancelled. */
+  /** A timer was created, updated, paused, resumed, cancelled, promoted or removed. */
   timer: [event: TimerEvent];
   /** A worker registered, sent a heartbeat, or was lost. */
   worker: [event: WorkerEvent];
@@ -231,8 +232,22 @@ export function emitEntry(sink: EventSink, state: State, entry: Entry, { outcome
 export function emitRecord(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
   sink.tap?.(atMs, record, outcome);
   if (outcome.kind === "rejected") return;
-  if (outcome.kind !== "run") emitOther(sink, state, atMs, record, outcome);
-  else if (sink.has("run", routineKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
+  if (outcome.kind === "run") {
+    if (sink.has("run", routineKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
+    if (outcome.cancellation !== undefined) emitIfCancelled(sink, state, atMs, record, outcome);
+    return;
+  }
+  if (outcome.kind === "timer") {
+    for (const run of outcome.cancelledRuns ?? []) emitIfCancelled(sink, state, atMs, record, run);
+  }
+  emitOther(sink, state, atMs, record, outcome);
+}
+
+function emitIfCancelled(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
+  if (outcomeFrom(record, run) !== "CANCELLED" || !sink.has("run", false)) return;
+  const { 4: termination } = record[0] === Kind.RUN_CANCELLED ? record : [];
+  const extra = { reason: run.cancellation?.reason ?? "requested", ...terminationOf(termination) };
+  sink.emit("run", Object.assign(runEvent(state, atMs, run, "RUN_CANCELLED", run.attempt), extra));
 }
 
 function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
@@ -242,9 +257,15 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
     case Kind.TIMER_PAUSED:
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
+    case Kind.TIMER_PROMOTED:
       if (sink.has("timer"))
         sink.emit("timer", { type: kindName(record[0]), timerId: timerIdOf(state, outcome), atMs });
       break;
+    case Kind.TIMER_REMOVED: {
+      const [kind, timerId] = record;
+      sink.emit("timer", { type: kindName(kind), timerId, atMs });
+      break;
+    }
     case Kind.RUN_MISSED:
     case Kind.RUN_SKIPPED_OVERLAP: {
       if (!sink.has("missed")) break;
@@ -310,6 +331,8 @@ type WithoutEvent =
       | "TIMER_CLOCK_CORRECTED"
       | "TIMERS_EVICTED"
       | "TIMER_RESTORED"
+      | "TIMER_DECLARED"
+      | "TIMER_OPTIONS_INHERITED"
       | "IDS_DROPPED"
       | "REQUEST_RECORDED"
       | "RULES_DECLARED"
@@ -366,6 +389,14 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
     sink.emit("run", Object.assign(runEvent(state, atMs, run, type, attempt), extra));
   };
   switch (record[0]) {
+    case Kind.RUN_REOPENED:
+      emit("RUN_DUE", 0, {});
+      break;
+    case Kind.RUN_SNOOZED: {
+      const { 3: retryAtMs } = record;
+      if (run.finishedBy !== record) emit("RUN_SNOOZED", run.attempt + 1, { retryAtMs });
+      break;
+    }
     case Kind.RUN_RETRY_ADVANCED:
       emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
       break;
@@ -373,7 +404,8 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED: {
-      const { 6: logged, 7: termination } = record;
+      const { 4: retryAtMs, 6: logged, 7: termination } = record;
+      const outcome = outcomeFrom(record, run);
       const error = errorInfo(logged);
       const { maxAttempts } = state.definitionOf(run.timerIndex).retry;
       emit(kindName(record[0]), run.attempt, {
@@ -381,19 +413,16 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
         error,
         maxAttempts,
         ...terminationOf(termination),
-        ...(run.state === "retrying" && { retryAtMs: run.retryAtMs }),
+        ...(outcome === undefined && { retryAtMs }),
       });
-      if (run.state === "retrying") emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
-      else emit("RUN_DEAD", run.attempt, { error });
-      break;
-    }
-    case Kind.RUN_CANCELLED: {
-      const [, , reason, , termination] = record;
-      emit("RUN_CANCELLED", run.attempt, { reason, ...terminationOf(termination) });
+      if (outcome === undefined) emit("RUN_RETRYING", run.attempt + 1, { retryAtMs });
+      else if (outcome === "DEAD") emit("RUN_DEAD", run.attempt, { error });
       break;
     }
     default:
-      record satisfies Exclude<LogRecord, RecordsOf<"RUN_">> | RecordOf<MissedEvent["type"] | "RUN_LOGGED">;
+      record satisfies
+        | Exclude<LogRecord, RecordsOf<"RUN_">>
+        | RecordOf<MissedEvent["type"] | "RUN_LOGGED" | "RUN_CANCEL_REQUESTED" | "RUN_CANCELLED">;
   }
 }
 

@@ -90,6 +90,7 @@ export function startMessage(spec: StoppableSpec): Message {
     spec.traceparent ?? null,
     spec.priority ?? 0,
     spec.group ?? null,
+    spec.keyRun,
   ];
 }
 
@@ -98,6 +99,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   /** Unused, because apps look up callbacks by timer ID. */
   readonly timerIndex = -1;
   readonly runNumber: number;
+  readonly keyRun: number;
   readonly fencingToken: number;
   readonly timerId: string;
   readonly target: TargetSpec;
@@ -137,6 +139,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.traceparent = parseTraceparent(message[16]);
     this.priority = Number(message[17]) | 0;
     this.group = parseOptionalStringField(message[18]);
+    this.keyRun = parseIntegerField(message[19]);
   }
 
   get runId(): string {

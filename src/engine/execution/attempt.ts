@@ -15,7 +15,7 @@ import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
 import { payloadOfRun } from "../../core/model/payload.ts";
-import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
+import { formatRunId, idempotencyKeyOf, keyRunOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -43,6 +43,8 @@ export interface InterruptedRun {
 export interface StoppableSpec extends AttemptSpec {
   /** The run's number in the log. */
   readonly runNumber: number;
+  /** See `keyRunOf`. */
+  readonly keyRun: number;
   readonly graceMs: number;
   /** Whether the timer's next run or attempt has to wait for this one to finish. */
   readonly wouldOverlap: boolean;
@@ -443,6 +445,10 @@ export class RunAttemptSpec implements StoppableSpec {
 
   get traceparent(): string | undefined {
     return this.run.metadata?.traceparent;
+  }
+
+  get keyRun(): number {
+    return keyRunOf(this.run);
   }
 
   get idempotencyKey(): string {

@@ -124,8 +124,6 @@ export class Dispatcher {
   abort(run: Run, reason: AbortReason): void {
     const attempt = this.#attempts.get(run.id);
     if (attempt !== undefined) this.#timeouts.abort(attempt, reason);
-    // The engine cancels the run once the release commits.
-    else if (this.prefetch.has(run)) this.prefetch.release(run);
   }
 
   /** Removes and returns all attempts, including those whose result isn't committed yet. They continue without this engine. */

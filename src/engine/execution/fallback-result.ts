@@ -20,6 +20,10 @@ export function fallbackResult(record: LogRecord): LogRecord {
       const [kind, run, token, tookUs, retryAtMs, nextAtMs, , ...rest] = record;
       return [kind, run, token, clamp(tookUs), clamp(retryAtMs), clamp(nextAtMs), unstorableError, ...rest];
     }
+    case Kind.RUN_SNOOZED: {
+      const [kind, run, token, untilMs] = record;
+      return [kind, run, token, clamp(untilMs)];
+    }
     case Kind.RUN_CANCELLED: {
       const [kind, run, reason, nextAtMs, ...rest] = record;
       return [kind, run, reason, clamp(nextAtMs), ...rest];

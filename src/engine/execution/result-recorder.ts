@@ -18,6 +18,7 @@ import {
   isNonRetriable,
   maxInterruptionsOf,
   retryDelayMs,
+  snoozeMsOf,
 } from "../../core/model/retry.ts";
 import { lastAttemptOf, type Run } from "../../core/model/run.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
@@ -80,10 +81,15 @@ export class ResultRecorder {
     if (report.kind === "succeeded") return this.#success(run, token, report.tookUs, report.result, report.note);
     const { tookUs, error, termination, abortReason, isFinal } = report;
     if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
-      return { record: this.cancellation(run, abortReason, termination), weight: 64 };
+      return { record: this.#cancellation(run, abortReason, termination), weight: 64 };
     }
     const isLost = report.kind === "lost" || abortReason !== undefined;
     const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? lostKind : Kind.RUN_FAILED;
+    const snoozeMs = kind === Kind.RUN_FAILED ? snoozeMsOf(error) : undefined;
+    if (snoozeMs !== undefined) {
+      this.#output.write(run);
+      return { record: [Kind.RUN_SNOOZED, run.id, token, this.#clock.nowMs() + snoozeMs], weight: 64 };
+    }
     const record = this.failure(run, {
       kind,
       token,
@@ -144,7 +150,7 @@ export class ResultRecorder {
     return wasStopped === true ? 0 : interruptionDelayMs(retry, count, run.id);
   }
 
-  cancellation(run: Run, reason: CancelReason, termination?: Termination): RunCancelled {
+  #cancellation(run: Run, reason: CancelReason, termination?: Termination): RunCancelled {
     this.#output.write(run);
     const nextAtMs = this.#nextFixedDelayAtMs(run);
     if (termination === undefined) return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs];

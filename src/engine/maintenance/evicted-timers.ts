@@ -4,11 +4,12 @@
  * `FinishedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
  */
 
-import { restoreTimer } from "../../core/apply/apply-timer.ts";
+import { restoreTimer } from "../../core/apply/apply-eviction.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../../core/model/history.ts";
 import type { FinishedState, RunOutcome } from "../../core/model/outcome.ts";
 import { Kind, type TimerRestored } from "../../core/model/record.ts";
+import { keyRunOf } from "../../core/model/run.ts";
 import { State } from "../../core/state/state.ts";
 import { stateOfTombstone, type Tombstone } from "../../core/state/tombstones.ts";
 import type { TimerRow } from "../../core/views/views.ts";
@@ -65,13 +66,19 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     errorRow?.detail?.failures?.at(-1)?.error ?? null,
     createdAtMs,
     anchorMs,
-    (rows.find(({ isManual }) => !isManual) ?? { scheduledAtMs: 0 }).scheduledAtMs,
+    Math.max(
+      0,
+      ...rows.flatMap((row) => (row.isManual || row.scheduledAtMs > row.dueAtMs + 1 ? [] : row.scheduledAtMs)),
+    ),
     lastRun?.finishedAtMs ?? 0,
     lastRun?.tookUs ?? 0,
     Math.max(...rows.map(({ detail }) => detail?.token ?? 0)),
     countOf("SUCCEEDED"),
     countOf("DEAD"),
     countOf("MISSED"),
+    // See `cancelJob`.
+    last.run === 0 && last.scheduledAtMs > last.dueAtMs ? 0 : last.scheduledAtMs,
+    keyRunOf({ id: last.run, isManual: last.isManual, metadata: last.detail }),
     last.group ?? "",
   ];
   return { tombstone, record };
@@ -97,17 +104,14 @@ export function sourceOfView(row: TimerRow): EvictedTimer | undefined {
   return sources.get(row);
 }
 
-/**
- * Returns the newest row of a timer that isn't in the state. Without a tombstone, it searches the history, since the timer may have been
- * recurring.
- */
-export function lastRowOf(
+/** Returns an evicted job's newest row, unless it has been pruned. */
+export async function lastRowOf(
   { tombstones }: State,
   history: HistorySource,
   timerId: string,
 ): Promise<FinishedRun | undefined> {
   const seq = tombstones.get(timerId)?.lastRow;
-  return newestRun(history, { timerId, ...(seq !== undefined && { below: seq + 1, above: seq - 1 }) });
+  return seq === undefined ? undefined : newestRun(history, { timerId, below: seq + 1, above: seq - 1 });
 }
 
 /** An evicted timer's last row. */
@@ -122,8 +126,7 @@ export async function* lastRowsOf(
 ): AsyncGenerator<readonly LastRow[], void> {
   if (states.every((state) => tombstones.counts[state] === 0)) return;
   // Most rows are successes, and the history can skip those quickly.
-  const maySucceed = states.includes("completed") || states.includes("cancelled");
-  const outcomes = maySucceed ? undefined : (["DEAD", "CANCELLED", "MISSED"] as const);
+  const outcomes = states.includes("completed") ? undefined : (["DEAD", "CANCELLED", "MISSED"] as const);
   for await (const { rows } of history.read({ ...filter, outcomes })) {
     yield rows.flatMap((row) => {
       const tombstone = row.isOneShot ? tombstones.get(row.timerId) : undefined;

@@ -9,11 +9,11 @@ import type { HistorySource } from "../../core/model/history.ts";
 import { finishedStateOf } from "../../core/model/outcome.ts";
 import { loggedBytes } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
 import { floatColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { isLikeEnqueuedJob } from "../commands/registration.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { type EvictedTimer, readEvictedTimer, sourceOfView } from "./evicted-timers.ts";
 
@@ -40,8 +40,6 @@ interface FinishedTimersDeps {
   readonly free: (timerIndex: number, reference: number) => void;
   /** Throws if changes can't be made right now. */
   readonly requireOpen: () => void;
-  /** See `EngineOptions.declaredIds`. */
-  readonly declaredIds: ReadonlySet<string> | undefined;
   /** Whether the application may still be declaring its timers. */
   readonly isStarting: () => boolean;
   /** Whether any work is starting with this entry, is due in this process, or has finished and is waiting to commit. */
@@ -73,8 +71,6 @@ export class FinishedTimers {
   /** Caches payload sizes by timer index, along with the timer revision that each was measured at. */
   readonly #bytes = floatColumn();
   readonly #measuredRevision = floatColumn();
-  /** By timer index, the reference plus 1 of each timer that was declared to this engine. */
-  readonly #declared = floatColumn();
   /** The IDs pinned by active `withPinned` calls. */
   readonly #pinned = new Set<ReadonlySet<string>>();
   /** Serializes history reads, because an app may schedule thousands of evicted timers at startup. */
@@ -137,19 +133,7 @@ export class FinishedTimers {
     while ((this.#evicting ?? this.#dropping) !== undefined) await (this.#evicting?.settled ?? this.#dropping);
   }
 
-  /** Exempts a declared timer from expiring by age. */
-  markDeclared(timerIndex: number): void {
-    this.#declared.set(timerIndex, this.#state.timers.reference(timerIndex) + 1);
-  }
-
-  /** The log doesn't record declarations, so we only know of those made to this engine or by this process. */
-  #isDeclared(timerIndex: number): boolean {
-    const { timers } = this.#state;
-    if (this.#declared.get(timerIndex) === timers.reference(timerIndex) + 1) return true;
-    return this.#deps.declaredIds?.has(timers.idOf(timerIndex) as string) === true;
-  }
-
-  /** Only enqueued jobs expire. Other one-time timers may be declared at every startup, and would run again once their ID was free. */
+  /** A declared job doesn't expire, because the next startup would run it again once its ID was free. */
   #findExpired(nowMs: number, defaultAgeMs: number): number[] {
     const { timers, evictable } = this.#state;
     const expired: number[] = [];
@@ -158,10 +142,16 @@ export class FinishedTimers {
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
       const finishedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
       if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
-      if (!isLikeEnqueuedJob(definition) || this.#isDeclared(timerIndex) || this.#isPinned(timerIndex)) continue;
+      if (!isOneShot(definition) || timers.declaredTime.get(timerIndex) !== 0 || this.#isPinned(timerIndex)) continue;
       if (expired.push(timerIndex) === maxExpiredPerEntry) break;
     }
     return expired;
+  }
+
+  /** Whether a job was edited after it finished. The history doesn't have the edit, so evicting the job would lose it. */
+  #isEdited(timerIndex: number): boolean {
+    const { timers, evictable } = this.#state;
+    return timers.revision.get(timerIndex) > (evictable.get(timerIndex) ?? 0);
   }
 
   #isPinned(timerIndex: number): boolean {
@@ -243,7 +233,10 @@ export class FinishedTimers {
     // A timer that has finished again since the scan has a later record number.
     const taken = timerIndexes
       .splice(-count)
-      .filter((timerIndex) => (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord);
+      .filter(
+        (timerIndex) =>
+          (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#isEdited(timerIndex),
+      );
     if (taken.length === count && this.#pinned.size === 0) return taken.reverse();
     this.#lastScan = { timerIndexes: this.#findSurplus(), untilRecord: recordCount };
     return this.#lastScan.timerIndexes.splice(-count).reverse();
@@ -260,8 +253,8 @@ export class FinishedTimers {
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
-      if (this.#isPinned(timerIndex)) continue;
-      const finalState = finishedStateOf(timers.status.get(timerIndex), timers.lastOutcome.get(timerIndex));
+      if (this.#isPinned(timerIndex) || this.#isEdited(timerIndex)) continue;
+      const finalState = finishedStateOf(timers.status.get(timerIndex));
       const budget = finalState === "dead" ? dead : finalState === "cancelled" ? cancelled : others;
       budget.count -= 1;
       if (budget.count >= 0 && budget.bytes >= 0) budget.bytes -= this.#bytesOf(timerIndex);

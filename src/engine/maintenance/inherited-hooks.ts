@@ -6,10 +6,10 @@
  */
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
-import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
+import { isFinishedStatus } from "../../core/model/outcome.ts";
 import { loggedBytes } from "../../core/model/payload.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
-import { planCancel } from "../../core/plan/schedule-plan.ts";
+import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
 import { isReference } from "../../core/views/redact.ts";
 import type { Logger } from "../../ports.ts";
@@ -52,11 +52,7 @@ export function removeInheritedHooks(
       if (!isOwn && state.alerts.rulesOf(source).length > 0) propose([Kind.RULES_DECLARED, source, []]);
     }
     for (const timerIndex of inheritedNotifications(state, notify?.rules ?? [])) {
-      for (const record of planCancel({ state, recurrences, nowMs }, timerIndex)) propose(record);
-      // The plan leaves an interrupted attempt alone, but it must not be retried here.
-      for (const run of state.runs.ofTimer(timerIndex)) {
-        if (run.state === "running") propose([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0]);
-      }
+      for (const record of planCancel(false)({ state, recurrences, nowMs }, timerIndex)) propose(record);
     }
   });
   const heartbeats = [...timersWithHeartbeats(state)];
@@ -76,7 +72,7 @@ export function removeInheritedHooks(
 function* timersWithHeartbeats(state: State): Generator<number> {
   const { timers } = state;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (!timers.has(timerIndex) || timers.status.get(timerIndex) === Status.CANCELLED) continue;
+    if (!timers.has(timerIndex) || (!state.isJob(timerIndex) && state.isIdFree(timerIndex))) continue;
     const { heartbeat } = state.definitionOf(timerIndex);
     if (heartbeat !== undefined && !isReference(heartbeat)) yield timerIndex;
   }

@@ -22,8 +22,6 @@ export interface OccurrenceDeps {
   readonly recurrences: Recurrences;
   /** Whether this process or an attached app can execute the timer. */
   readonly canRun: (timerIndex: number) => boolean;
-  /** Aborts a run's attempt because a newer occurrence is replacing it. */
-  readonly replace: (run: Run) => void;
 }
 
 /** The part of the scheduler that `Occurrences` uses to check for and reserve slots, and to route tasks. */
@@ -102,17 +100,9 @@ export class Occurrences {
 
   /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. Returns true if none was running. */
   replaceRuns(timerIndex: number): boolean {
-    let isFree = true;
-    for (const run of this.#state.runs.ofTimer(timerIndex)) {
-      if (run.state === "running") {
-        isFree = false;
-        this.#deps.replace(run);
-      } else {
-        // Pass a callback so that this isn't retried. If the log rejects it, the newer run doesn't exist either.
-        this.#deps.logWriter.propose([Kind.RUN_CANCELLED, run.id, "replaced", 0], () => undefined);
-      }
-    }
-    return isFree;
+    const runs = this.#state.runs.ofTimer(timerIndex);
+    for (const { id } of runs) this.#deps.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, id, "replaced", 1]);
+    return runs.every(({ state }) => state !== "running");
   }
 
   #createRun(timerIndex: number, recurrence: Recurrence, span: DueSpan, executor: Executor | undefined): TakeResult {
@@ -208,6 +198,7 @@ export function overlapAllowsStart(state: State, run: Run, startingCount: number
   const { timers } = state;
   const { timerIndex } = run;
   const definition = state.definitionOf(timerIndex);
+  if (state.isHeld(timerIndex)) return false;
   if (definition.overlap === "allow") return hasTimerCapacity(state, timerIndex, definition, startingCount);
   if (startingCount > 0) return false;
   if (run.state === "retrying") return timers.runningRuns.get(timerIndex) === 0;

@@ -27,10 +27,8 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
 import { bypassesConcurrencyLimit, type TimerDefinition } from "../../core/model/definition.ts";
-import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { loggedBytes } from "../../core/model/payload.ts";
 import {
   Kind,
   type LogRecord,
@@ -434,13 +432,9 @@ export class Scheduler implements SlotAllocator {
 
   /** Updates a run's position in the queues. Call it after every change to the run, and for every run at startup. */
   onRunChanged(run: Run): void {
-    if (run.state !== "running" && run.state !== "finished" && this.#statusOf(run.timerIndex) === Status.CANCELLED) {
-      this.#deps.logWriter.propose([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0]);
-      return;
-    }
     this.tasks.drop(run);
     if (run.state === "waiting") this.waitReasons.onQueued(run.timerIndex, run.scheduledAtMs);
-    const isInPause = this.isInPause(run.timerIndex);
+    const isInPause = this.isInPause(run.timerIndex) || this.#state.isHeld(run.timerIndex);
     if (run.state === "retrying" && !isInPause) {
       this.#lists.drop(run);
       if (bypassesConcurrencyLimit(this.#state.definitionOf(run.timerIndex))) this.#slotless.add(run);
@@ -504,12 +498,6 @@ export class Scheduler implements SlotAllocator {
         if (outcome?.kind === "timer" && this.tasks.taskOf(outcome.timerIndex) === undefined) {
           this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
         }
-        break;
-      case Kind.TIMER_CANCELLED:
-        if (outcome?.kind !== "timer") break;
-        this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
-        // A run that was created after the cancellation was requested is cancelled along with its timer.
-        this.#requeueRunsOf(outcome.timerIndex);
         break;
       case Kind.ALL_PAUSED:
       case Kind.ALL_RESUMED: {
@@ -792,17 +780,9 @@ export class Scheduler implements SlotAllocator {
 
   /** Applies the task's current options to the timer before an attempt starts. */
   #applyTaskDefaults(timerIndex: number): void {
-    const { timers, definitions } = this.#state;
-    const filled = this.#deps.defaults.of(timerIndex);
-    if (filled.key === definitions.keyOf(timers.definition.get(timerIndex))) return;
-    const definitionField = definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
-    const payload = timers.payload(timerIndex) ?? null;
+    const record = this.#deps.defaults.recordFor(timerIndex);
     // If the log rejects this, the attempt uses the old options, and the next one tries again.
-    this.#deps.logWriter.propose(
-      [Kind.TIMER_UPDATED, timers.reference(timerIndex), definitionField, 0, -1, payload],
-      () => undefined,
-      updateBytes + loggedBytes(payload),
-    );
+    if (record !== undefined) this.#deps.logWriter.propose(record, () => undefined, updateBytes);
   }
 
   #claimRun(run: Run, executor: Executor): boolean {
@@ -894,11 +874,7 @@ export class Scheduler implements SlotAllocator {
 
   /** Breaks due time ties in definition order. Timer indexes won't do, because they're reused. */
   #rankOf(timerIndex: number): number {
-    return this.#state.timers.revision.get(timerIndex);
-  }
-
-  #statusOf(timerIndex: number): number {
-    return this.#state.timers.status.get(timerIndex);
+    return this.#state.timers.rank.get(timerIndex);
   }
 
   /** If the record was applied, the entry rearms the timer. Otherwise we have to do it here. */

@@ -94,7 +94,7 @@ export function unusableModuleError(message: string, hint?: string): KronError {
   return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
 }
 
-/** The result for a task whose module didn't finish loading. `how` continues the sentence "Loading the file …". */
+/** The result for a task whose module didn't finish loading. `reason` continues the sentence "Loading the file …". */
 export function loadFailure({ url }: Task, reason: string, hint?: string): TaskResult {
   return { kind: "unusable", error: toLoggedError(unusableModuleError(`Loading ${pathOf(url)} ${reason}`, hint)) };
 }

@@ -12,7 +12,7 @@ import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts"
 import { type InputOf, operations, type ResponseOf, takesRequestId } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { requestsNewRun } from "../../core/plan/schedule-plan.ts";
+import { mayRequestRun } from "../../core/plan/schedule-plan.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
@@ -449,7 +449,7 @@ export class RemoteRuntime implements Runtime {
 
 /** Adds a request ID to a call that requests a run, which makes it safe to retry. */
 export function withRequestId(registration: Registration, random: Random): Registration {
-  const needsId = registration.requestId === undefined && requestsNewRun(registration);
+  const needsId = registration.requestId === undefined && mayRequestRun(registration);
   return needsId ? { ...registration, requestId: randomId(random) } : registration;
 }
 

@@ -6,12 +6,11 @@
 import type { KronSettings } from "../../config/kron-options.ts";
 import { isHandlerTarget } from "../../core/model/definition.ts";
 import type { HistorySource } from "../../core/model/history.ts";
-import { Status } from "../../core/model/outcome.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import { Commands, type ScheduleResult } from "../../engine/commands/commands.ts";
-import { RegisteredCallbacks, type Registration } from "../../engine/commands/registration.ts";
+import type { Registration } from "../../engine/commands/registration.ts";
 import { Engine } from "../../engine/engine.ts";
 import type { EventSink } from "../../engine/events/events.ts";
 import type { App } from "../../engine/execution/apps.ts";
@@ -65,8 +64,6 @@ export type OnReplay = (state: State) => OnApplied;
 export interface EngineHostDeps {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
-  /** See `EngineOptions.declaredIds`. */
-  readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly events: EventSink;
   readonly output: OutputSink;
   /** Locks the log. Defaults to a single-process journal. */
@@ -119,8 +116,6 @@ export class EngineHost {
   readonly #clock: Clock;
   /** Logs a line tagged with the data directory or store. */
   readonly #log: Logger["info"];
-  /** Timers scheduled by this process itself, as opposed to its clients. */
-  readonly #scheduled = new RegisteredCallbacks();
   readonly #stopWatching: (() => void) | undefined;
   readonly #waitsForApps: boolean;
   /** In a cluster, resolves once this node has tried to transfer leadership. */
@@ -256,13 +251,12 @@ export class EngineHost {
     const attach = (timerIndex: number): void => {
       if (callback !== undefined) callbacks.register(timerIndex, callback);
     };
-    return this.commands.schedule(registration, attach, this.#scheduled);
+    return this.commands.schedule(registration, attach);
   }
 
   /** Lets runs start, now that the app has finished starting. */
   markStarted(): void {
     this.engine.step("resume");
-    this.#scheduled.onStarted(this.engine.clock.monotonicMs());
   }
 
   /** Steps down so that another process can lead. Other processes' runs continue. */
@@ -271,15 +265,13 @@ export class EngineHost {
     await this.closeNow();
   }
 
-  /** Registers callbacks for existing timers, ignoring any that are unknown or cancelled. */
+  /** Registers callbacks for existing timers, ignoring any that are unknown, and cancelled recurring timers. */
   register(byTimer: ReadonlyMap<string, Callback>): void {
     const { data } = this.engine;
     for (const [id, callback] of byTimer) {
       const timerIndex = data.timers.indexOf(id);
-      if (timerIndex === undefined || data.timers.status.get(timerIndex) === Status.CANCELLED) continue;
+      if (timerIndex === undefined || (!data.isJob(timerIndex) && data.isIdFree(timerIndex))) continue;
       this.#opened.callbacks.register(timerIndex, callback);
-      // This process scheduled the timer while another was the leader.
-      this.#scheduled.add(timerIndex, data.timers.reference(timerIndex));
       this.engine.onCallbackRegistered(timerIndex);
     }
   }
@@ -511,7 +503,6 @@ function createEngine(
     events,
     logger,
     recurrences,
-    declaredIds: deps.declaredIds,
     concurrency,
     orphanAfterMs,
     keepAlive,

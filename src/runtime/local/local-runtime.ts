@@ -28,8 +28,6 @@ import { createLocalService, createOutputEmitter } from "./local-service.ts";
 export interface LocalRuntimeDeps {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
-  /** See `EngineOptions.declaredIds`. */
-  readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly events: EventHub;
   phase(): RuntimePhase;
   drainMs(): number;
@@ -79,7 +77,6 @@ export class LocalRuntime implements Runtime {
     const host = await EngineHost.open(dataDir, {
       settings,
       recurrences,
-      declaredIds: deps.declaredIds,
       events,
       output,
       lockJournal: store?.lockJournal,

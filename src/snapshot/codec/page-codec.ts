@@ -2,8 +2,8 @@
  * A page stores the timers at 32 consecutive indexes as a single value. See docs/internals/snapshot-format.md for the encoding.
  *
  *     page   version, then one row per timer index, up to the last one in use
- *     row    0, generation, position in the free list                                a free index
- *            1, bits:4, id, a number per bit set, [evictableSince], [labels], [extras]    a timer
+ *     row    0, generation, position in the free list                                        a free index
+ *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
  *     extras [payload or null, retries or null, last error or null?, traceparent?], count of live runs, each run as a block
  *
@@ -11,7 +11,7 @@
  */
 
 import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/model/outcome.ts";
-import type { LoggedError } from "../../core/model/record.ts";
+import type { CancelReason, LoggedError } from "../../core/model/record.ts";
 import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
 import { maxSlabEntryBytes } from "../../core/state/id-slab.ts";
@@ -25,9 +25,10 @@ import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 
 const pageVersion = 1;
 
-/** Row flags. The lower bits say which numeric fields are present. */
-const bit = { evictable: 1 << 28, extras: 1 << 29, payload: 1 << 30, labels: 1 << 31 } as const;
-const maxNumberFields = 28;
+/** The flags in a row's first byte. */
+const flag = { timer: 1, evictable: 2, extras: 4, payload: 8, labels: 16 } as const;
+const maxFlags = 31;
+const maxNumberFields = 32;
 const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
 const payloadView = new DataView(new ArrayBuffer(maxCopiedBytes));
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
@@ -91,12 +92,16 @@ export class PageEncoder {
     const evictableSince = evictable.get(timerIndex);
     const hasOtherExtras = retries.length > 0 || (error ?? traceparent) !== undefined;
     const hasExtras = hasSmall || hasOtherExtras || liveRuns.length > 0;
-    let bits =
-      (evictableSince === undefined ? 0 : bit.evictable) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
+    let flags =
+      flag.timer |
+      (evictableSince === undefined ? 0 : flag.evictable) |
+      (hasExtras ? flag.extras : 0) |
+      (isLarge ? flag.payload : 0);
     const hasLabels = timers.tags.has(timerIndex) || timers.groups.get(timerIndex) !== undefined;
-    if (hasLabels) bits |= bit.labels;
+    if (hasLabels) flags |= flag.labels;
+    let bits = 0;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
-    writer.byte(1);
+    writer.byte(flags);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
     writer.filled(timers.ids.byteLengthOf(timerIndex), (target, at) => timers.ids.copyInto(timerIndex, target, at));
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
@@ -174,9 +179,10 @@ export class PageDecoder {
     let row = 0;
     for (; !reader.isAtEnd; row++) {
       if (row === timersPerPage) throw reader.corrupt("has too many rows");
-      const rowType = reader.byte();
-      if (rowType === 0) timers.restoreEmpty(first + row, reader.number(), reader.number());
-      else if (rowType === 1) presentBits |= this.#decodeTimer(first + row, row, reader);
+      const flags = reader.byte();
+      if (flags === 0) timers.restoreEmpty(first + row, reader.number(), reader.number());
+      else if (flags <= maxFlags && (flags & flag.timer) !== 0)
+        presentBits |= this.#decodeTimer(first + row, row, flags, reader);
       else throw reader.corrupt("has an unknown row type");
     }
     for (let remaining = presentBits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {
@@ -186,7 +192,7 @@ export class PageDecoder {
   }
 
   /** Decodes a timer and returns its row's bits. Numeric fields are buffered, then restored for the whole page at once. */
-  #decodeTimer(timerIndex: number, row: number, reader: ByteReader): number {
+  #decodeTimer(timerIndex: number, row: number, flags: number, reader: ByteReader): number {
     const { timers } = this.#state;
     const numbers = this.#numbers;
     const bits = reader.bits();
@@ -198,13 +204,13 @@ export class PageDecoder {
     for (let remaining = bits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {
       numbers[lowestBit(remaining) * timersPerPage + row] = reader.number();
     }
-    if ((bits & bit.evictable) !== 0) this.#sink.evictable(timerIndex, reader.number());
-    if ((bits & bit.labels) !== 0) {
+    if ((flags & flag.evictable) !== 0) this.#sink.evictable(timerIndex, reader.number());
+    if ((flags & flag.labels) !== 0) {
       this.#decodeTags(timerIndex, reader);
       this.#decodeGroup(timerIndex, reader);
     }
-    if ((bits & bit.payload) !== 0) this.#sink.largePayload(timerIndex);
-    if ((bits & bit.extras) !== 0) this.#decodeExtras(timerIndex, reader);
+    if ((flags & flag.payload) !== 0) this.#sink.largePayload(timerIndex);
+    if ((flags & flag.extras) !== 0) this.#decodeExtras(timerIndex, reader);
     return bits;
   }
 
@@ -256,8 +262,8 @@ export function restorePayload(state: State, timerIndex: number, payload: unknow
 }
 
 const minRunFields = 12;
-/** The optional fields are the worker number (13th), the interruption count (14th), and then `process`, `waitedFor`, and `metadata`. */
-const maxRunFields = 17;
+/** The optional fields are `worker`, `interruptions`, `process`, `waitedFor`, `metadata`, `isSnoozed`, and `cancellation`. */
+const maxRunFields = 19;
 
 /** Encodes a live run. The result is valid until the next call. */
 export function packRun(run: Run): Uint8Array {
@@ -280,7 +286,11 @@ function encodeRun(run: Run): unknown[] {
     run.retryAtMs,
     run.failures === null ? null : encodeFailures(run.failures),
   ];
-  const { process, waitedFor, metadata } = run;
+  const { process, waitedFor, metadata, isSnoozed, cancellation } = run;
+  if (isSnoozed || cancellation !== undefined) {
+    const cancelled = cancellation === undefined ? null : [cancellation.reason, cancellation.abort];
+    return [...fields, run.worker, run.interruptions, process, waitedFor, metadata ?? null, isSnoozed, cancelled];
+  }
   if (process !== "" || waitedFor !== 0 || metadata !== undefined) {
     return [...fields, run.worker, run.interruptions, process, waitedFor, metadata ?? null];
   }
@@ -291,6 +301,7 @@ function encodeRun(run: Run): unknown[] {
 function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
   const state = runStates[fields[6] as number];
   if (state === undefined) throw reader.corrupt("has a run in an unknown state");
+  const cancelled = fields[18] as readonly [CancelReason, boolean] | null | undefined;
   return {
     kind: "run",
     id: fields[0] as number,
@@ -312,6 +323,8 @@ function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[]
     process: (fields[14] as string | undefined) ?? "",
     waitedFor: (fields[15] as number | undefined) ?? 0,
     metadata: (fields[16] as Run["metadata"] | null) ?? undefined,
+    isSnoozed: fields[17] === true,
+    cancellation: cancelled ? { reason: cancelled[0], abort: cancelled[1] } : undefined,
   };
 }
 

@@ -349,7 +349,7 @@ test("a one-time timer takes its status from its scheduled run, not from manual 
   assert.is(lab.status("good"), Status.COMPLETED);
   assert.is(lab.status("bad"), Status.DEAD);
   lab.run([Kind.RUN_CANCELLED, lab.due(lab.create("stopped", onceOf(), 11_000), 11_000, 0).id, "requested", 0]);
-  assert.is(lab.status("stopped"), Status.RUN_CANCELLED);
+  assert.is(lab.status("stopped"), Status.CANCELLED);
 });
 
 test("a one-time timer rescheduled during its run stays active when that run finishes", () => {

@@ -65,7 +65,7 @@ test("an entry with a corrupt definition changes nothing", () => {
 test("throws on an unknown record kind", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const emptyResult = { outcomes: [], timerIndexes: [], runs: [], evictable: [], forgotten: [] };
+  const emptyResult = { outcomes: [], timerIndexes: [], runs: [], evictable: [], runsToStop: [] };
   assert.throws(() => lab.do([99] as unknown as LogRecord), /Unexpected value 99/);
   assert.throws(() => applyRun(lab.state, 5, [99] as unknown as RunRecord, emptyResult), /Unexpected value 99/);
   assert.throws(

@@ -66,9 +66,9 @@ test("at and after are one-time schedules, but cron and every aren't", () => {
 });
 
 test("the idempotency key uses the due time, or the run ID for a manual run", () => {
-  const run = { timerId: "t", runId: formatRunId(1), scheduledAtMs: 1 };
-  assert.is(idempotencyKeyOf({ ...run, isManual: false }), "t:1970-01-01T00:00:00.001Z");
-  assert.is(idempotencyKeyOf({ ...run, isManual: true }), "t:run_0000000001");
+  const run = { timerId: "t", scheduledAtMs: 1 };
+  assert.is(idempotencyKeyOf({ ...run, keyRun: 0 }), "t:1970-01-01T00:00:00.001Z");
+  assert.is(idempotencyKeyOf({ ...run, keyRun: 1 }), "t:run_0000000001");
 });
 
 test.run();

@@ -150,7 +150,7 @@ function labWithTombstone(): StateLab {
 }
 
 function restoreRecord(lastRow: number, definition: unknown = encodeDefinition(onceOf())): TimerRestored {
-  return [Kind.TIMER_RESTORED, "job", definition, lastRow, { a: 1 }, ["tag"], boom, 1, 5, 5, 0, 0, 0, 0, 0, 1];
+  return [Kind.TIMER_RESTORED, "job", definition, lastRow, { a: 1 }, ["tag"], boom, 1, 5, 5, 0, 0, 0, 0, 0, 1, 5, 0];
 }
 
 test("TIMER_RESTORED requires the tombstone's last row, a one-time definition, and free capacity", () => {

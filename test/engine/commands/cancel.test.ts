@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
-import type { ChangePlan } from "../../../src/core/plan/schedule-plan.ts";
+import type { ChangePlan } from "../../../src/core/plan/change-plans.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";

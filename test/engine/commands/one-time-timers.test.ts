@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
-import { parseRegistration, RegisteredCallbacks } from "../../../src/engine/commands/registration.ts";
+import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -110,7 +110,6 @@ test("a request takes effect from any process, whether the job is waiting, runni
   const options = { task: "index", after: "5s" } as const;
   // Each call is a process's first. The later ones arrive while the job is waiting, finished, and running, respectively.
   for (const pause of ["3s", "10s", "6s", "10s"] as const) {
-    rig.scheduled = new RegisteredCallbacks();
     rig.task("index", callback);
     assert.is.not((await rig.add("page", options)).action, "unchanged");
     await rig.clock.advance(pause);

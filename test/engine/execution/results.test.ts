@@ -148,7 +148,7 @@ test("an attempt whose run was finished elsewhere is aborted once, then terminat
     const { rig, attempt, kinds } = await startAttempt({ ...once, grace: "1s" });
     const [run] = rig.engine.data.runs.values();
     assert.ok(run !== undefined);
-    if (wasAborted) rig.engine.abort(run, "requested");
+    if (wasAborted) rig.engine.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
     rig.engine.logWriter.propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
     await rig.clock.settle();
     assert.is(rig.engine.dispatcher.activeCount, 0);

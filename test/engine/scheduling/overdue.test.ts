@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import type { OverlapPolicy } from "../../../src/core/model/definition.ts";
+import { Kind } from "../../../src/core/model/record.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
@@ -46,7 +47,7 @@ test("an overdue handler doesn't block other timers, and cancelling its run aban
   assert.ok(otherRunCount >= 4, `${otherRunCount}`);
   const [run] = [...rig.engine.data.runs.values()];
   assert.ok(run !== undefined);
-  rig.engine.abort(run, "requested");
+  rig.engine.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
   await rig.clock.advance("1m");
   assert.is(seen.now, 2, "cancelling allows the next run to overlap");
   assert.is(rig.historySummary("sync").includes("CANCELLED(requested) @60"), true);

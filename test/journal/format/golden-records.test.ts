@@ -165,8 +165,13 @@ const entries: Entry[] = [
     [Kind.RUN_CLAIMED, 0, 1, 31, 60_000, 3],
   ],
   // A single record creates a task's run and starts it on a worker.
-  [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2, 31, 1]],
-  [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 1_000, "shop@web-1:7"]],
+  [
+    2_022,
+    [Kind.RUN_CANCELLED, 52, "requested", 0],
+    [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail"], ...policies, ...unset], 2_022, 62_022, null, 2],
+    [Kind.RUN_DUE, 7, 62_022, 0, 0, 2, 31, 1],
+  ],
+  [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 999, "shop@web-1:7"]],
   [2_101, [Kind.TIMER_CREATED, "decided", [[3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
   // An attached app starts a callback run.
   [
@@ -217,7 +222,7 @@ const entries: Entry[] = [
   ],
   [
     3_301,
-    [Kind.TIMER_RESTORED, "ended", oneShot, 11, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1, "acme"],
+    [Kind.TIMER_RESTORED, "ended", oneShot, 12, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1, 5, 0, "acme"],
   ],
   [3_302, [Kind.TIMERS_EVICTED, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
   // The clock is set back, a timer is created, and the clock is corrected.
@@ -235,6 +240,13 @@ const entries: Entry[] = [
     [Kind.TOKEN_REVOKED, "old"],
     [Kind.SYNC_MARKED, [["watched", "shop", "0123456789abcdef", ""]]],
   ],
+  // A job is declared, promoted, snoozed, cancelled, reopened, cancelled again, and removed.
+  [4_200, [Kind.TIMER_CREATED, "job", oneShot, 9_000, 9_000, null], [Kind.TIMER_DECLARED, -1, 9_000]],
+  [4_200, [Kind.TIMER_OPTIONS_INHERITED, 15, oneShot, 16], [Kind.TIMER_PROMOTED, 15]],
+  [4_200, [Kind.RUN_DUE, 15, 4_200, 0, 0, 1], [Kind.RUN_SNOOZED, 1_090, 1_090, 5_000]],
+  [4_200, [Kind.RUN_CANCEL_REQUESTED, 1_090, "requested", 1], [Kind.RUN_REOPENED, 15, null, "ada"]],
+  [4_200, [Kind.TIMER_CANCELLED, 15, 2]],
+  [4_200, [Kind.TIMER_REMOVED, "job"]],
   [4_201, [Kind.NODE_LOST, "n2"], [Kind.NODE_LOST, "n3"]],
   [4_202, [Kind.NODE_RECOVERED, "n2"], [Kind.NODE_REMOVED, "n3"]],
 ];

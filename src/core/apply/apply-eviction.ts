@@ -1,0 +1,118 @@
+/** The part of `apply` that takes finished timers out of the state, and restores evicted jobs. */
+
+import { taskHashOf } from "../../primitives/hash.ts";
+import type { TimerDefinition } from "../model/definition.ts";
+import type { TimerRestored } from "../model/record.ts";
+import { isOneShot } from "../plan/recurrence.ts";
+import type { State } from "../state/state.ts";
+import type { NamedTombstone, Tombstone } from "../state/tombstones.ts";
+import { type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
+import { setDefinition, setPayload } from "./define-timer.ts";
+import { markEvictableIfDone } from "./finish-run.ts";
+
+/** Evicts the given timers, skipping any that are no longer evictable. */
+export function evictTimers(state: State, references: readonly number[]): void {
+  const { timers } = state;
+  const timerIndexes: number[] = [];
+  const tombstones: NamedTombstone[] = [];
+  for (const reference of references) {
+    const timerIndex = timers.resolve(reference);
+    if (timerIndex === undefined || !state.evictable.has(timerIndex)) continue;
+    const definition = state.definitionOf(timerIndex);
+    // Only a job gets a tombstone. For the rest, remove any tombstone left by an earlier timer with this ID.
+    if (isOneShot(definition)) tombstones.push(tombstoneOf(state, timerIndex, definition));
+    else state.tombstones.delete(timers.ids.read(timerIndex));
+    detach(state, timerIndex);
+    timerIndexes.push(timerIndex);
+  }
+  timers.remove(timerIndexes);
+  // The runtime ID makes a good hash seed: it's random, and clients never see it.
+  state.tombstones.add(tombstones, state.runtimeId);
+}
+
+/** Applies `TIMER_REMOVED`. Returns a rejection if it doesn't apply. */
+export function removeTimer(state: State, id: string, applied: Applied): Rejection | undefined {
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex === undefined && state.tombstones.get(id) === undefined) return timerGone;
+  if (timerIndex !== undefined) {
+    // The consumers of this entry's earlier records are going to look the timer up.
+    if (!state.evictable.has(timerIndex) || applied.timerIndexes.includes(timerIndex)) {
+      return rejected("KRON_CONFLICT", "the timer has changed");
+    }
+    detach(state, timerIndex);
+    state.timers.remove([timerIndex]);
+  }
+  state.tombstones.delete(id);
+  return undefined;
+}
+
+/** Drops what the rest of the state holds for a timer that's about to leave the table. */
+function detach({ timers, changes, evictable, definitions }: State, timerIndex: number): void {
+  changes.touch(timerIndex);
+  if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
+  evictable.delete(timerIndex);
+  definitions.dropUser(timers.definition.get(timerIndex));
+}
+
+function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDefinition): NamedTombstone {
+  return {
+    id: timers.ids.read(timerIndex),
+    lastRow: timers.lastRow.get(timerIndex),
+    status: timers.status.get(timerIndex),
+    lastOutcome: timers.lastOutcome.get(timerIndex),
+    rowCount: timers.historyCount.get(timerIndex),
+    taskHash: taskHashOf(target.kind === "task" ? target.task : undefined),
+  };
+}
+
+/** Applies `TIMER_RESTORED`. */
+export function applyRestore(state: State, record: TimerRestored, applied: Applied): TimerOutcome | Rejection {
+  const [, id, definitionField, lastRow] = record;
+  const tombstone = state.tombstones.get(id);
+  if (tombstone?.lastRow !== lastRow || state.timers.indexOf(id) !== undefined) {
+    return rejected("KRON_CONFLICT", "the ID has no tombstone for this history row");
+  }
+  if (state.timers.isFull) return rejected("KRON_TIMERS_FULL", "the timer limit has been reached");
+  const definition = state.definitions.read(definitionField);
+  if (definition === undefined || !isOneShot(definition))
+    return rejected("KRON_TIMER_STATE", "it isn't a one-time timer");
+  state.tombstones.delete(id);
+  const timerIndex = restoreTimer(state, record, tombstone);
+  markEvictableIfDone(state, timerIndex, applied);
+  return { kind: "timer", timerIndex };
+}
+
+/** Inserts the timer from an already validated record, and returns its index. */
+export function restoreTimer(state: State, record: TimerRestored, tombstone: Tombstone): number {
+  const [, id, definition, lastRow, payload, tags, lastError, ...numbers] = record;
+  const { timers } = state;
+  state.changes.touch(timers.nextIndex);
+  const timerIndex = timers.insert(id);
+  setDefinition(state, timerIndex, state.definitions.read(definition) as TimerDefinition);
+  setPayload(state, timerIndex, payload);
+  timers.setTags(timerIndex, tags);
+  const { 18: group } = record;
+  timers.groups.set(timerIndex, group || undefined);
+  if (lastError !== null) timers.lastErrors.set(timerIndex, lastError);
+  timers.status.set(timerIndex, tombstone.status);
+  timers.lastOutcome.set(timerIndex, tombstone.lastOutcome);
+  timers.historyCount.set(timerIndex, tombstone.rowCount);
+  timers.lastRow.set(timerIndex, lastRow);
+  for (const [at, name] of restoredColumns.entries()) timers[name].set(timerIndex, numbers[at] as number);
+  return timerIndex;
+}
+
+/** The columns that receive the trailing fields of `TimerRestored`, in order. */
+const restoredColumns = [
+  "createdAtMs",
+  "anchorMs",
+  "lastScheduledAtMs",
+  "lastFinishedAtMs",
+  "lastTookUs",
+  "lastToken",
+  "succeededCount",
+  "deadCount",
+  "missedCount",
+  "reopenScheduledAtMs",
+  "reopenKeyRun",
+] as const;

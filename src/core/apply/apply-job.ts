@@ -1,0 +1,147 @@
+/**
+ * The part of `apply` that manages a job's pending run. See docs/guide/lifecycle.md for the rules.
+ *
+ * A job has at most one active run and one pending run, and its state derives from them. A million jobs may be waiting, so a pending run
+ * takes one of two forms:
+ *
+ * - Until it starts, it's only a due time in the job's `nextAtMs` column.
+ * - Once it has started, or has needed a run ID, it's a `Run` that's waiting or retrying.
+ *
+ * Records say what the caller asked for, and the functions here decide what that means in the job's current state. A request that races
+ * with the start or end of an attempt therefore has the same effect on every node.
+ */
+
+import { isFinishedStatus, Status } from "../model/outcome.ts";
+import { noPayload } from "../model/payload.ts";
+import type { CancelReason } from "../model/record.ts";
+import { hasStarted, type Run } from "../model/run.ts";
+import type { State } from "../state/state.ts";
+import type { TimerChange } from "./applied.ts";
+import {
+  addUnstarted,
+  cancelRuns,
+  finishJobIfDone,
+  markEvictableIfDone,
+  setReopenable,
+  wouldCancel,
+} from "./finish-run.ts";
+
+/** Whether the job has a run that's scheduled, waiting, or retrying. */
+export function hasPendingRun({ timers }: State, timerIndex: number): boolean {
+  return timers.nextAtMs.get(timerIndex) !== 0 || timers.liveRuns.get(timerIndex) > timers.runningRuns.get(timerIndex);
+}
+
+/** Whether the job's pending run isn't due yet at `nowMs`. */
+export function isPendingLater(state: State, timerIndex: number, nowMs: number): boolean {
+  return (pendingRunOf(state, timerIndex)?.retryAtMs ?? state.timers.nextAtMs.get(timerIndex)) > nowMs;
+}
+
+function pendingRunOf({ runs }: State, timerIndex: number): Run | undefined {
+  return runs.ofTimer(timerIndex).find(({ state }) => state !== "running");
+}
+
+/**
+ * Asks for a run at `dueMs`. A pending run that hasn't started serves the request, and moves unless `keepsTime` is set. Otherwise the job
+ * gets a new pending run. Returns the runs that it supersedes.
+ */
+export function requestRun(job: TimerChange, dueMs: number, keepsTime: boolean): readonly Run[] {
+  const { state, timerIndex } = job;
+  const run = pendingRunOf(state, timerIndex);
+  const canReuse = run === undefined ? hasPendingRun(state, timerIndex) : !hasStarted(run);
+  if (!canReuse) return addPendingRun(job, dueMs);
+  if (!keepsTime) movePendingRun(job, dueMs);
+  return [];
+}
+
+/** Creates a pending run that supersedes the timer's existing runs, and returns those. Call it before replacing the payload. */
+export function addPendingRun(job: TimerChange, dueMs: number): readonly Run[] {
+  const { state, atMs, timerIndex, applied } = job;
+  setDueTime(job, dueMs);
+  reactivate(state, timerIndex);
+  const runs = state.runs.ofTimer(timerIndex);
+  if (runs.length === 0) return runs;
+  pinPayload(state, timerIndex);
+  return cancelRuns(state, atMs, runs, { reason: "replaced", abort: false }, applied);
+}
+
+/** Changes when the pending run's next attempt is due. A run that's due and stays due keeps its place in line. */
+export function movePendingRun(job: TimerChange, dueMs: number): void {
+  const { state, atMs, timerIndex, applied } = job;
+  if (dueMs <= atMs && !isPendingLater(state, timerIndex, atMs)) return;
+  const run = pendingRunOf(state, timerIndex);
+  if (run === undefined) {
+    setDueTime(job, dueMs);
+    return;
+  }
+  state.changes.touch(timerIndex, run);
+  if (run.state === "waiting") state.timers.waitingRuns.add(timerIndex, -1);
+  run.state = "retrying";
+  // At least 1, because 0 means that there's no due time.
+  run.retryAtMs = Math.max(1, dueMs);
+  state.untrustedClock?.runs.add(run.id);
+  applied.runs.push(run);
+}
+
+function setDueTime({ state, atMs, timerIndex }: TimerChange, dueMs: number): void {
+  const { timers } = state;
+  timers.nextAtMs.set(timerIndex, unusedDueMs(Math.max(1, dueMs), timers.lastScheduledAtMs.get(timerIndex), atMs));
+  timers.rank.set(timerIndex, state.recordCount);
+}
+
+/**
+ * Returns `requestedMs`, bumped to just after `lastMs` if necessary. A run's idempotency key comes from its due time, so no two runs may
+ * share one. After a clock step back, the job doesn't wait for the clock.
+ */
+export function unusedDueMs(requestedMs: number, lastMs: number, nowMs: number): number {
+  return requestedMs === lastMs || (requestedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : requestedMs;
+}
+
+/** Call when a timer that may have finished gets a new run or schedule. An unfinished one stays paused. */
+export function reactivate({ timers, evictable }: State, timerIndex: number): void {
+  if (!isFinishedStatus(timers.status.get(timerIndex))) return;
+  timers.status.set(timerIndex, Status.ACTIVE);
+  evictable.delete(timerIndex);
+}
+
+/** Whether `TIMER_CANCELLED` would change anything. */
+export function hasAnythingToCancel(state: State, timerIndex: number, abort: boolean): boolean {
+  const { timers, runs } = state;
+  const hasFutureRuns = state.isJob(timerIndex)
+    ? timers.nextAtMs.get(timerIndex) !== 0
+    : timers.status.get(timerIndex) !== Status.CANCELLED;
+  return hasFutureRuns || runs.ofTimer(timerIndex).some((run) => wouldCancel(run, abort));
+}
+
+/** Cancels the job's pending and active runs. Returns the `Run`s that this changed. */
+export function cancelJob(job: TimerChange, abort: boolean): readonly Run[] {
+  const { state, atMs, timerIndex, applied } = job;
+  const { timers } = state;
+  const dueMs = timers.nextAtMs.get(timerIndex);
+  if (dueMs !== 0) {
+    cancelUnstartedRun(job, "timer-cancelled");
+    // Reserving a future due time would let later requests share an earlier one, so such a run gets a fresh key if it's retried.
+    const usedMs = dueMs <= atMs ? dueMs : 0;
+    setReopenable(state, timerIndex, usedMs, 0);
+    timers.lastScheduledAtMs.set(timerIndex, Math.max(usedMs, timers.lastScheduledAtMs.get(timerIndex)));
+    finishJobIfDone(state, timerIndex, "CANCELLED");
+    markEvictableIfDone(state, timerIndex, applied);
+  }
+  return cancelRuns(state, atMs, state.runs.ofTimer(timerIndex), { reason: "timer-cancelled", abort }, applied);
+}
+
+/** Records the pending run in `nextAtMs`, if there is one, as cancelled. */
+export function cancelUnstartedRun({ state, atMs, timerIndex }: TimerChange, reason: CancelReason): void {
+  const dueMs = state.timers.nextAtMs.get(timerIndex);
+  if (dueMs === 0) return;
+  state.timers.nextAtMs.set(timerIndex, 0);
+  addUnstarted(state, atMs, timerIndex, { outcome: "CANCELLED", firstAtMs: dueMs, lastAtMs: dueMs, count: 1, reason });
+}
+
+/** Pins the timer's current payload to its unfinished runs, because the next one belongs to different work. */
+export function pinPayload(state: State, timerIndex: number): void {
+  const payload = state.timers.payload(timerIndex) ?? noPayload;
+  for (const run of state.runs.ofTimer(timerIndex)) {
+    state.changes.touch(timerIndex, run);
+    run.payload ??= payload;
+  }
+}

@@ -1,0 +1,24 @@
+/** Writes a timer's definition and payload, for `apply`. */
+
+import type { TimerDefinition } from "../model/definition.ts";
+import type { State } from "../state/state.ts";
+
+/** Replaces the timer's definition. */
+export function setDefinition(state: State, timerIndex: number, definition: TimerDefinition): void {
+  const { timers, definitions } = state;
+  const before = timers.definition.get(timerIndex);
+  // Add before dropping: both may be the same definition, with this timer as its last user.
+  timers.definition.set(timerIndex, definitions.addUser(definition));
+  if (before !== 0) definitions.dropUser(before);
+  timers.revision.set(timerIndex, state.recordCount);
+  if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
+}
+
+/** Replaces the timer's payload. */
+export function setPayload(state: State, timerIndex: number, payload: unknown): void {
+  const { payloads, revision } = state.timers;
+  const hadLarge = payloads.hasLarge(timerIndex);
+  payloads.set(timerIndex, payload);
+  revision.set(timerIndex, state.recordCount);
+  if (hadLarge || payloads.hasLarge(timerIndex)) state.changes.touchLargePayload(timerIndex);
+}

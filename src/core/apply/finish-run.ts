@@ -1,0 +1,210 @@
+/** The part of `apply` that ends attempts and runs, and advances their timer afterward. */
+
+import { assert } from "../../primitives/assert.ts";
+import type { HistoryDetail, HistoryRow } from "../model/history.ts";
+import { isFinishedStatus, outcomeCode, type RunOutcome, Status, statusAfter } from "../model/outcome.ts";
+import { type Cancellation, keyRunOf, type Run } from "../model/run.ts";
+import { isOneShot } from "../plan/recurrence.ts";
+import type { State } from "../state/state.ts";
+import { maxDurationMs } from "../time/duration.ts";
+import type { Applied } from "./applied.ts";
+
+/** How a run finished. */
+export interface RunEnd {
+  readonly outcome: RunOutcome;
+  readonly tookUs: number;
+  /** The next due time of a fixed-delay timer, or 0 for other schedules. */
+  readonly nextAtMs: number;
+  readonly detail: HistoryDetail | undefined;
+}
+
+/** Moves a run to the history. The caller must already have called `changes.touch` for it. */
+export function finishRun(state: State, atMs: number, run: Run, end: RunEnd, applied: Applied): Run {
+  const { timers } = state;
+  const { outcome, tookUs } = end;
+  const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
+  const { timerIndex } = run;
+  const worker = state.workers.displayIdOf(run.worker);
+  if (run.state === "running") endAttempt(state, run);
+  if (run.state === "waiting") timers.waitingRuns.add(timerIndex, -1);
+  timers.liveRuns.add(timerIndex, -1);
+  run.state = "finished";
+  state.runs.remove(run);
+  timers.lastFinishedAtMs.set(timerIndex, atMs);
+  if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
+  timers.lastTookUs.set(timerIndex, tookUs);
+  if (outcome !== "SUCCEEDED") setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
+  const row: HistoryRow = {
+    outcome,
+    run: run.id,
+    isManual: run.isManual,
+    attempts: run.attempt,
+    scheduledAtMs: run.scheduledAtMs,
+    lastScheduledAtMs: run.scheduledAtMs,
+    dueAtMs: run.dueAtMs,
+    startedAtMs: run.startedAtMs,
+    finishedAtMs: atMs,
+    tookUs,
+    count: 1,
+    missedCount: run.missedCount,
+    process: run.process,
+    waitedFor: run.waitedFor,
+    detail: worker === undefined ? detail : { ...detail, worker, token: run.token },
+  };
+  addHistory(state, timerIndex, row, run.payload);
+  if (isOneShot(state.definitionOf(timerIndex))) finishJobIfDone(state, timerIndex, outcome);
+  else advanceTimer(state, atMs, run, end.nextAtMs);
+  markEvictableIfDone(state, timerIndex, applied);
+  return run;
+}
+
+/** Stores the identity that `RUN_REOPENED` gives to the timer's next retry. A `scheduledAtMs` of 0 means a fresh one. */
+export function setReopenable({ timers }: State, timerIndex: number, scheduledAtMs: number, keyRun: number): void {
+  timers.reopenScheduledAtMs.set(timerIndex, scheduledAtMs);
+  timers.reopenKeyRun.set(timerIndex, keyRun);
+}
+
+/** A job with no active or pending run left takes its state from the outcome of the last one. That also clears a pause. */
+export function finishJobIfDone({ timers }: State, timerIndex: number, outcome: RunOutcome): void {
+  const isDone = timers.nextAtMs.get(timerIndex) === 0 && timers.liveRuns.get(timerIndex) === 0;
+  if (isDone) timers.status.set(timerIndex, statusAfter(outcome));
+}
+
+/** A fixed delay counts from the end of the run, so this is where such a timer gets its next due time. */
+function advanceTimer(state: State, atMs: number, { timerIndex, isManual }: Run, nextAtMs: number): void {
+  const { timers } = state;
+  if (timers.nextAtMs.get(timerIndex) !== 0 || timers.status.get(timerIndex) === Status.CANCELLED) return;
+  if (state.definitionOf(timerIndex).schedule.kind === "every" && !isManual && nextAtMs !== 0) {
+    // Even if the clock was set back, the timer must keep going without repeating an occurrence.
+    timers.nextAtMs.set(timerIndex, Math.max(nextAtMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
+  } else {
+    ensureNextDueTime(state, timerIndex, atMs);
+  }
+}
+
+/**
+ * Makes sure that these runs start no more attempts. A run that isn't running finishes now. One that is finishes when its attempt does, as
+ * `SUCCEEDED` or `CANCELLED`. Returns the runs that this changed.
+ */
+export function cancelRuns(
+  state: State,
+  atMs: number,
+  runs: readonly Run[],
+  cancellation: Cancellation,
+  applied: Applied,
+): readonly Run[] {
+  const changed = runs.filter((run) => wouldCancel(run, cancellation.abort));
+  for (const run of changed) {
+    state.changes.touch(run.timerIndex, run);
+    run.cancellation = cancellation;
+    if (run.state === "running") applied.runsToStop.push(run);
+    else applied.runs.push(finishCancelled(state, atMs, run, applied));
+  }
+  return changed;
+}
+
+/** Whether cancelling would change the run. Aborting one that's already cancelled does. */
+export function wouldCancel({ cancellation }: Run, abort: boolean): boolean {
+  return cancellation === undefined || (abort && !cancellation.abort);
+}
+
+/** Finishes a run whose `cancellation` is set. `attempt` describes the attempt that just ended, if there was one. */
+export function finishCancelled(
+  state: State,
+  atMs: number,
+  run: Run,
+  applied: Applied,
+  attempt?: Partial<Omit<RunEnd, "outcome">>,
+): Run {
+  assert(run.cancellation !== undefined, "only a cancelled run finishes as cancelled");
+  const { tookUs = 0, nextAtMs = 0 } = attempt ?? {};
+  const failures = run.failures === null ? {} : { failures: run.failures };
+  const detail = { reason: run.cancellation.reason, ...failures, ...attempt?.detail };
+  return finishRun(state, atMs, run, { outcome: "CANCELLED", tookUs, nextAtMs, detail }, applied);
+}
+
+/** Adjusts the number of running attempts. */
+export function addRunning(state: State, timerIndex: number, delta: 1 | -1): void {
+  state.timers.runningRuns.add(timerIndex, delta);
+  state.runningCount += delta;
+}
+
+/** Removes the run's current attempt from the running and leased counts. */
+export function endAttempt(state: State, run: Run): void {
+  addRunning(state, run.timerIndex, -1);
+  if (run.worker === 0) return;
+  state.leasedCount -= 1;
+  const worker = state.workers.get(run.worker);
+  assert(worker !== undefined, "a worker stays registered while it has runs");
+  worker.runningCount -= 1;
+}
+
+/**
+ * Schedules an `every` timer one interval from now if it has no due time and no live run that would set one. Normally the record supplies
+ * the due time, but an update or failure may have intervened since it was proposed.
+ */
+export function ensureNextDueTime(state: State, timerIndex: number, atMs: number): void {
+  const { timers } = state;
+  if (timers.nextAtMs.get(timerIndex) !== 0 || timers.liveRuns.get(timerIndex) > 0) return;
+  const { schedule } = state.definitionOf(timerIndex);
+  if (schedule.kind !== "every") return;
+  const fromMs = Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex));
+  timers.nextAtMs.set(timerIndex, fromMs + Math.min(schedule.everyMs, maxDurationMs));
+}
+
+/** Call when a timer or one of its runs finishes. A finished timer with no live runs may be evicted, oldest first. */
+export function markEvictableIfDone(state: State, timerIndex: number, applied: Applied): void {
+  const { timers, evictable } = state;
+  if (!isFinishedStatus(timers.status.get(timerIndex)) || timers.liveRuns.get(timerIndex) > 0) return;
+  evictable.add(timerIndex, state.recordCount);
+  applied.evictable.push(timerIndex);
+}
+
+/** Occurrences that got an outcome without becoming a run. */
+export interface UnstartedOccurrences {
+  readonly outcome: RunOutcome;
+  readonly firstAtMs: number;
+  readonly lastAtMs: number;
+  readonly count: number;
+  readonly reason: string | undefined;
+}
+
+/** Adds one history row for occurrences that never became a run. */
+export function addUnstarted(state: State, atMs: number, timerIndex: number, unstarted: UnstartedOccurrences): void {
+  const { outcome, firstAtMs, lastAtMs, count, reason } = unstarted;
+  addHistory(state, timerIndex, {
+    outcome,
+    run: 0,
+    isManual: false,
+    attempts: 0,
+    scheduledAtMs: firstAtMs,
+    lastScheduledAtMs: lastAtMs,
+    dueAtMs: atMs,
+    startedAtMs: 0,
+    finishedAtMs: atMs,
+    tookUs: 0,
+    count,
+    missedCount: 0,
+    process: "",
+    waitedFor: 0,
+    detail: reason === undefined ? undefined : { reason },
+  });
+}
+
+function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayload: unknown = null): void {
+  const { timers } = state;
+  const failure = row.detail?.failures?.at(-1);
+  if (failure !== undefined) timers.lastErrors.set(timerIndex, failure.error);
+  else if (row.outcome === "SUCCEEDED" && timers.lastErrors.size > 0) timers.lastErrors.delete(timerIndex);
+  timers.lastOutcome.set(timerIndex, outcomeCode(row.outcome));
+  timers.historyCount.add(timerIndex, 1);
+  state.historyCount += 1;
+  timers.lastRow.set(timerIndex, state.historyCount);
+  // Retention counts from `finishedAtMs`. A row dated 1970 would expire as soon as the clock is corrected.
+  const earliestMs = state.untrustedClock?.untilMs ?? 0;
+  state.historySink?.add(
+    timerIndex,
+    row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row,
+    ownPayload,
+  );
+}

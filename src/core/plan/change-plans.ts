@@ -1,0 +1,110 @@
+/**
+ * Plans the records for pause, resume, cancel, promote, trigger, and remove. Single and bulk changes share these plans, so both follow the
+ * tables in docs/guide/lifecycle.md.
+ */
+
+import { KronError } from "../../primitives/errors.ts";
+import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
+import { splitScopedId } from "../model/ids.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../model/outcome.ts";
+import { CancelMode, Kind, type LogRecord, type RunTriggered } from "../model/record.ts";
+import type { State } from "../state/state.ts";
+import { isOneShot } from "./recurrence.ts";
+import { type PlanContext, planMissedOccurrences } from "./schedule-plan.ts";
+
+/**
+ * Plans a change to a timer, for `Commands.change` to write. Returns no records if nothing needs to change, and throws `KRON_TIMER_STATE`
+ * if the change doesn't apply. The last record is the change itself, and any earlier ones prepare for it.
+ *
+ * Every due time of a recurring timer needs an outcome, and `kron doctor` recomputes them all from the schedule, so:
+ *
+ * - Use `RUN_MISSED` to skip occurrences, including future ones. It must start at the timer's `nextAtMs`, which is 0 if there's no due time
+ *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? fixedDelayDueMs(definition, ms)`. Any
+ *   later schedule also starts after the skipped occurrences.
+ * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `firstTimes`, and any due occurrences
+ *   need the record from `planMissedOccurrences` first. It also replaces the definition and payload. To keep them, pass
+ *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
+ */
+export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
+
+/** Pauses a timer. */
+export const planPause: ChangePlan = ({ state }, timerIndex) =>
+  requireUnfinished(state, timerIndex, "pause") === Status.PAUSED
+    ? []
+    : [[Kind.TIMER_PAUSED, state.timers.reference(timerIndex)]];
+
+/** Resumes a timer. A recurring timer's past occurrences are recorded as missed, or left to the misfire policy if `catchUp` is set. */
+export function planResume(catchUp: boolean): ChangePlan {
+  return (context, timerIndex) => {
+    const { state } = context;
+    if (requireUnfinished(state, timerIndex, "resume") === Status.ACTIVE) return [];
+    const missed = catchUp ? undefined : planMissedOccurrences(context, timerIndex, "paused");
+    return afterMissed(missed, [Kind.TIMER_RESUMED, state.timers.reference(timerIndex)]);
+  };
+}
+
+/** Cancels a timer and its runs. With `abort`, running attempts are also aborted, even if they were cancelled earlier. */
+export function planCancel(abort: boolean): ChangePlan {
+  return (context, timerIndex) => {
+    if (!hasAnythingToCancel(context.state, timerIndex, abort)) return [];
+    return cancelRecords(context, timerIndex, abort ? CancelMode.ABORT : CancelMode.LET_FINISH);
+  };
+}
+
+function cancelRecords(context: PlanContext, timerIndex: number, mode: CancelMode): readonly LogRecord[] {
+  const missed = planMissedOccurrences(context, timerIndex, "cancelled");
+  return afterMissed(missed, [Kind.TIMER_CANCELLED, context.state.timers.reference(timerIndex), mode]);
+}
+
+/** Deletes a finished timer. For an unfinished one, this only plans the cancellation, and `TIMER_REMOVED` must follow in a later entry. */
+export const planRemove: ChangePlan = (context, timerIndex) => {
+  const { state } = context;
+  if (state.evictable.has(timerIndex)) return [[Kind.TIMER_REMOVED, state.timers.idOf(timerIndex) as string]];
+  if (state.timers.runningRuns.get(timerIndex) === 0)
+    return cancelRecords(context, timerIndex, CancelMode.UNLESS_RUNNING);
+  throw stateError(
+    state,
+    timerIndex,
+    "remove",
+    "it's running",
+    "Cancel it, and remove it once the attempt has stopped",
+  );
+};
+
+/** Makes a job's pending run due now. */
+export const planPromote: ChangePlan = ({ state, nowMs }, timerIndex) => {
+  if (!isOneShot(state.definitionOf(timerIndex))) {
+    throw stateError(state, timerIndex, "promote", "it's a recurring timer", "Use trigger to start an extra run");
+  }
+  requireUnfinished(state, timerIndex, "promote");
+  return isPendingLater(state, timerIndex, nowMs) ? [[Kind.TIMER_PROMOTED, state.timers.reference(timerIndex)]] : [];
+};
+
+/** Triggers a job: `record` gives a finished job a new run, and an unfinished one is promoted instead. */
+export function planJobTrigger(context: PlanContext, timerIndex: number, record: RunTriggered): readonly LogRecord[] {
+  const { state } = context;
+  const { 3: payload } = record;
+  if (payload !== null && !isFinishedStatus(state.timers.status.get(timerIndex))) {
+    const hint = "Update its payload and then promote it, or enqueue a separate job";
+    throw stateError(state, timerIndex, "trigger", "it hasn't finished, so it can't run with another payload", hint);
+  }
+  // Without a live run, the record turns the pending run into one, so that the caller gets a run ID.
+  return state.timers.liveRuns.get(timerIndex) === 0 ? [record] : planPromote(context, timerIndex);
+}
+
+function afterMissed(missed: LogRecord | undefined, change: LogRecord): readonly LogRecord[] {
+  return missed === undefined ? [change] : [missed, change];
+}
+
+/** Returns the timer's status. */
+function requireUnfinished(state: State, timerIndex: number, action: string): number {
+  const status = state.timers.status.get(timerIndex);
+  if (!isFinishedStatus(status)) return status;
+  throw stateError(state, timerIndex, action, `it's ${finishedStateOf(status)}`);
+}
+
+/** Creates the error for an action that doesn't apply in the timer's current state. */
+export function stateError(state: State, timerIndex: number, action: string, reason: string, hint?: string): KronError {
+  const { name } = splitScopedId(state.timers.idOf(timerIndex) ?? "");
+  return new KronError("KRON_TIMER_STATE", `Cannot ${action} "${name}": ${reason}`, hint === undefined ? {} : { hint });
+}
