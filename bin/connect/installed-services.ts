@@ -96,14 +96,15 @@ function readServices(isUser: boolean): InstalledService[] {
   }
 }
 
-/** Parses a unit written by `renderSystemdUnit`. The data directory comes from `ExecStart=` itself, since users may edit that line. */
+/** Parses a unit written by `renderSystemdUnit`. The data directory comes from the settings themselves, since users may edit them. */
 function readService(directory: string, file: string, isUser: boolean): InstalledService | undefined {
   try {
     const text = readFileSync(join(directory, file), "utf8").replaceAll("%%", "%");
     if (!text.startsWith(unitHeader)) return undefined;
     const value = (key: string): string | undefined => new RegExp(`^${key}=(.*)$`, "m").exec(text)?.[1];
     const words = (value("ExecStart")?.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(unquote);
-    const dataDir = words.includes("--data-dir") ? words[words.indexOf("--data-dir") + 1] : undefined;
+    const home = /^KRON_HOME=(.+)$/.exec(unquote(value("Environment") ?? ""))?.[1];
+    const dataDir = home ?? (words.includes("--data-dir") ? words[words.indexOf("--data-dir") + 1] : undefined);
     if (dataDir === undefined) return undefined;
     const configured = value("WorkingDirectory") ?? "/";
     const workingDirectory = existsSync(configured) ? realpathSync(configured) : configured;

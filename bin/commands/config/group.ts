@@ -48,6 +48,8 @@ function addServiceCommand(program: KronCommand): void {
     .description("Write a systemd unit for the scheduler or an app")
     .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
     .option("--app <file>", "Run this app with `kron supervise` instead of running `kron runtime start`")
+    .option("--node <file>", "Run this app directly, for one that uses the cluster option")
+    .option("--server", "Run `kron server start`, with the flags that follow --")
     .option("--user", "Install a user service instead of a system service")
     .option("--name <name>", "Service name (default: kron)")
     .option(
@@ -65,6 +67,14 @@ function addServiceCommand(program: KronCommand): void {
     .example(
       "kron install-service --app app.js --name shop -i 4 -- --port 8080",
       "Run four instances of an app as a service",
+    )
+    .example("kron install-service --node app.js --name greenhouse", "Run an app that is a cluster node")
+    .example(
+      "kron install-service --server -- --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380",
+      "Run a server that is a cluster node",
+    )
+    .note(
+      "With --node or --server, the service reads its environment, such as the cluster secret, from /etc/<name>.env.",
     )
     .note(
       "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, other commands find its data directory automatically.",

@@ -1,4 +1,4 @@
-/** `kron install-service`: writes a systemd unit that runs a standalone runtime or a supervised app. */
+/** `kron install-service`: writes a systemd unit that runs a standalone runtime, a supervised app, a server or a cluster node. */
 
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
@@ -18,7 +18,7 @@ import { readMarks } from "./timer-store.ts";
 
 type InstallServiceOptions = ConfigOptions &
   SuperviseOptions &
-  Options<"name" | "exec" | "app" | "runAs", "user" | "dryRun" | "force">;
+  Options<"name" | "exec" | "app" | "node" | "runAs", "server" | "user" | "dryRun" | "force">;
 
 /** A `kron supervise` option that is forwarded to the service's command line. */
 interface ForwardedOption {
@@ -68,7 +68,7 @@ async function unitOptions(
   args: readonly string[],
   options: InstallServiceOptions,
 ): Promise<UnitOptions> {
-  const { name = "kron", user = false, app, runAs } = options;
+  const { name = "kron", user = false, app, node, server, runAs } = options;
   if (!namePattern.test(name)) {
     throw new CommandError(
       ExitCode.USAGE,
@@ -78,26 +78,41 @@ async function unitOptions(
   if (runAs !== undefined && (user || !namePattern.test(runAs))) {
     throw new CommandError(ExitCode.USAGE, "--run-as takes a user name, and can't be combined with --user");
   }
-  if (app === undefined && args.length > 0) {
+  const workloadCount = [app, node, server].filter((option) => option !== undefined).length;
+  if (workloadCount > 1) throw new CommandError(ExitCode.USAGE, "Pass only one of --app, --node and --server");
+  if (workloadCount === 0 && args.length > 0) {
     const hint = `To run an app, use: kron install-service --app ${printable(shellQuote(args[0] ?? ""))}`;
     throw new CommandError(ExitCode.USAGE, "Positional arguments require --app", hint);
   }
-  const workload =
-    app === undefined ? await runtimeWorkload(context, options) : await appWorkload(context, app, args, options);
+  let workload: Workload;
+  if (app !== undefined) workload = await appWorkload(context, app, args, options);
+  else if (node !== undefined) workload = await nodeWorkload(context, node, forwarded, options);
+  else if (server === true) workload = await serverWorkload(context, args, options);
+  else workload = await runtimeWorkload(context, options);
+  const command =
+    workload.isPlainApp === true ? workload.command : [...kronCommand(options.exec), ...workload.command, ...forwarded];
   return {
     name,
     isUser: user,
     runAs: runAs ?? (user || workload.appDirectory === undefined ? undefined : ownerOf(workload.workingDirectory)),
     ...workload,
-    command: [...kronCommand(options.exec), ...workload.command, ...forwarded],
-    args,
+    command,
+    args: server === true ? [] : args,
     killPath: ["/bin/kill", "/usr/bin/kill"].find((path) => existsSync(path)) ?? "/bin/kill",
   };
 }
 
 type Workload = Pick<
   UnitOptions,
-  "searchPath" | "command" | "workingDirectory" | "appDirectory" | "drainMs" | "dataDir" | "hasCrontab"
+  | "searchPath"
+  | "command"
+  | "workingDirectory"
+  | "appDirectory"
+  | "drainMs"
+  | "dataDir"
+  | "hasCrontab"
+  | "isPlainApp"
+  | "mayBeNode"
 >;
 
 /** Validates the configuration now, since an error would keep the service from starting. */
@@ -113,6 +128,53 @@ async function runtimeWorkload(context: CommandContext, options: InstallServiceO
   const sources = [source, ...marks.map(([, markedBy]) => markedBy)];
   const hasCrontab = sources.some((candidate) => candidate.startsWith("crontab "));
   return { command, workingDirectory, drainMs, dataDir: hasExplicitDataDir ? dataDir : undefined, hasCrontab };
+}
+
+async function serverWorkload(
+  context: CommandContext,
+  args: readonly string[],
+  options: InstallServiceOptions,
+): Promise<Workload> {
+  if (args.some((arg) => /^--cluster-token(=|$)/.test(arg))) {
+    const hint = `Set KRON_CLUSTER_TOKEN in ${environmentFile(options.name ?? "kron", options.user === true)} instead`;
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Every user can read a unit file, so it can't contain --cluster-token",
+      hint,
+    );
+  }
+  const { command, ...workload } = await runtimeWorkload(context, options);
+  return { ...workload, command: ["server", ...command.slice(1), ...args], mayBeNode: true };
+}
+
+/** An app with the `cluster` option can't run under `kron supervise`, so systemd supervises it directly. */
+async function nodeWorkload(
+  context: CommandContext,
+  file: string,
+  forwarded: readonly string[],
+  options: InstallServiceOptions,
+): Promise<Workload> {
+  const script = absoluteKeepingSymlinks(file);
+  if (!existsSync(script)) throw new CommandError(ExitCode.NOT_FOUND, `Cannot find ${printable(script)}`);
+  const [flag] = [...forwarded, ...(options.config === undefined ? [] : ["--config"])].filter(
+    (arg) => !arg.startsWith("--drain="),
+  );
+  if (flag !== undefined) {
+    const message = `${printable(flag)} can't be combined with --node`;
+    throw new CommandError(ExitCode.USAGE, message, "Pass the option to new Kron() instead");
+  }
+  const { drainMs, dataDir } = await runtimeWorkload(context, options);
+  const directory = findProjectRoot(script, absoluteKeepingSymlinks("."));
+  return {
+    command: [process.execPath, script],
+    workingDirectory: directory,
+    appDirectory: writableDirectory(directory),
+    drainMs,
+    dataDir,
+    hasCrontab: false,
+    isPlainApp: true,
+    mayBeNode: true,
+  };
 }
 
 /** Validates the options now, the way `kron supervise` will. */
@@ -236,11 +298,14 @@ function writeUnit(path: string, text: string, force: boolean): void {
   }
 }
 
-function nextSteps({ name, isUser, dataDir, runAs }: UnitOptions): string[] {
+function nextSteps({ name, isUser, dataDir, runAs, mayBeNode }: UnitOptions): string[] {
   const control = isUser ? "systemctl --user" : "systemctl";
   const owner = runAs === undefined ? "" : ` -o ${runAs}`;
   return [
     ...(dataDir === undefined || existsSync(dataDir) ? [] : [`install -d -m 0700${owner} ${shellQuote(dataDir)}`]),
+    ...(mayBeNode === true
+      ? [`(umask 077; $EDITOR ${shellQuote(environmentFile(name, isUser))})    # for the cluster secret`]
+      : []),
     `${control} daemon-reload`,
     `${control} enable --now ${name}.service`,
     `${control} status ${name}.service`,
@@ -271,6 +336,14 @@ export interface UnitOptions {
   readonly killPath: string;
   /** Whether the service runs imported crontab entries, which need the same permissions that they had under cron. */
   readonly hasCrontab: boolean;
+  /** Whether `command` runs the app itself rather than `kron`. It then takes no Kron flags, and doesn't notify systemd. */
+  readonly isPlainApp?: boolean;
+  /** Whether the service may be a cluster node, which needs a secret and waits for the other nodes. */
+  readonly mayBeNode?: boolean;
+}
+
+function environmentFile(name: string, isUser: boolean): string {
+  return join(isUser ? join(unitDirectory(true), "..", "..") : "/etc", `${name}.env`);
 }
 
 /**
@@ -340,30 +413,32 @@ function unitSection({ name, isUser }: UnitOptions): string[] {
 
 function serviceSection(options: UnitOptions): string[] {
   const { command, workingDirectory, dataDir, isUser, runAs, drainMs, killPath, name, hasCrontab } = options;
-  const args = options.args.length === 0 ? [] : ["--", ...options.args];
-  const words = [...command, "--data-dir", dataDirOf(options), ...args].map((word, at) =>
-    quoteExecWord(word, at === 0),
-  );
+  const { isPlainApp = false, mayBeNode = false } = options;
+  const args = isPlainApp
+    ? options.args
+    : ["--data-dir", dataDirOf(options), ...(options.args.length === 0 ? [] : ["--", ...options.args])];
+  const words = [...command, ...args].map((word, at) => quoteExecWord(word, at === 0));
   return [
     "[Service]",
-    "# Kron notifies systemd when it's ready, reloading, or stopping, and pings the watchdog.",
-    "Type=notify",
-    ...(runAs === undefined && !isUser
-      ? ["NotifyAccess=main"]
-      : [
-          "# Only root can notify on behalf of the main process. This lets jobs notify too, but they run as the same user.",
-          "NotifyAccess=all",
-        ]),
-    `WatchdogSec=${watchdogSeconds}s`,
+    ...(isPlainApp
+      ? ["Type=exec", `Environment=${quoteListedPath(`KRON_HOME=${dataDirOf(options)}`)}`]
+      : notifySettings(options)),
     `ExecStart=${words.join(" ")}`,
-    `ExecReload=${killPath} -HUP $MAINPID`,
+    ...(isPlainApp ? [] : [`ExecReload=${killPath} -HUP $MAINPID`]),
+    ...(mayBeNode
+      ? [
+          "# Keep the cluster secret in this file, with mode 0600.",
+          `EnvironmentFile=-${escapeWorkingDirectory(environmentFile(name, isUser))}`,
+        ]
+      : []),
     `WorkingDirectory=${escapeWorkingDirectory(workingDirectory)}`,
     ...(options.searchPath === undefined ? [] : [`Environment=${quoteListedPath(`PATH=${options.searchPath}`)}`]),
     ...(hasCrontab ? ["# cron loads this file for its jobs too.", "EnvironmentFile=-/etc/environment"] : []),
     ...(runAs === undefined || isUser ? [] : [`User=${runAs}`]),
     ...(dataDir === undefined && !isUser ? [`StateDirectory=${name}`, "StateDirectoryMode=0700"] : []),
-    "# Replaying a very large journal after a crash can take a while.",
-    "TimeoutStartSec=5min",
+    ...(mayBeNode
+      ? ["# A new node waits until the others have started.", "TimeoutStartSec=infinity"]
+      : ["# Replaying a very large journal after a crash can take a while.", "TimeoutStartSec=5min"]),
     `# Must be longer than the drain timeout, which gives active runs ${Math.ceil(drainMs / 1_000)} s to finish.`,
     `TimeoutStopSec=${Math.ceil(drainMs / 1_000) + stopMarginSeconds}s`,
     ...(hasCrontab
@@ -375,6 +450,20 @@ function serviceSection(options: UnitOptions): string[] {
     "RestartPreventExitStatus=2 6",
     "# Exit code 7 is a shutdown that interrupted active runs. They'll be retried.",
     "SuccessExitStatus=7",
+  ];
+}
+
+function notifySettings({ runAs, isUser }: UnitOptions): string[] {
+  return [
+    "# Kron notifies systemd when it's ready, reloading, or stopping, and pings the watchdog.",
+    "Type=notify",
+    ...(runAs === undefined && !isUser
+      ? ["NotifyAccess=main"]
+      : [
+          "# Only root can notify on behalf of the main process. This lets jobs notify too, but they run as the same user.",
+          "NotifyAccess=all",
+        ]),
+    `WatchdogSec=${watchdogSeconds}s`,
   ];
 }
 

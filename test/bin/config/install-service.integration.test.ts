@@ -41,6 +41,24 @@ test("--dry-run prints a system unit without writing it", () => {
   assert.is(json.outcome, "would be written");
 });
 
+test("writes units for cluster nodes, and keeps the secret out of them", () => {
+  const app = join(scratchDirectory(), "app.mjs");
+  writeFileSync(app, "");
+  const env = { XDG_CONFIG_HOME: scratchDirectory(), XDG_STATE_HOME: scratchDirectory(), KRON_HOME: "" };
+  const written = kron(["install-service", "--user", "--node", app, "--name", "beds", "--", "--port", "1"], env);
+  assert.is(written.exitCode, 0, written.stderr);
+  const unit = readFileSync(join(env.XDG_CONFIG_HOME, "systemd", "user", "beds.service"), "utf8");
+  assert.match(unit, `\nExecStart=${process.execPath} ${app} --port 1\n`);
+  assert.match(unit, `\nEnvironment=KRON_HOME=${env.XDG_STATE_HOME}/beds\n`);
+  assert.match(unit, `\nEnvironmentFile=-${env.XDG_CONFIG_HOME}/beds.env\n`);
+  assert.not.match(unit, /^(Type=notify|WatchdogSec)/m);
+
+  const server = ["install-service", "--dry-run", "--server", "--"];
+  assert.match(kron([...server, "--peers", "n1=a:1"]).stdout, /^ExecStart=.* server start --peers n1=a:1 --data-dir /m);
+  assert.is(kron([...server, "--cluster-token", "secret"]).exitCode, 2);
+  assert.is(kron(["install-service", "--dry-run", "--server", "--node", app]).exitCode, 2);
+});
+
 test("doesn't overwrite an existing unit without --force", () => {
   const { file } = createSpecialCharDirectory();
   const env = { XDG_CONFIG_HOME: scratchDirectory() };
