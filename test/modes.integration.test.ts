@@ -1,0 +1,126 @@
+/** The same application code gives the same results in every deployment mode. */
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { kronAsync } from "./bin/kron-process.ts";
+import { until } from "./support/deadline.ts";
+import { type Deployment, deploy, modes, skipReasonOf } from "./support/modes.ts";
+import { codeOf, freshDirectory } from "./support/runtimes.ts";
+import type { RunContext } from "./support/shipped.ts";
+import { suite } from "./support/suite.ts";
+
+const untilAborted = ({ signal }: RunContext): Promise<never> =>
+  new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+
+/** Each scenario uses its own task names and IDs, because they share a deployment. */
+const scenarios: Readonly<Record<string, (deployment: Deployment) => Promise<void>>> = {
+  async "a job runs once per ID, and can be found by its tags"({ kron }) {
+    kron.task("echo", ({ payload }) => payload);
+    const job = await kron.enqueue("echo", { bed: 7 }, { id: "echo-1", tags: ["bed:north"] });
+    assert.deepEqual((await job.finished()).result, { bed: 7 });
+    assert.equal((await kron.enqueue("echo", 1, { id: "echo-1" })).action, "unchanged");
+    assert.deepEqual(
+      (await kron.search("tag:bed:north")).items.map(({ timerId }) => timerId),
+      ["echo-1"],
+    );
+  },
+
+  async "a callback timer can be triggered, paused and cancelled"({ kron }) {
+    await kron.schedule("yearly", { cron: "0 0 1 1 *" }, () => 7);
+    assert.equal((await (await kron.trigger("yearly")).finished()).result, 7);
+    await kron.pause("yearly");
+    assert.equal((await kron.status("yearly"))?.state, "paused");
+    await kron.cancel("yearly");
+    assert.equal((await kron.status("yearly"))?.state, "cancelled");
+    assert.equal(await codeOf(() => kron.trigger("no-such-timer")), "KRON_TIMER_NOT_FOUND");
+  },
+
+  async "a failing job uses its task's retries, then triggers onDead"({ kron }) {
+    const attempts: number[] = [];
+    const dead: string[] = [];
+    kron.task<{ timerId: string }>("clean-up", ({ payload }) => void dead.push(payload.timerId));
+    kron.task("pump", { retry: { maxAttempts: 2, base: 1 }, onDead: "clean-up" }, ({ attempt }) => {
+      attempts.push(attempt);
+      throw new Error("stuck");
+    });
+    const { outcome, error } = await (await kron.enqueue("pump", null, { id: "pump-1" })).finished();
+    assert.deepEqual([outcome, error?.message, attempts], ["DEAD", "stuck", [1, 2]]);
+    await until(() => dead.length > 0, "onDead has run");
+    assert.deepEqual(dead, ["pump-1"]);
+  },
+
+  async "a timeout or a cancellation aborts the handler"({ kron }) {
+    kron.task("hang", { retry: false }, untilAborted);
+    assert.equal((await (await kron.enqueue("hang", null, { timeout: 20 })).finished()).outcome, "DEAD");
+    const job = await kron.enqueue("hang");
+    const isRunning = ({ timerId, state }: { timerId: string; state: string }) =>
+      timerId === job.timerId && state === "running";
+    await kron.cancelRun((await until(async () => (await kron.runs()).find(isRunning), "the job is running")).runId);
+    assert.equal((await job.finished()).outcome, "CANCELLED");
+  },
+
+  async "a task's concurrency limit holds for a batch"({ kron }) {
+    let [running, peak] = [0, 0];
+    kron.task("few", { concurrency: 2 }, async () => {
+      peak = Math.max(peak, ++running);
+      await until(() => peak >= 2, "two jobs have run at once");
+      running -= 1;
+    });
+    const jobs = await kron.enqueue(Array.from({ length: 6 }, () => ({ task: "few" })));
+    await Promise.all(jobs.map((job) => job.finished()));
+    assert.equal(peak, 2);
+  },
+
+  async "listeners get a run's events, log lines and progress"({ kron }) {
+    const seen: unknown[] = [];
+    kron.on("log", ({ timerId, message }) => void (timerId === "talk-1" && seen.push(message)));
+    kron.on("progress", ({ timerId, fraction }) => void (timerId === "talk-1" && seen.push(fraction)));
+    kron.on("run", ({ timerId, type }) => void (timerId === "talk-1" && type === "RUN_SUCCEEDED" && seen.push(type)));
+    kron.task("talk", ({ log, progress }) => {
+      log.info("watering");
+      progress(0.5);
+    });
+    await kron.enqueue("talk", null, { id: "talk-1" });
+    await until(() => seen.includes("RUN_SUCCEEDED"), "the run has finished");
+    assert.deepEqual(seen, ["watering", 0.5, "RUN_SUCCEEDED"]);
+  },
+
+  async "commands and modules run, and their output is kept"({ kron, cliFlags }) {
+    const module = `${freshDirectory()}.mjs`;
+    writeFileSync(module, "export default ({ payload }) => payload + 1;");
+    await kron.schedule("module", { after: 0, module, payload: 4 });
+    await kron.schedule("command", { after: 0, command: ["echo", "soil is dry"] });
+    assert.equal((await kron.finished("module")).result, 5);
+    assert.equal((await kron.finished("command")).outcome, "SUCCEEDED");
+    const { stdout, stderr } = await kronAsync(["run", "logs", "command", ...cliFlags]);
+    assert.match(stdout, /soil is dry/, stderr);
+  },
+
+  async "tenants have separate IDs"({ kron }) {
+    kron.task("whose", ({ tenant }) => tenant);
+    const jobs = await Promise.all(
+      ["acme", "zenith"].map((name) => kron.tenant(name).enqueue("whose", null, { id: "same" })),
+    );
+    assert.deepEqual(await Promise.all(jobs.map(async (job) => (await job.finished()).result)), ["acme", "zenith"]);
+  },
+
+  async "the CLI reaches the app's handlers, and doctor finds no problems"({ kron, cliFlags }) {
+    kron.task("shout", ({ payload }) => String(payload).toUpperCase());
+    const enqueued = await kronAsync(["enqueue", "shout", '"mint"', "--wait", "--json", ...cliFlags]);
+    assert.match(enqueued.stdout, /"MINT"/, enqueued.stderr);
+    const doctor = await kronAsync(["doctor", ...cliFlags]);
+    assert.equal(doctor.exitCode, 0, doctor.stdout + doctor.stderr);
+  },
+};
+
+for (const mode of modes) {
+  const test = suite(`in ${mode} mode`);
+  let deployment: Deployment;
+  test.skipRest(skipReasonOf(mode));
+  test.before(async () => {
+    deployment = await deploy(mode);
+  });
+  for (const [title, scenario] of Object.entries(scenarios)) test(title, () => scenario(deployment));
+  test.after(() => deployment.close());
+  test.run();
+}
