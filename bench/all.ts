@@ -30,6 +30,7 @@ const benches = [
   "raft",
   "cluster",
   "failover",
+  "embedded-cluster",
   "behind",
   "access",
   "options",

@@ -1,5 +1,5 @@
 /**
- * Runs the quick start and the journal, snapshot, and runner tests on other architectures and C libraries.
+ * Runs the quick start, a three-node failover, and the journal, snapshot, and runner tests on other architectures and C libraries.
  *
  * Usage: `npm run test:edge -- [riscv64 | armhf | musl …] [--tests PATTERN,…]`
  *
@@ -115,7 +115,11 @@ function testsFor({ withoutLmdb }) {
     (file) => withoutLmdb && /lmdb/i.test(readFileSync(join(repository, "test", file), "utf8")),
   );
   if (skipped.length > 0) console.log(`Skipping ${skipped.join(", ")}: ${withoutLmdb}`);
-  return ["docs/readme", ...quick.filter((file) => !skipped.includes(file)).map((file) => file.replace(/ts$/, "js"))];
+  return [
+    "docs/readme",
+    "cluster/embedded-failover",
+    ...quick.filter((file) => !skipped.includes(file)).map((file) => file.replace(/ts$/, "js")),
+  ];
 }
 
 /** Unpacks Debian and Node.js, unless they're cached. We don't configure the packages, which would take minutes under emulation. */

@@ -1,7 +1,9 @@
 /**
  * Injects random faults into clusters of real processes, with a new cluster for each round:
  *
- *     npm run cluster -- [--rounds N] [--seed N] [--faults N] [--machines]
+ *     npm run cluster -- [--rounds N] [--seed N] [--faults N] [--machines | --embedded]
+ *
+ * With `--embedded`, the nodes are apps with `new Kron({ cluster })` instead of servers.
  *
  * With `--machines`, each node gets its own network namespace and interface, so faults cause real packet loss.
  *
@@ -12,6 +14,8 @@
 import { parseArgs } from "node:util";
 import { Seeded } from "../support/seeded.ts";
 import { ClusterLab } from "./cluster-lab.ts";
+import { embeddedFaults, wrongClockMissing } from "./embedded-faults.ts";
+import { EmbeddedLab } from "./embedded-lab.ts";
 import { faults } from "./faults.ts";
 import { machineFaults } from "./machine-faults.ts";
 import { MachineNetwork } from "./machine-network.ts";
@@ -23,12 +27,15 @@ const { values } = parseArgs({
     seed: { type: "string", default: String(Math.floor(Math.random() * 2 ** 30)) },
     faults: { type: "string", default: "6" },
     machines: { type: "boolean", default: false },
+    embedded: { type: "boolean", default: false },
   },
 });
 const [rounds, seed, count] = [Number(values.rounds), Number(values.seed), Number(values.faults)];
 if (![rounds, count].every((value) => Number.isSafeInteger(value) && value > 0) || !Number.isSafeInteger(seed)) {
   throw new Error("--rounds and --faults must be positive integers, and --seed must be an integer");
 }
+
+if (values.machines && values.embedded) throw new Error("Pass either --machines or --embedded, not both");
 
 if (values.machines) {
   // Importing this module restarts the process in its own network namespace.
@@ -39,11 +46,46 @@ if (values.machines) {
 console.log(`seed ${seed}, ${rounds} rounds of ${count} faults`);
 const totals = new Map<string, number>();
 for (let round = 0; round < rounds; round += 1) {
-  for (const [label, number] of await runRound(seed + round)) totals.set(label, (totals.get(label) ?? 0) + number);
+  const counts = await (values.embedded ? runEmbeddedRound : runRound)(seed + round);
+  for (const [label, number] of counts) totals.set(label, (totals.get(label) ?? 0) + number);
 }
 const missing = [...totals].filter(([, number]) => number === 0).map(([label]) => `no ${label}`);
 console.log(missing.length === 0 ? "no problems found" : `FAILED: the workload was too light: ${missing.join(", ")}`);
 if (missing.length > 0) process.exitCode = 1;
+
+/** Like `runRound`, for an embedded cluster. */
+async function runEmbeddedRound(roundSeed: number): Promise<[label: string, number: number][]> {
+  const random = new Seeded(roundSeed);
+  const network = new ProxyNetwork();
+  const available = Object.entries(embeddedFaults).filter(
+    ([name]) => name !== "wrongClock" || wrongClockMissing === undefined,
+  );
+  const injected: string[] = [];
+  // With a small journal, a node that has been away needs a snapshot to catch up.
+  const options = random.chance(0.5) ? { segmentSize: "64KiB", checkpoint: { size: "64KiB" } } : {};
+  const lab = await EmbeddedLab.start(options, network);
+  try {
+    const workload = await lab.withLogsOnFailure(async () => {
+      await lab.startLoad();
+      while (injected.length < count) {
+        const [name, inject] = random.pick(available);
+        injected.push(name);
+        await inject(lab, random, network);
+        await lab.waitUntilHealthy();
+      }
+      return lab.stopAndVerify();
+    });
+    console.log(
+      `seed ${roundSeed}: ${workload.jobs} jobs, ${workload.occurrences} occurrences, ${injected.join(", ")}`,
+    );
+    return Object.entries(workload);
+  } catch (error) {
+    console.log(
+      `FAILED: npm run cluster -- --rounds 1 --seed ${roundSeed} --faults ${count} --embedded\n${injected.join("\n")}`,
+    );
+    throw error;
+  }
+}
 
 /** Runs one round on a new cluster, and returns its workload counts by name. */
 async function runRound(roundSeed: number): Promise<[label: string, number: number][]> {

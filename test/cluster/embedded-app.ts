@@ -1,0 +1,83 @@
+/** One board's app in an embedded cluster, controlled by `embedded-lab.ts`. It writes what it observes to a ledger outside of Kron. */
+
+import { appendFileSync } from "node:fs";
+import { isKronError, Kron, type KronOptions, type RunContext } from "../support/shipped.ts";
+
+/** One line of the ledger. */
+export type LedgerLine =
+  | { readonly kind: "acknowledged"; readonly timerId: string }
+  | ({ readonly kind: "executed" } & Pick<
+      RunContext,
+      "timerId" | "runId" | "attempt" | "fencingToken" | "scheduledAtMs"
+    >);
+
+/** The requests that the lab can make. */
+export type AppMethods = typeof methods;
+
+const [ledger = "", options = ""] = process.argv.slice(2);
+const kron = new Kron(JSON.parse(options) as KronOptions);
+const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
+const loadPauseMs = 100;
+let load: Promise<void> | undefined;
+let isLoading = false;
+
+const record = (line: LedgerLine): void => appendFileSync(ledger, `${JSON.stringify(line)}\n`);
+const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Returns the fencing token, so that a run's result identifies the attempt that produced it. */
+async function note({ timerId, runId, attempt, fencingToken, scheduledAtMs }: RunContext): Promise<number> {
+  record({ kind: "executed", timerId, runId, attempt, fencingToken, scheduledAtMs });
+  // Stay busy for long enough that a fault catches some runs midway.
+  if (isLoading) await pause(fencingToken % 200);
+  return fencingToken;
+}
+
+/** Resolves to the job's ID, or to undefined if the cluster didn't acknowledge it. */
+async function enqueue(): Promise<string | undefined> {
+  try {
+    const { timerId } = await kron.enqueue("note");
+    record({ kind: "acknowledged", timerId });
+    return timerId;
+  } catch (error) {
+    if (isKronError(error) && ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_STOPPED"].includes(error.code))
+      return undefined;
+    throw error;
+  }
+}
+
+async function keepEnqueuing(): Promise<void> {
+  for (; isLoading && kron.state === "running"; await pause(loadPauseMs)) await enqueue();
+}
+
+const methods = {
+  enqueue,
+  finished: async (id: string) => (await kron.finished(id)).outcome,
+  history: (ids: readonly string[]) => Promise.all(ids.map((id) => kron.history(id, { limit: 10_000 }))),
+  /** Schedules a job that's only due if a clock is wrong. */
+  scheduleLater: async (id: string) => (await kron.schedule(id, { task: "note", after: "3h" })).action,
+  async startLoad(everyMs: number) {
+    isLoading = true;
+    await kron.schedule(
+      "tick",
+      { every: everyMs, retry, overlap: "allow", misfire: "all", history: { count: 10_000 } },
+      note,
+    );
+    load = keepEnqueuing();
+  },
+  async stopLoad() {
+    isLoading = false;
+    await load;
+    if ((await kron.status("tick"))?.state !== "paused") await kron.pause("tick");
+  },
+  runCount: async () => (await kron.runs()).length,
+};
+
+kron.task("note", { retry }, note);
+const started = kron.start({ signals: true });
+process.on("disconnect", () => process.exit(1));
+// An unexpected rejection crashes the app, which fails the test.
+process.on("message", async ([number, name, argument]: [number, keyof AppMethods, never]) => {
+  await started;
+  process.send?.([number, await methods[name](argument)]);
+});
+await started;

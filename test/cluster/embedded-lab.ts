@@ -1,0 +1,224 @@
+/** Three apps with `new Kron({ cluster })`, each in its own process, and a checker that compares their ledger with Kron's history. */
+
+import assert from "node:assert/strict";
+import { type ChildProcess, fork } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import type { ClusterView } from "../../src/core/views/cluster-view.ts";
+import { IpcClient } from "../../src/ipc/client.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { kronAsync } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import type { KronOptions } from "../support/shipped.ts";
+import type { AppMethods, LedgerLine } from "./embedded-app.ts";
+import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";
+import { allocateEndpoints } from "./proxy-network.ts";
+
+const everyMs = 500;
+const laterId = "in-three-hours";
+
+/** One app and its data directory, across restarts of its process. */
+export class AppProcess {
+  readonly name: string;
+  readonly dataDir = freshDirectory();
+  readonly endpoints: NodeEndpoints;
+  child: ChildProcess | undefined;
+  stderr = "";
+  readonly #args: readonly string[];
+  readonly #pending = new Map<number, (result: unknown) => void>();
+  #callCount = 0;
+  #exited: Promise<unknown[]> = Promise.resolve([]);
+
+  constructor(
+    name: string,
+    endpoints: NodeEndpoints,
+    peers: Record<string, string>,
+    ledger: string,
+    options: KronOptions,
+  ) {
+    this.name = name;
+    this.endpoints = endpoints;
+    const cluster = { id: name, peers, secret: clusterSecret, listen: endpoints.raft };
+    this.#args = [ledger, JSON.stringify({ ...options, dataDir: this.dataDir, cluster })];
+  }
+
+  spawn(env: NodeJS.ProcessEnv = {}): void {
+    const child = fork(new URL("./embedded-app.js", import.meta.url), this.#args, {
+      env: { ...process.env, KRON_LOG_LEVEL: "info", ...env },
+      stdio: ["ignore", "ignore", "pipe", "ipc"],
+    });
+    child.stderr?.on("data", (chunk) => (this.stderr += chunk));
+    child.on("message", ([number, result]: [number, unknown]) => this.#pending.get(number)?.(result ?? undefined));
+    this.#exited = once(child, "exit");
+    this.child = child;
+  }
+
+  /** Calls a method once the app has started. Rejects if it exits first. */
+  call<Name extends keyof AppMethods>(name: Name, ...args: Parameters<AppMethods[Name]>): ReturnType<AppMethods[Name]> {
+    const number = ++this.#callCount;
+    return new Promise<unknown>((resolve, reject) => {
+      this.#pending.set(number, resolve);
+      this.#exited.then(() => reject(new Error(`${this.name} exited during ${name}()`)), reject);
+      this.child?.send([number, name, ...args], () => undefined);
+    }) as ReturnType<AppMethods[Name]>;
+  }
+
+  /** Sends a signal, and resolves to the exit code. */
+  async stop(signal: NodeJS.Signals = "SIGKILL"): Promise<unknown> {
+    this.child?.kill(signal);
+    return (await this.#exited)[0];
+  }
+
+  /** Returns the cluster as this app's node sees it, or undefined if it doesn't respond. */
+  async view(): Promise<ClusterView | undefined> {
+    const client = await IpcClient.connect(this.dataDir, { clock: systemClock(), deadlineMs: 5_000 }).catch(
+      () => undefined,
+    );
+    const view = await client?.call("cluster.status").catch(() => undefined);
+    await client?.close();
+    return view as ClusterView | undefined;
+  }
+}
+
+/** An embedded cluster under test. */
+export class EmbeddedLab {
+  readonly apps: readonly AppProcess[];
+  readonly #ledger: string;
+  #isLoaded = false;
+
+  private constructor(apps: readonly AppProcess[], ledger: string) {
+    this.apps = apps;
+    this.#ledger = ledger;
+  }
+
+  /** Starts three apps, and waits until all of their nodes are voters. Without `network`, they connect directly. */
+  static async start(options: KronOptions = {}, network?: NodeNetwork): Promise<EmbeddedLab> {
+    const allocate = async (name: string) => [name, await (network?.allocate() ?? allocateEndpoints())] as const;
+    const nodes = await Promise.all(["n1", "n2", "n3"].map(allocate));
+    const peers = Object.fromEntries(nodes.map(([name, { address }]) => [name, address]));
+    const ledger = `${freshDirectory()}.jsonl`;
+    const lab = new EmbeddedLab(
+      nodes.map(([name, endpoints]) => new AppProcess(name, endpoints, peers, ledger, options)),
+      ledger,
+    );
+    for (const app of lab.apps) app.spawn();
+    await lab.withLogsOnFailure(() => lab.waitUntilHealthy());
+    return lab;
+  }
+
+  /** Makes every app enqueue jobs and run a recurring timer, until `stopAndVerify`. */
+  async startLoad(): Promise<void> {
+    this.#isLoaded = true;
+    await this.apps[0]?.call("scheduleLater", laterId);
+    for (const app of this.apps) await app.call("startLoad", everyMs);
+  }
+
+  /** Starts apps that have exited, and resolves once they have a leader. */
+  async restart(apps: readonly AppProcess[], env: NodeJS.ProcessEnv = {}): Promise<void> {
+    for (const app of apps) app.spawn(env);
+    await Promise.all(apps.map((app) => (this.#isLoaded ? app.call("startLoad", everyMs) : app.call("runCount"))));
+  }
+
+  /** Waits until one of `apps` is the leader, and returns it along with the rest. */
+  async roles(apps = this.apps): Promise<{ readonly leader: AppProcess; readonly others: readonly AppProcess[] }> {
+    const leader = await until(async () => {
+      const views = await Promise.all(apps.map((app) => app.view()));
+      return apps[views.findIndex((view) => view !== undefined && view.leaderId === view.nodeId)];
+    }, "there is a leader");
+    return { leader, others: apps.filter((app) => app !== leader) };
+  }
+
+  /** Resolves once the leader reports exactly three nodes, all of them healthy voters. */
+  async waitUntilHealthy(): Promise<void> {
+    await until(async () => {
+      const nodes = (await (await this.roles()).leader.view())?.nodes ?? [];
+      return nodes.length === 3 && nodes.every(({ role, health }) => role !== "learner" && health === "ok");
+    }, "all nodes are healthy");
+  }
+
+  /** Proves that each of `apps` can enqueue a job and see it succeed. */
+  async checkProgress(apps = this.apps): Promise<void> {
+    const check = async (app: AppProcess): Promise<void> => {
+      const id = await until(() => app.call("enqueue"), `${app.name} has enqueued a job`);
+      assert.equal(await app.call("finished", id), "SUCCEEDED");
+    };
+    await Promise.all(apps.map(check));
+  }
+
+  /** Stops the load, checks the ledger against the history, and shuts the apps down. Returns the workload's counts. */
+  async stopAndVerify(): Promise<Record<"jobs" | "occurrences", number>> {
+    for (const app of this.apps) await app.call("stopLoad");
+    const { leader } = await this.roles();
+    const readLedger = (): LedgerLine[] =>
+      readFileSync(this.#ledger, "utf8")
+        .trim()
+        .split("\n")
+        .map((line) => JSON.parse(line));
+    const jobs = readLedger().flatMap(({ kind, timerId }) => (kind === "acknowledged" ? [timerId] : []));
+    for (const id of jobs) await leader.call("finished", id);
+    await until(async () => (await leader.call("runCount")) === 0, "all runs have finished");
+    const executions = readLedger().filter((line) => line.kind === "executed");
+    const [ticks = [], ...histories] = await leader.call("history", ["tick", ...jobs]);
+
+    assertUnique(
+      executions.map(({ fencingToken }) => fencingToken),
+      "a fencing token was used twice",
+    );
+    assertUnique(
+      executions.map(({ runId, attempt }) => `${runId} ${attempt}`),
+      "an attempt ran twice",
+    );
+    const runs = new Map(executions.map(({ runId, timerId, scheduledAtMs }) => [runId, `${timerId} ${scheduledAtMs}`]));
+    assertUnique([...runs.values()], "an occurrence has two runs");
+    assert.ok(!executions.some(({ timerId }) => timerId === laterId), "a job ran early");
+    for (const [index, history] of histories.entries())
+      assert.deepEqual(
+        history.map(({ outcome }) => outcome),
+        ["SUCCEEDED"],
+        `${jobs[index]} was acknowledged`,
+      );
+    const lastTokens = new Map<string | undefined, number>();
+    for (const { runId, fencingToken } of executions)
+      lastTokens.set(runId, Math.max(fencingToken, lastTokens.get(runId) ?? 0));
+    for (const { runId, result } of [...ticks, ...histories.flat()])
+      assert.equal(result, lastTokens.get(runId), `the result of ${runId} is from its last attempt`);
+    let dueMs: number | undefined;
+    for (const { scheduledAtMs, lastScheduledAtMs } of ticks.toSorted((a, b) => a.scheduledAtMs - b.scheduledAtMs)) {
+      assert.equal(scheduledAtMs, dueMs ?? scheduledAtMs, "each due time has exactly one outcome");
+      dueMs = lastScheduledAtMs + everyMs;
+    }
+
+    for (const app of this.apps) assert.equal(await app.stop("SIGTERM"), 0, `${app.name} shuts down cleanly`);
+    for (const { dataDir } of this.apps) {
+      const { exitCode, stdout } = await kronAsync(["doctor", "--data-dir", dataDir]);
+      assert.equal(exitCode, 0, stdout);
+    }
+    return { jobs: jobs.length, occurrences: ticks.length };
+  }
+
+  /** Runs `action`. If it throws, prints the tail of each app's log and kills the apps. */
+  async withLogsOnFailure<Result>(action: () => Promise<Result>): Promise<Result> {
+    try {
+      return await action();
+    } catch (error) {
+      for (const { name, stderr } of this.apps) console.log(`${name}:\n${stderr.slice(-4_000)}`);
+      await this.close();
+      throw error;
+    }
+  }
+
+  /** Kills any remaining apps. */
+  async close(): Promise<void> {
+    await Promise.all(this.apps.map((app) => app.stop()));
+  }
+}
+
+function assertUnique(values: readonly unknown[], message: string): void {
+  const seen = new Set<unknown>();
+  assert.deepEqual(
+    values.filter((value) => seen.size === seen.add(value).size),
+    [],
+    message,
+  );
+}
