@@ -25,6 +25,11 @@ export const excluded: readonly Exclusion[] = [
     { page: "docs/operations/cluster-runbooks.md", what: "kron " },
   ].map((exclusion) => ({ ...exclusion, reason: "run in the block's scenario by scenarios.integration.test.ts" })),
   {
+    page: "docs/guide/three-boards.md",
+    what: 'import { Kron } from "kron-scheduler";',
+    reason: "needs three machines; test/cluster/embedded-app.ts does the same on one",
+  },
+  {
     page: "docs/migrate/crontab.md",
     what: "crontab -l >",
     reason: "would delete the crontab of whoever runs the tests",
