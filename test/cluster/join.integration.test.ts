@@ -1,12 +1,13 @@
 /** `kron server join` both creates a node and restarts it. */
 
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { is, match } from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
-import { token } from "./server-cluster.ts";
+import { addTimer, type ServerProcess, startCluster, token, waitForTimer, waitForVoters } from "./server-cluster.ts";
 
 const test = suite("kron server join");
 const directory = scratchDirectory();
@@ -40,6 +41,18 @@ test("joins through the first reachable node, and restarts with the same command
   await stop(second);
   await stop(first);
   await stop(await listening(await server("two", secondAddress, "join", unreachable, firstAddress)));
+});
+
+test("the first node rejoins after losing its disk, instead of creating a second cluster", async () => {
+  const nodes = await startCluster();
+  const [first] = nodes as [ServerProcess];
+  await addTimer(nodes, "water");
+  await first.kill();
+  rmSync(first.dataDir, { recursive: true });
+  await first.restart();
+  await waitForTimer(first, "water");
+  await waitForVoters(nodes);
+  for (const node of nodes) await node.kill();
 });
 
 test("rejects a data directory from another cluster", async () => {
