@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { kronAsync } from "./bin/kron-process.ts";
 import { until } from "./support/deadline.ts";
-import { type Deployment, deploy, modes, skipReasonOf } from "./support/modes.ts";
+import { type Deployment, deploy, type Mode, modes, skipReasonOf } from "./support/modes.ts";
 import { codeOf, freshDirectory } from "./support/runtimes.ts";
 import type { RunContext } from "./support/shipped.ts";
 import { suite } from "./support/suite.ts";
@@ -13,7 +13,7 @@ const untilAborted = ({ signal }: RunContext): Promise<never> =>
   new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 
 /** Each scenario uses its own task names and IDs, because they share a deployment. */
-const scenarios: Readonly<Record<string, (deployment: Deployment) => Promise<void>>> = {
+const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) => Promise<void>>> = {
   async "a job runs once per ID, and can be found by its tags"({ kron }) {
     kron.task("echo", ({ payload }) => payload);
     const job = await kron.enqueue("echo", { bed: 7 }, { id: "echo-1", tags: ["bed:north"] });
@@ -85,13 +85,15 @@ const scenarios: Readonly<Record<string, (deployment: Deployment) => Promise<voi
     assert.deepEqual(seen, ["watering", 0.5, "RUN_SUCCEEDED"]);
   },
 
-  async "commands and modules run, and their output is kept"({ kron, cliFlags }) {
+  async "commands and modules run, and their output is kept"({ kron, cliFlags }, mode) {
     const module = `${freshDirectory()}.mjs`;
     writeFileSync(module, "export default ({ payload }) => payload + 1;");
     await kron.schedule("module", { after: 0, module, payload: 4 });
     await kron.schedule("command", { after: 0, command: ["echo", "soil is dry"] });
     assert.equal((await kron.finished("module")).result, 5);
     assert.equal((await kron.finished("command")).outcome, "SUCCEEDED");
+    // In a cluster, output stays on the node that ran the command.
+    if (mode === "cluster follower") return;
     const { stdout, stderr } = await kronAsync(["run", "logs", "command", ...cliFlags]);
     assert.match(stdout, /soil is dry/, stderr);
   },
@@ -120,7 +122,7 @@ for (const mode of modes) {
   test.before(async () => {
     deployment = await deploy(mode);
   });
-  for (const [title, scenario] of Object.entries(scenarios)) test(title, () => scenario(deployment));
+  for (const [title, scenario] of Object.entries(scenarios)) test(title, () => scenario(deployment, mode));
   test.after(() => deployment.close());
   test.run();
 }

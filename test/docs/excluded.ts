@@ -30,6 +30,11 @@ export const excluded: readonly Exclusion[] = [
     reason: "needs three machines; test/cluster/embedded-app.ts does the same on one",
   },
   {
+    page: "docs/operations/cluster.md",
+    what: "kron server start --peers",
+    reason: "needs three machines; test/cluster/embedded-node.integration.test.ts starts a server this way",
+  },
+  {
     page: "docs/migrate/crontab.md",
     what: "crontab -l >",
     reason: "would delete the crontab of whoever runs the tests",

@@ -49,7 +49,7 @@ function addServiceCommand(program: KronCommand): void {
     .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
     .option("--app <file>", "Run this app with `kron supervise` instead of running `kron runtime start`")
     .option("--node <file>", "Run this app directly, for one that uses the cluster option")
-    .option("--server", "Run `kron server start`, with the flags that follow --")
+    .option("--as-server", "Run `kron server start`, with the flags that follow --")
     .option("--user", "Install a user service instead of a system service")
     .option("--name <name>", "Service name (default: kron)")
     .option(
@@ -70,11 +70,11 @@ function addServiceCommand(program: KronCommand): void {
     )
     .example("kron install-service --node app.js --name greenhouse", "Run an app that is a cluster node")
     .example(
-      "kron install-service --server -- --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380",
+      "kron install-service --as-server -- --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380",
       "Run a server that is a cluster node",
     )
     .note(
-      "With --node or --server, the service reads its environment, such as the cluster secret, from /etc/<name>.env.",
+      "With --node or --as-server, the service reads its environment, such as the cluster secret, from /etc/<name>.env.",
     )
     .note(
       "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, other commands find its data directory automatically.",

@@ -18,7 +18,7 @@ import { readMarks } from "./timer-store.ts";
 
 type InstallServiceOptions = ConfigOptions &
   SuperviseOptions &
-  Options<"name" | "exec" | "app" | "node" | "runAs", "server" | "user" | "dryRun" | "force">;
+  Options<"name" | "exec" | "app" | "node" | "runAs", "asServer" | "user" | "dryRun" | "force">;
 
 /** A `kron supervise` option that is forwarded to the service's command line. */
 interface ForwardedOption {
@@ -68,7 +68,7 @@ async function unitOptions(
   args: readonly string[],
   options: InstallServiceOptions,
 ): Promise<UnitOptions> {
-  const { name = "kron", user = false, app, node, server, runAs } = options;
+  const { name = "kron", user = false, app, node, asServer, runAs } = options;
   if (!namePattern.test(name)) {
     throw new CommandError(
       ExitCode.USAGE,
@@ -78,8 +78,8 @@ async function unitOptions(
   if (runAs !== undefined && (user || !namePattern.test(runAs))) {
     throw new CommandError(ExitCode.USAGE, "--run-as takes a user name, and can't be combined with --user");
   }
-  const workloadCount = [app, node, server].filter((option) => option !== undefined).length;
-  if (workloadCount > 1) throw new CommandError(ExitCode.USAGE, "Pass only one of --app, --node and --server");
+  const workloadCount = [app, node, asServer].filter((option) => option !== undefined).length;
+  if (workloadCount > 1) throw new CommandError(ExitCode.USAGE, "Pass only one of --app, --node and --as-server");
   if (workloadCount === 0 && args.length > 0) {
     const hint = `To run an app, use: kron install-service --app ${printable(shellQuote(args[0] ?? ""))}`;
     throw new CommandError(ExitCode.USAGE, "Positional arguments require --app", hint);
@@ -87,7 +87,7 @@ async function unitOptions(
   let workload: Workload;
   if (app !== undefined) workload = await appWorkload(context, app, args, options);
   else if (node !== undefined) workload = await nodeWorkload(context, node, forwarded, options);
-  else if (server === true) workload = await serverWorkload(context, args, options);
+  else if (asServer === true) workload = await serverWorkload(context, args, options);
   else workload = await runtimeWorkload(context, options);
   const command =
     workload.isPlainApp === true ? workload.command : [...kronCommand(options.exec), ...workload.command, ...forwarded];
@@ -97,7 +97,7 @@ async function unitOptions(
     runAs: runAs ?? (user || workload.appDirectory === undefined ? undefined : ownerOf(workload.workingDirectory)),
     ...workload,
     command,
-    args: server === true ? [] : args,
+    args: asServer === true ? [] : args,
     killPath: ["/bin/kill", "/usr/bin/kill"].find((path) => existsSync(path)) ?? "/bin/kill",
   };
 }

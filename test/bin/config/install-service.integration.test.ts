@@ -53,10 +53,10 @@ test("writes units for cluster nodes, and keeps the secret out of them", () => {
   assert.match(unit, `\nEnvironmentFile=-${env.XDG_CONFIG_HOME}/beds.env\n`);
   assert.not.match(unit, /^(Type=notify|WatchdogSec)/m);
 
-  const server = ["install-service", "--dry-run", "--server", "--"];
+  const server = ["install-service", "--dry-run", "--as-server", "--"];
   assert.match(kron([...server, "--peers", "n1=a:1"]).stdout, /^ExecStart=.* server start --peers n1=a:1 --data-dir /m);
   assert.is(kron([...server, "--cluster-token", "secret"]).exitCode, 2);
-  assert.is(kron(["install-service", "--dry-run", "--server", "--node", app]).exitCode, 2);
+  assert.is(kron(["install-service", "--dry-run", "--as-server", "--node", app]).exitCode, 2);
 });
 
 test("doesn't overwrite an existing unit without --force", () => {
