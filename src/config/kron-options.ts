@@ -153,6 +153,8 @@ export interface KronSettings {
   readonly durability: Durability;
   readonly profile: "standard" | "edge";
   readonly concurrency: number;
+  /** Whether `concurrency` was given, in which case it also limits the queues that have their own. */
+  readonly isConcurrencyCeiling: boolean;
   readonly maxWaiting: number;
   readonly orphanAfterMs: number;
   readonly keepAlive: boolean;
@@ -230,6 +232,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     durability: parseDurability(raw.durability, labelFor("durability")),
     profile,
     concurrency: parseInteger(raw.concurrency ?? 64, labelFor("concurrency"), 1, maxConcurrency),
+    isConcurrencyCeiling: raw.concurrency !== undefined,
     maxWaiting:
       raw.maxWaiting === undefined
         ? Number.POSITIVE_INFINITY

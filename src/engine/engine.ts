@@ -29,11 +29,11 @@ import { AlertScheduler, type AlertSchedulerDeps } from "./maintenance/alert-sch
 import { ClockMonitor } from "./maintenance/clock-monitor.ts";
 import { FinishedTimers } from "./maintenance/finished-timers.ts";
 import { StallWarnings } from "./maintenance/stall-warnings.ts";
+import { QueueRegistry } from "./queue-registry.ts";
 import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
 import type { Recurrences } from "./scheduling/recurrences.ts";
 import { Scheduler } from "./scheduling/scheduler.ts";
-import { TaskLimits } from "./scheduling/task-limits.ts";
-import { TaskRouter, TaskSignals } from "./scheduling/task-router.ts";
+import { TaskSignals } from "./scheduling/task-router.ts";
 
 /** The longest the engine sleeps, which bounds how long a clock step can go unnoticed. */
 export const maxWakeMs = 30_000;
@@ -58,6 +58,8 @@ export interface EngineOptions
   readonly logger: Logger;
   /** The maximum number of concurrent attempts in this process and the apps it has spawned. */
   readonly concurrency: number;
+  /** Whether queues with their own `concurrency` count toward it too. By default, they don't. */
+  readonly isConcurrencyCeiling?: boolean | undefined;
   /** How long a timer can go without a callback before it's orphaned. */
   readonly orphanAfterMs: number;
   /** Returns the history, where evicted timers are looked up. Not called until the engine has its log. */
@@ -88,6 +90,7 @@ export class Engine implements LogWriterListener {
   readonly logWriter: LogWriter;
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
+  readonly queues: QueueRegistry;
   /** Notifies the worker API of events. */
   readonly signals = new TaskSignals();
   /** Each returns the newest format that some group of the log's readers supports, or 0 while that's unknown. */
@@ -151,16 +154,18 @@ export class Engine implements LogWriterListener {
       results: this.results,
       clock: options.clock,
       onCallbacksChanged: (timerIndexes) => this.onRunnersChanged(timerIndexes),
+      slots: () => this.scheduler.slots,
       onTasksChanged: () => this.onTasksChanged(),
       onCapacityAvailable: () => this.wakeSoon(),
     });
+    this.queues = new QueueRegistry(options.state, options.runner, this.apps);
     this.dispatcher = new Dispatcher({
       ...options,
       logWriter: this.logWriter,
       results: this.results,
-      // Prefetching is only safe when there are no task limits and no other executors.
-      mayPrefetch: () => this.#state === "running" && this.scheduler.tasks.isUnrestricted,
-      onLateResult: () => this.wakeSoon(),
+      slots: () => this.scheduler.slots,
+      mayPrefetch: () => this.#state === "running",
+      onAbandonedChanged: () => this.onTasksChanged(),
     });
     this.#workerRegistry = new WorkerRegistry(this.logWriter, options.clock, this.results, this.signals);
     this.#scheduler = this.#createScheduler();
@@ -168,29 +173,25 @@ export class Engine implements LogWriterListener {
       ...options,
       apps: this.apps,
       canRun: (timerIndex) => this.canRun(timerIndex),
-      holdsSlot: (run) => this.dispatcher.holdsSlot(run),
     });
   }
 
   #createScheduler(): Scheduler {
-    const { state, clock, recurrences, runner, concurrency } = this.#options;
-    const { apps } = this;
-    const leasesOf = (worker: number) => this.workerRegistry.leases.heldBy(worker);
-    const limits = new TaskLimits({ state, clock, runner, apps, leasesOf });
     return new Scheduler({
+      ...this.#options,
       logWriter: this.logWriter,
-      recurrences,
-      apps,
-      canRun: (timerIndex) => this.canRun(timerIndex),
-      tasks: new TaskRouter(state, this.signals, runner, limits, apps),
-      concurrency,
+      apps: this.apps,
+      queues: this.queues,
+      signals: this.signals,
       defaults: this.taskDefaults,
-      slotlessCount: () => this.dispatcher.slotlessCount,
+      canRun: (timerIndex) => this.canRun(timerIndex),
+      abandonedHandlers: () => [
+        ...Array.from(this.dispatcher.abandonedHandlers, (handler) => [handler, 0] as const),
+        ...this.apps.abandonedHandlers(),
+      ],
       prefetch: this.dispatcher.prefetch,
       orphanDeadlines: this.orphanDeadlines,
       isClockInSync: () => this.clockMonitor.isInSync,
-      clock,
-      logger: this.logger,
     });
   }
 
@@ -331,10 +332,11 @@ export class Engine implements LogWriterListener {
     this.workerRegistry.start();
     this.apps.lead();
     for (const run of data.runs.values()) {
-      if (run.state !== "running") this.scheduler.onRunChanged(run);
-      else if (run.worker === 0 && !outlivesRuntime(data, run)) this.#recordLost(run);
+      this.scheduler.onRunChanged(run);
+      if (run.state === "running" && run.worker === 0 && !outlivesRuntime(data, run)) this.#recordLost(run);
       else this.#stop(run);
     }
+    this.scheduler.onQueuesChanged();
     this.orphanDeadlines.startAll();
     this.scheduler.armAll();
     this.#upgradeFormatAtMonotonicMs = this.clock.monotonicMs() + formatUpgradeDelayMs;
@@ -443,7 +445,6 @@ export class Engine implements LogWriterListener {
       if (record[0] === Kind.WORKER_REGISTERED || record[0] === Kind.WORKER_LOST) this.taskDefaults.onWorkersChanged();
       if (!isFollowing && outcome.kind === "accepted") {
         this.workerRegistry.applied(record);
-        this.scheduler.tasks.limits.applied(record);
       }
       if (!isFollowing) this.#stallWarnings.applied(entry[0], record, outcome, this.scheduler.tasks);
       if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#logLost(record, outcome);
@@ -458,7 +459,7 @@ export class Engine implements LogWriterListener {
         this.workerRegistry.reconcile(run);
         this.apps.reconcile(run);
       }
-      const confirm = this.scheduler.tasks.limits.takeUnconfirmed(run);
+      const confirm = this.scheduler.slots.takeUnconfirmed(run);
       if (confirm !== undefined) this.#startRateLimited(run, confirm);
       else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
@@ -512,7 +513,7 @@ export class Engine implements LogWriterListener {
 
   /** Refills the slots of attempts that just finished, so that their results and the next starts share one entry and one fsync. */
   beforeFlush(): void {
-    if (this.isInService && this.dispatcher.slotlessCount + this.apps.finishingCount > 0) this.#pump();
+    if (this.isInService && this.dispatcher.finishingCount + this.apps.finishingCount > 0) this.#pump();
   }
 
   leadingRecord(): LogRecord | undefined {
@@ -548,8 +549,7 @@ export class Engine implements LogWriterListener {
 
   /** Call when the runner gains or loses a task, or when its limits change. */
   onTasksChanged(): void {
-    this.scheduler.tasks.limits.invalidate();
-    this.dispatcher.prefetch.releaseAll();
+    this.scheduler.onQueuesChanged();
     this.wakeSoon();
   }
 
@@ -595,7 +595,6 @@ export class Engine implements LogWriterListener {
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     this.scheduler.pump(nowMs);
-    if (this.isInService) this.scheduler.tasks.reannounce(this.clock.monotonicMs());
     this.rearm();
   }
 
@@ -617,7 +616,7 @@ export class Engine implements LogWriterListener {
     const expiryMs = Math.min(
       this.workerRegistry.nextDeadlineMs(),
       this.clockMonitor.nextDeadlineMs,
-      this.#nextRateLimitMs(),
+      this.scheduler.nextRateLimitMs(),
     );
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.orphanDeadlines.nextDeadlineMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
@@ -631,11 +630,6 @@ export class Engine implements LogWriterListener {
   #stallWarningInMs(): number {
     if (this.#removeJumpListener === undefined || !this.isInService) return Number.POSITIVE_INFINITY;
     return this.#stallWarnings.nextReportMs(this.scheduler) - this.clock.nowMs();
-  }
-
-  /** Returns the monotonic time at which a rate-limited task can next start a run. */
-  #nextRateLimitMs(): number {
-    return this.isInService ? this.scheduler.tasks.nextRateLimitMs(this.clock.monotonicMs()) : Number.POSITIVE_INFINITY;
   }
 
   #wakeIn(delayMs: number): void {

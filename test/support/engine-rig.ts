@@ -178,6 +178,7 @@ export class EngineRig {
       clock,
       logger,
       concurrency,
+      isConcurrencyCeiling: this.#options.concurrency !== undefined,
       orphanAfterMs,
       ...(this.#options.hasNames === true && { process: `rig@host:${this.#boots + 1}` }),
       history: () => this.source,

@@ -90,7 +90,9 @@ export class RigApp {
     });
     for (const [name, { callback, limit }] of this.#tasks) this.#addTask(name, callback, limit);
     for (const id of this.callbacks.keys()) engine.apps.addCallback(this.app, engine.data.timers.indexOf(id) ?? -1);
-    await this.#rig.settle(engine.apps.markReady(this.app, this.#options.concurrency ?? 64));
+    await this.#rig.settle(
+      engine.apps.markReady(this.app, this.#options.concurrency ?? 64, this.#options.concurrency !== undefined),
+    );
   }
 
   /** Schedules a timer with a callback in this app, and waits for the commit. */

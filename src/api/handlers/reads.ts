@@ -14,7 +14,6 @@ import { parseRunId, type Run } from "../../core/model/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
-import { formatPause } from "../../core/state/pauses.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
@@ -30,7 +29,6 @@ import {
   readEvictedTimer,
 } from "../../engine/maintenance/evicted-timers.ts";
 import { createTimerViewer, stateOf, viewRow, viewRun } from "../../engine/views.ts";
-import { quote } from "../../primitives/describe.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
@@ -56,7 +54,10 @@ export async function getTimer(
   const timerIndex = orNull === true ? engine.data.timers.indexOf(id) : findTimer(engine.data, id);
   if (timerIndex === undefined) return null;
   const row = createTimerViewer(engine.data)(timerIndex, engine.scheduler.blockedReasonOf(timerIndex));
-  const reason = engine.scheduler.isInPause(timerIndex) ? undefined : delayedBy(engine, timerIndex);
+  const reason =
+    engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined
+      ? undefined
+      : delayedBy(engine, timerIndex);
   return reason === undefined ? row : { ...row, timer: { ...row.timer, delayedBy: reason } };
 }
 
@@ -347,29 +348,9 @@ function parseCursor(cursor: string | undefined): number | undefined {
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier page");
 }
 
-/**
- * Describes what's delaying a timer's due run: a global pause, no process handling its task, a task limit (see `TaskLimits.delayedBy`), or
- * all slots being busy. Returns undefined if nothing is, or if the run is waiting for a worker or an earlier run.
- */
-export function delayedBy({ data, scheduler, clock }: Engine, timerIndex: number): string | undefined {
-  const pause = data.pauseOf(timerIndex);
-  if (pause !== undefined) return formatPause(pause);
-  const { tasks } = scheduler;
-  const task = tasks.taskOf(timerIndex);
-  const runs = data.runs.ofTimer(timerIndex);
-  if (task !== undefined && (tasks.waiting.hasTimer(timerIndex) || runs.some((run) => tasks.waiting.hasRun(run)))) {
-    const tenant = data.timers.tenantOf(timerIndex);
-    if (!tasks.hasProcessFor(task, tenant)) return `no process handles task ${quote(task)}`;
-    const limit = tasks.limits.delayedBy(task, tenant);
-    if (limit !== undefined) return limit;
-  }
-  const isForWorkers = task !== undefined && !tasks.hasHandler(task);
-  if (isForWorkers || scheduler.pickExecutor(timerIndex) !== undefined) return undefined;
-  const nowMs = clock.nowMs();
-  const isDue =
-    scheduler.blockedReasonOf(timerIndex) === "unclaimed" ||
-    runs.some(({ state, retryAtMs }) => state !== "running" && retryAtMs <= nowMs);
-  return isDue ? "all slots are busy" : undefined;
+/** Describes everything that's delaying a timer's due run. Undefined if nothing is, or if it's waiting for a worker or an earlier run. */
+export function delayedBy({ scheduler }: Engine, timerIndex: number): string | undefined {
+  return scheduler.delayedBy(timerIndex);
 }
 
 /** Visits every timer in time slices. Resolves to the milliseconds spent, excluding yields. Rejects with `signal.reason`. */

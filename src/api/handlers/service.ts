@@ -8,6 +8,7 @@ import { formatPause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
+import { describeTaskDelay } from "../../engine/scheduling/delay-reasons.ts";
 import type { IpcMethod, IpcStream } from "../../ipc/methods.ts";
 import { runLogPath } from "../../logs/run-log-paths.ts";
 import { followLog, listRunLogs, readRunLog } from "../../logs/run-log-reader.ts";
@@ -200,7 +201,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     const [waiting, running] = [timers.waitingRuns.get(timerIndex), timers.runningRuns.get(timerIndex)];
     const isDue =
       timers.status.get(timerIndex) === Status.ACTIVE && scheduler.blockedReasonOf(timerIndex) === "unclaimed";
-    view.waitingCount += waiting + (isDue || scheduler.tasks.waiting.hasTimer(timerIndex) ? 1 : 0);
+    view.waitingCount += waiting + (isDue || scheduler.lanes.laneOf(timerIndex) !== undefined ? 1 : 0);
     view.runningCount += running;
     view.retryingCount += timers.liveRuns.get(timerIndex) - waiting - running;
     if (isDead(data, timerIndex)) view.deadCount += 1;
@@ -211,9 +212,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
   }
   const pause = data.pauses.get(null);
   for (const view of views.values()) {
-    if (pause !== undefined) view.delayedBy = formatPause(pause);
-    const isDue = scheduler.tasks.waiting.has({ tasks: [view.task], scope: undefined });
-    if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
+    view.delayedBy = pause === undefined ? (describeTaskDelay(scheduler, view.task) ?? null) : formatPause(pause);
   }
   return [...views.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
 }

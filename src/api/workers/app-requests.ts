@@ -131,11 +131,16 @@ export function parseAppId(params: unknown): string {
   return id;
 }
 
+/** The size of an app's shared pool, and whether queues with a `concurrency` count toward it too. */
+export interface AppConcurrency {
+  readonly concurrency: number;
+  readonly isCeiling: boolean;
+}
+
 /** Parses an app's concurrency limit. Throws `KRON_IPC_PROTOCOL`. */
-export function parseAppConcurrency(params: unknown): number {
-  const concurrency = isPlainObject(params) ? params.concurrency : undefined;
-  if (!isNonNegativeInteger(concurrency)) throw malformedRequest();
-  return concurrency;
+export function parseAppConcurrency(params: unknown): AppConcurrency {
+  if (!isPlainObject(params) || !isNonNegativeInteger(params.concurrency)) throw malformedRequest();
+  return { concurrency: params.concurrency, isCeiling: params.isCeiling === true };
 }
 
 /** Forwards an attempt's log line or progress message to `output`. Throws `KRON_IPC_PROTOCOL`. */

@@ -10,7 +10,7 @@
  * | `app.tasks`    | `{ tasks, limits, options }` | registers the tasks that this app handles                        |
  * | `app.notify`   | `{ source, rules }`          | replaces the notification rules                                  |
  * | `app.enqueue`  | `{ jobs }`, as registrations | enqueues jobs atomically                                         |
- * | `app.ready`    | `{ concurrency }`            | starts sending it runs                                           |
+ * | `app.ready`    | `{ concurrency, isCeiling }` | starts sending it runs                                           |
  * | `app.drain`    | null                         | stops sending it runs                                            |
  * | `app.alive`    | `{ id }`, from its thread    | renews its lease while it's CPU-bound; doesn't need `app.attach` |
  */
@@ -27,6 +27,7 @@ import type { Link, Logger } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 import {
+  type AppConcurrency,
   type AppRequest,
   forwardOutput,
   parseAppConcurrency,
@@ -202,10 +203,10 @@ export class AppService {
     return { isRemote: engine.apps.isRemote(app) };
   }
 
-  async #ready(concurrency: number, { app, request: { key } }: Connection): Promise<null> {
+  async #ready({ concurrency, isCeiling }: AppConcurrency, { app, request: { key } }: Connection): Promise<null> {
     const { engine, onReady } = this.#options;
     if (key !== undefined && !app.isOwn) return null;
-    await engine.apps.markReady(app, concurrency);
+    await engine.apps.markReady(app, concurrency, isCeiling);
     if (key !== undefined) onReady?.(key);
     return null;
   }

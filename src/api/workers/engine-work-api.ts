@@ -15,7 +15,7 @@ import { abortError } from "../../engine/execution/attempt.ts";
 import type { ResultRecorder } from "../../engine/execution/result-recorder.ts";
 import type { WorkerLease } from "../../engine/execution/worker-registry.ts";
 import type { Settle } from "../../engine/log-writer.ts";
-import type { TenantScope } from "../../engine/scheduling/task-queues.ts";
+import type { TenantScope } from "../../engine/scheduling/task-router.ts";
 import { ChurnSet } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type {

@@ -1,17 +1,18 @@
 /**
- * Serves workers' long polls: immediately if runs are waiting, otherwise as soon as one is due. The scheduler signals when a run starts
- * waiting, and the longest-waiting worker gets it in the same event loop iteration.
+ * Serves workers' long polls: immediately if runs are waiting, otherwise as soon as one is due. The scheduler signals which tasks have
+ * jobs waiting, and the longest-waiting worker gets one in the same event loop iteration.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { splitScopedId } from "../../core/model/ids.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
 import { fromLoggedPayload, loggedBytes, payloadOfRun } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { formatRunId, idempotencyKeyOf, keyRunOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { TaskFilter, TenantScope, WaitingTask } from "../../engine/scheduling/task-queues.ts";
+import type { Job } from "../../engine/scheduling/job-table.ts";
+import type { Executor, TenantScope } from "../../engine/scheduling/task-router.ts";
 import type { CancelWait } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { KronError } from "../../primitives/errors.ts";
@@ -19,6 +20,12 @@ import type { Claim } from "../contract/work-api.ts";
 
 /** A response stops taking runs once its payloads reach this size. Clients accept up to 32 MiB of JSON. */
 const maxClaimBytes = 4 * 1024 * 1024;
+
+/** The tasks and tenants that a worker serves. */
+interface TaskFilter {
+  readonly tasks: readonly string[];
+  readonly scope: TenantScope;
+}
 
 /** A worker's request for runs. */
 export interface PollRequest extends TaskFilter {
@@ -42,8 +49,8 @@ interface Poll extends PollRequest, Waiter {
 export class Pollers {
   readonly #engine: Engine;
   readonly #waiters = new Waiters<Poll>();
-  /** Runs that started waiting in this event loop iteration, keyed by tenant and task. */
-  #newlyWaiting = new Map<string, WaitingTask>();
+  /** The tasks that the scheduler has signaled in this event loop iteration. */
+  #signaledTasks = new Set<string>();
   readonly #releasing: ChurnSet<number>;
   #order = 0;
 
@@ -51,7 +58,7 @@ export class Pollers {
   constructor(engine: Engine, releasing: ChurnSet<number>) {
     this.#engine = engine;
     this.#releasing = releasing;
-    engine.signals.waiting = (waiting) => this.#onRunWaiting(waiting);
+    engine.signals.onJobsWaiting = (task) => this.#onJobsWaiting(task);
     engine.signals.onStepDown = () => this.#rejectAll();
     engine.signals.onUnresponsive = (worker) => queueMicrotask(() => this.#dismissWorker(worker));
   }
@@ -123,29 +130,31 @@ export class Pollers {
     poll.resolve([]);
   }
 
-  #onRunWaiting(waiting: WaitingTask): void {
-    if (this.#waiters.first(waiting.task, waiting.tenant) === undefined) return;
+  #onJobsWaiting(task: string): void {
+    if (!this.#waiters.has(task)) return;
     // Defer, because the engine is in the middle of an operation.
-    if (this.#newlyWaiting.size === 0) queueMicrotask(() => this.#serve());
-    this.#newlyWaiting.set(`${waiting.tenant ?? ""}\0${waiting.task}`, waiting);
+    if (this.#signaledTasks.size === 0) queueMicrotask(() => this.#serve());
+    this.#signaledTasks.add(task);
   }
 
   #serve(): void {
-    const newlyWaiting = this.#newlyWaiting;
-    this.#newlyWaiting = new Map();
-    for (const { task, tenant } of newlyWaiting.values()) this.#serveTask(task, tenant);
+    const tasks = this.#signaledTasks;
+    this.#signaledTasks = new Set();
+    for (const task of tasks) for (const scope of this.#waiters.scopesOf(task)) this.#serveTask(task, scope);
   }
 
   /** Spreads the waiting runs across workers, so that one doesn't take them all while others sit idle. */
-  #serveTask(task: string, tenant: Tenant): void {
-    const { waiting, limits } = this.#engine.scheduler.tasks;
-    for (;;) {
-      const poll = this.#waiters.first(task, tenant, ({ worker }) => limits.blockerOf(task, worker) === undefined);
+  #serveTask(task: string, tenant: TenantScope): void {
+    const { scheduler } = this.#engine;
+    const hasWork = ({ worker }: Poll): boolean =>
+      scheduler.next({ worker, routes: [task], scope: tenant }) !== undefined;
+    while (scheduler.lanes.countOf(task, tenant) > 0) {
+      const poll = this.#waiters.first(task, tenant, hasWork);
       if (poll === undefined) return;
       // An earlier request with the same ID may have committed in the meantime, and a second claim would be rejected.
       if (this.#replayResponse(poll)) continue;
-      const share = Math.ceil(waiting.count(task, tenant) / this.#waiters.count(task, tenant));
-      if (share === 0 || !this.#claim(poll, Math.min(poll.max, share))) return;
+      const share = Math.ceil(scheduler.lanes.countOf(task, tenant) / this.#waiters.count(task, tenant));
+      if (!this.#claim(poll, Math.min(poll.max, share))) return;
     }
   }
 
@@ -167,15 +176,14 @@ export class Pollers {
   /** Starts up to `max` waiting runs for the worker. Returns false if it couldn't claim any. */
   #claim(poll: Poll, max: number): boolean {
     const { scheduler, logWriter, clock } = this.#engine;
-    if (!scheduler.tasks.hasWorkFor(poll)) return false;
     const batch = new ClaimBatch((result) => this.#onClaimsSettled(poll, result));
-    const { tasks, scope, worker } = poll;
-    const claimRequest = { tasks, scope, worker, settle: batch.settle };
+    const executor: Executor = { worker: poll.worker, routes: poll.tasks, scope: poll.scope, settle: batch.settle };
+    if (scheduler.next(executor) === undefined) return false;
     const nowMs = clock.nowMs();
     logWriter.together(poll.requestId, () => {
       let bytes = 0;
       while (batch.count < max && bytes < maxClaimBytes) {
-        const claimed = scheduler.claim(claimRequest, nowMs);
+        const claimed = scheduler.claim(executor, nowMs);
         if (claimed === undefined) break;
         batch.count += 1;
         bytes += this.#payloadBytes(claimed);
@@ -187,7 +195,7 @@ export class Pollers {
   }
 
   /** Returns the size of the run's payload in the response. */
-  #payloadBytes({ timerIndex, run }: WaitingTask): number {
+  #payloadBytes({ timerIndex, run }: Job): number {
     const payload = run?.payload ?? this.#engine.data.timers.payload(timerIndex);
     return loggedBytes(payload, maxClaimBytes);
   }
@@ -325,11 +333,21 @@ class Waiters<Item extends Waiter> {
     }
   }
 
+  has(task: string): boolean {
+    return this.#byTask.has(task);
+  }
+
+  /** Returns the scopes in which workers are waiting for a task. The scope of all tenants comes last. */
+  scopesOf(task: string): TenantScope[] {
+    // Sorting moves undefined to the end.
+    return [...(this.#byTask.get(task)?.keys() ?? [])].sort(() => 0);
+  }
+
   /** Returns the longest-waiting worker for this task and tenant that passes `isEligible`. */
-  first(task: string, tenant: Tenant, isEligible: (waiter: Item) => boolean = () => true): Item | undefined {
+  first(task: string, tenant: TenantScope, isEligible: (waiter: Item) => boolean): Item | undefined {
     const scopes = this.#byTask.get(task);
     const anyTenant = firstOf(scopes?.get(undefined), isEligible);
-    const sameTenant = firstOf(scopes?.get(tenant), isEligible);
+    const sameTenant = tenant === undefined ? undefined : firstOf(scopes?.get(tenant), isEligible);
     if (anyTenant === undefined || sameTenant === undefined) return anyTenant ?? sameTenant;
     return anyTenant.order < sameTenant.order ? anyTenant : sameTenant;
   }
@@ -344,9 +362,9 @@ class Waiters<Item extends Waiter> {
   }
 
   /** Counts the workers waiting for this task and tenant. */
-  count(task: string, tenant: Tenant): number {
+  count(task: string, tenant: TenantScope): number {
     const scopes = this.#byTask.get(task);
-    return (scopes?.get(undefined)?.size ?? 0) + (scopes?.get(tenant)?.size ?? 0);
+    return (scopes?.get(undefined)?.size ?? 0) + (tenant === undefined ? 0 : (scopes?.get(tenant)?.size ?? 0));
   }
 }
 

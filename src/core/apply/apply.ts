@@ -31,7 +31,6 @@ import {
 } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import { appendLog } from "../model/run-details.ts";
-import { rateLimitKey } from "../policy/task-limit.ts";
 import { isReboot } from "../state/definition-table.ts";
 import { pauseOf } from "../state/pauses.ts";
 import type { State } from "../state/state.ts";
@@ -375,7 +374,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Accepte
 
 /** Starts an attempt for a worker, or for the runtime itself (worker 0). This record's number becomes the fencing token. */
 function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection {
-  const [, id, attempt, number, rateWindowMs = 0, waitedFor] = record;
+  const [, id, attempt, number, rateWindowMs = 0, waitedFor, queueKey] = record;
   const worker = state.workers.get(number);
   if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
   // ID 0 means the run created by the previous record. A run's ID is the number of the record that created it.
@@ -384,7 +383,7 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection 
   const { target } = state.definitionOf(run.timerIndex);
   const outcome = startAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
   if (rateWindowMs > 0 && outcome === run && target.kind === "task") {
-    state.taskStarts.add(rateLimitKey(target.task, worker), atMs, rateWindowMs);
+    state.taskStarts.add(queueKey ?? target.task, atMs, rateWindowMs);
   }
   return outcome;
 }

@@ -394,7 +394,8 @@ export type RunSkippedOverlap = readonly [
 
 /**
  * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime itself, and `run` 0 is the
- * run created by the previous record. `rateWindowMs` is how long the start counts toward the task's rate limit, or 0 if it doesn't.
+ * run created by the previous record. `rateWindowMs` is how long the start counts toward the rate of the queue with `queueKey`, or 0 if it
+ * doesn't.
  */
 export type RunClaimed = readonly [
   kind: typeof Kind.RUN_CLAIMED,
@@ -403,6 +404,7 @@ export type RunClaimed = readonly [
   worker: number,
   rateWindowMs?: number,
   waitedFor?: number,
+  queueKey?: string,
 ];
 /** A worker or the runtime returns an attempt that it never executed. It doesn't count, and the run goes back to waiting or retrying. */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];

@@ -410,7 +410,7 @@ export class Commands {
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(timerIndex);
       const record = triggerRecord(timer, payload, worker, by, traceparent);
-      if (startsNow) this.#engine.scheduler.reserveSlot(worker);
+      if (startsNow) this.#engine.scheduler.reserveSlot(record, timerIndex, worker);
       else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
         this.#engine.scheduler.replaceRuns(timerIndex);
       const outcome = await this.#engine.logWriter.submit(record, 64 + payloadBytes, requestId);

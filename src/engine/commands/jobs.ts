@@ -211,10 +211,16 @@ export class Jobs {
   /** The batch is created or rejected as a whole, so `settle` is only attached to the first job. */
   #propose(jobs: readonly PlannedJob[], requestId: string | undefined, settle: Settle): void {
     const { logWriter, scheduler } = this.#engine;
+    // If the jobs differ in task, priority, or group, the first ones may not be the ones that should start first.
+    const [first] = jobs;
+    const isInOrder = jobs.every(
+      ({ definition, record }) =>
+        record[0] === Kind.TIMER_CREATED && definition === first?.definition && record[7] === first.record[7],
+    );
     logWriter.together(requestId ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
       for (const [index, { record, definition, nowMs, weight }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, weight);
-        if (record[0] === Kind.TIMER_CREATED) scheduler.onJobCreated(definition, record, nowMs);
+        if (record[0] === Kind.TIMER_CREATED) scheduler.onJobCreated(definition, record, nowMs, isInOrder);
       }
     });
   }

@@ -50,6 +50,11 @@ export class TaskDefaults {
     this.#lastLookup = undefined;
   }
 
+  /** Returns the priority that a task's jobs get unless they have their own. */
+  priorityOf(task: string): number {
+    return Number(this.#byTask.get(task)?.options.priority ?? 0);
+  }
+
   /** Call when a worker registers or is lost. */
   onWorkersChanged(): void {
     this.#tagged.clear();

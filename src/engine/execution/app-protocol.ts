@@ -13,7 +13,7 @@
  * app → engine   [SUCCEEDED, run, token, tookUs, result?, note?]
  *                [FAILED, run, token, tookUs, error, reason, isLost, termination]     reason: why it was aborted, or null
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a slot
- *                [ABANDONED, task, isExecuting]            an abandoned handler is running, or has returned; task is null for a callback
+ *                [ABANDONED, token, isExecuting, timerId, task, group]     an abandoned handler is still running, or has returned
  *                [LINE, run, token, atMs, level, text, fields]
  *                [PROGRESS, run, token, atMs, fraction, note]
  *                [PONG]

@@ -27,6 +27,8 @@ import type { CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
+import type { Slots } from "../scheduling/slots.ts";
+import type { AbandonedHandler } from "../scheduling/task-router.ts";
 import {
   FromApp,
   type Message,
@@ -35,6 +37,7 @@ import {
   parseIntegerField,
   parseOptionalStringField,
   parseResultMessage,
+  parseStringField,
   startMessage,
   ToApp,
 } from "./app-protocol.ts";
@@ -74,7 +77,9 @@ export interface AppsDeps extends ProcessProbe {
   readonly clock: Clock;
   /** Called with the timers that just gained their first ready app, or lost their last. */
   readonly onCallbacksChanged: (timerIndexes: Iterable<number>) => void;
-  /** Called when the apps' tasks or limits change. */
+  /** Returns the current scheduler's slots. */
+  readonly slots: () => Slots;
+  /** Called when the apps' tasks, limits, or abandoned handlers change. */
   readonly onTasksChanged: () => void;
   /** Called when an app may have capacity again for a reason that no record reports. */
   readonly onCapacityAvailable: () => void;
@@ -105,8 +110,8 @@ interface Session {
   readonly pings: (() => void)[];
   readonly finishedTokens: number[];
   readonly freedIds: string[];
-  /** The task of each abandoned handler that hasn't returned yet, or undefined for a callback. */
-  readonly abandoned: (string | undefined)[];
+  /** The abandoned handlers that haven't returned yet, by fencing token. The value is undefined for a callback. */
+  readonly abandoned: Map<number, AbandonedHandler | undefined>;
 }
 
 /** An attached app. Only `Apps` mutates it. */
@@ -120,18 +125,18 @@ export class App {
   isOwn = false;
   /** The number of slots that the app contributes. */
   concurrency = 0;
+  /** Whether queues with a `concurrency` count toward them too. */
+  isConcurrencyCeiling = false;
   /** The app's tasks and their limits. */
   readonly tasks = new Map<string, TaskLimit | undefined>();
-  /** The queues that it takes work from: its tasks and its callback groups. */
-  queues: readonly string[] = [];
+  /** The routes that it takes work from: its tasks and its callback groups. */
+  routes: readonly string[] = [];
   /** Its running attempts, according to the log. */
   runCount = 0;
   /** Its starts that are proposed but not yet committed. */
   startingCount = 0;
   /** Those starts, plus the attempts that hold a slot. */
   busyCount = 0;
-  /** The number of handlers executing, per task. */
-  readonly executing = new Map<string, number>();
   /** The number of checks since its last message. */
   missedChecks = 0;
   /** Whether only its heartbeat thread has been heard from since then. */
@@ -165,8 +170,7 @@ export class Apps {
   readonly #groups: CallbackGroups<App>;
   #ready: readonly App[] = [];
   #isActive = false;
-  #sharedQueues: readonly string[] = [];
-  #ownBusyCount = 0;
+  #sharedRoutes: readonly string[] = [];
   #isLeading = false;
   #cancelCheck: CancelWait | undefined;
   #idleWaiters: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
@@ -174,15 +178,15 @@ export class Apps {
   constructor(deps: AppsDeps) {
     this.#deps = deps;
     this.#state = deps.logWriter.state;
-    this.#groups = new CallbackGroups(this.#state.timers, () => this.#rebuildQueues());
+    this.#groups = new CallbackGroups(this.#state.timers, () => this.#rebuildRoutes());
     this.#leases = new LeaseTable({
       logWriter: deps.logWriter,
       results: deps.results,
       clock: deps.realClock,
       lostKind: Kind.RUN_LOST,
       onFinishing: ({ holder, spec, phase }) => {
-        if (phase === "executing") this.#adjustBusyCount(holder, -1);
-        adjustTaskCount(holder, taskOf(spec), -1);
+        if (phase === "executing") holder.busyCount -= 1;
+        deps.slots().free(deps.slots().of(spec.run));
       },
       onRemoved: ({ holder, spec }) => {
         holder.runCount -= 1;
@@ -216,28 +220,32 @@ export class Apps {
     return this.#leases.finishingCount;
   }
 
-  /** The number of this runtime's slots that apps are using. */
-  get ownBusyCount(): number {
-    return this.#ownBusyCount;
-  }
-
   /** The number of slots that apps contribute on top of this runtime's. */
   get concurrency(): number {
     let sum = 0;
-    for (const { isOwn, state, queues, concurrency, busyCount } of this.#byId.values()) {
-      if (!isOwn) sum += state === "ready" && queues.length > 0 ? concurrency : busyCount;
+    for (const { isOwn, state, routes, concurrency, busyCount } of this.#byId.values()) {
+      if (!isOwn) sum += state === "ready" && routes.length > 0 ? concurrency : busyCount;
     }
     return sum;
   }
 
   /** The number of abandoned handlers that may still be executing. */
   get abandonedCount(): number {
-    return [...this.#byId.values()].reduce((sum, { session }) => sum + (session?.abandoned.length ?? 0), 0);
+    return [...this.#byId.values()].reduce((sum, { session }) => sum + (session?.abandoned.size ?? 0), 0);
   }
 
-  /** The callback group queues that this process can also take work from. */
-  get sharedQueues(): readonly string[] {
-    return this.#sharedQueues;
+  /** Yields the abandoned task handlers, each with its app's worker number. */
+  *abandonedHandlers(): Generator<readonly [handler: AbandonedHandler, worker: number]> {
+    for (const { id, session } of this.#byId.values()) {
+      const worker = this.#state.workers.withId(id)?.number;
+      if (worker === undefined || session === undefined) continue;
+      for (const handler of session.abandoned.values()) if (handler !== undefined) yield [handler, worker];
+    }
+  }
+
+  /** The callback groups' routes that this process can also take work from. */
+  get sharedRoutes(): readonly string[] {
+    return this.#sharedRoutes;
   }
 
   /** Returns the timer's callback group, if a ready app has its callback. */
@@ -257,8 +265,10 @@ export class Apps {
     );
   }
 
+  /** Also finds an app that the log knows from before a failover, and that hasn't registered again. */
   byWorker(worker: number): App | undefined {
-    return this.#byWorker.get(worker);
+    const id = this.#state.workers.get(worker)?.id;
+    return id === undefined ? undefined : this.#byId.get(id);
   }
 
   /** Returns the app in which the run's attempt holds a slot. */
@@ -272,17 +282,9 @@ export class Apps {
     return this.#leases.get(run.id) !== undefined;
   }
 
-  /** Counts a task's runs that are executing in apps that share this runtime's slots. */
-  ownExecutingCount(task: string): number {
-    if (this.#ownBusyCount === 0) return 0;
-    let sum = 0;
-    for (const { isOwn, executing } of this.#byId.values()) if (isOwn) sum += executing.get(task) ?? 0;
-    return sum;
-  }
-
-  /** Whether an app can take another run now. `hasOwnSlot` is whether this runtime has a free slot. */
-  hasCapacity(app: App, hasOwnSlot: boolean): boolean {
-    if (app.state !== "ready" || app.worker === 0 || !(app.isOwn ? hasOwnSlot : app.freeCount > 0)) return false;
+  /** Whether a ready app may be sent another run. Call it only when there is one, because it starts checking on the app. */
+  isResponsive(app: App): boolean {
+    if (app.worker === 0) return false;
     if (!app.isWatched) {
       this.#watch(app);
       if (this.#deps.conditionOf(app.id) === "stopped") app.missedChecks = unresponsiveAfterChecks;
@@ -315,7 +317,6 @@ export class Apps {
     this.#byId.clear();
     this.#byWorker.clear();
     this.#leases.clear();
-    this.#ownBusyCount = 0;
     this.#cancelCheck?.();
     this.#cancelCheck = undefined;
     this.#checkIdle();
@@ -328,13 +329,13 @@ export class Apps {
     this.#disconnect(app)?.close(undefined, false);
     const { link } = connection;
     const sender = new MessageSender(link, this.#deps.realClock);
-    const session: Session = { connection, sender, pings: [], finishedTokens: [], freedIds: [], abandoned: [] };
+    const session: Session = { connection, sender, pings: [], finishedTokens: [], freedIds: [], abandoned: new Map() };
     app.session = session;
     app.state = "starting";
     app.missedChecks = 0;
     app.isCpuBound = false;
-    this.#ownBusyCount += (Number(connection.isOwn) - Number(app.isOwn)) * app.busyCount;
     app.isOwn = connection.isOwn;
+    this.#deps.onTasksChanged();
     if (this.#isLeading) this.#reconcileAttempts(app, session, new Set(tokens));
     link.onMessages((messages) => {
       if (app.session !== session) return;
@@ -387,14 +388,15 @@ export class Apps {
         limits.find(([name]) => name === task),
       );
     }
-    this.#rebuildQueues();
+    this.#rebuildRoutes();
     this.#deps.onTasksChanged();
   }
 
   /** Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be retried. */
-  async markReady(app: App, concurrency: number): Promise<void> {
+  async markReady(app: App, concurrency: number, isCeiling = false): Promise<void> {
     if (app.state !== "starting") return;
     app.concurrency = app.isOwn ? 0 : concurrency;
+    app.isConcurrencyCeiling = isCeiling;
     await this.#register(app);
     if (app.state === "starting") this.#setState(app, "ready");
     this.#watch(app);
@@ -441,7 +443,7 @@ export class Apps {
     // The proposal may predate losing the app.
     if (app === undefined || app.startingCount + delta < 0) return;
     app.startingCount += delta;
-    this.#adjustBusyCount(app, delta);
+    app.busyCount += delta;
   }
 
   /** Call for every run that changes. Sends a newly started attempt to its app. */
@@ -513,7 +515,7 @@ export class Apps {
         this.#leases.revoke(lease, abortError(lease.spec, reason), "process-killed");
       }
     }
-    this.#adjustBusyCount(app, -app.busyCount);
+    app.busyCount = 0;
     this.#byId.delete(app.id);
     this.#byWorker.delete(app.worker);
     const worker = this.#state.workers.withId(app.id);
@@ -530,19 +532,17 @@ export class Apps {
         const lease = this.#findLease(app, message);
         if (lease?.phase !== "executing") break;
         lease.phase = "overdue";
-        this.#adjustBusyCount(app, -1);
+        this.#deps.slots().of(lease.spec.run)?.setIdle(true);
+        app.busyCount -= 1;
         this.#deps.onCapacityAvailable();
         break;
       }
       case FromApp.ABANDONED: {
-        const [, rawTask, isExecuting] = message;
-        const task = parseOptionalStringField(rawTask);
-        const at = session.abandoned.indexOf(task);
-        if (isExecuting === true) session.abandoned.push(task);
-        else if (at === -1) break;
-        else session.abandoned.splice(at, 1);
-        adjustTaskCount(app, task, isExecuting === true ? 1 : -1);
-        this.#deps.onCapacityAvailable();
+        const [, token, isExecuting, timerId, task, group] = message;
+        if (isExecuting === true)
+          session.abandoned.set(parseIntegerField(token), parseAbandonedHandler(timerId, task, group));
+        else session.abandoned.delete(parseIntegerField(token));
+        this.#deps.onTasksChanged();
         break;
       }
       case FromApp.LINE:
@@ -689,7 +689,6 @@ export class Apps {
     if (session === undefined) return undefined;
     app.session = undefined;
     app.tasks.clear();
-    for (const task of session.abandoned) adjustTaskCount(app, task, -1);
     this.#setState(app, "absent");
     this.#groups.drop(app);
     for (const listener of session.pings) listener();
@@ -699,13 +698,13 @@ export class Apps {
 
   #setState(app: App, state: App["state"]): void {
     app.state = state;
-    const changed = this.#rebuildQueues();
+    const changed = this.#rebuildRoutes();
     this.#deps.onTasksChanged();
     if (changed.size > 0) this.#deps.onCallbacksChanged(this.#groups.timerIndexesOf(changed));
   }
 
-  /** Recomputes which apps serve which queues. Returns the numbers of the groups whose `isServed` changed. */
-  #rebuildQueues(): Set<number> {
+  /** Recomputes which apps serve which routes. Returns the numbers of the groups whose `isServed` changed. */
+  #rebuildRoutes(): Set<number> {
     const groups = [...this.#groups.values()];
     const changed = new Set<number>();
     for (const group of groups) {
@@ -714,12 +713,12 @@ export class Apps {
       group.isServed = isServed;
     }
     this.#ready = [...this.#byId.values()].filter(({ state }) => state === "ready");
-    this.#sharedQueues = groups.filter(({ isServed }) => isServed).map(({ sharedQueue }) => sharedQueue);
+    this.#sharedRoutes = groups.filter(({ isServed }) => isServed).map(({ sharedRoute }) => sharedRoute);
     for (const app of this.#ready) {
       const appGroups = groups.filter(({ apps }) => apps.includes(app));
-      app.queues = [...app.tasks.keys(), ...appGroups.flatMap(({ queue, sharedQueue }) => [queue, sharedQueue])];
+      app.routes = [...app.tasks.keys(), ...appGroups.flatMap(({ route, sharedRoute }) => [route, sharedRoute])];
     }
-    this.#isActive = this.#ready.some(({ queues }) => queues.length > 0);
+    this.#isActive = this.#ready.some(({ routes }) => routes.length > 0);
     return changed;
   }
 
@@ -729,14 +728,8 @@ export class Apps {
     // The app enforces the timeout itself. This deadline only tells us when it has failed to.
     if (timeoutMs > 0) lease.stopByMs = lease.startedMs + Math.max(timeoutMs, ageMs) + graceMs;
     app.runCount += 1;
-    this.#adjustBusyCount(app, 1);
-    adjustTaskCount(app, taskOf(lease.spec), 1);
+    app.busyCount += 1;
     return lease;
-  }
-
-  #adjustBusyCount(app: App, delta: number): void {
-    app.busyCount += delta;
-    if (app.isOwn) this.#ownBusyCount += delta;
   }
 
   #checkIdle(): void {
@@ -758,10 +751,9 @@ function ping({ pings, sender }: Session, listener: () => void): void {
   sender.send([ToApp.PING]);
 }
 
-function taskOf({ target }: RunAttemptSpec): string | undefined {
-  return target.kind === "task" ? target.task : undefined;
-}
-
-function adjustTaskCount({ executing }: App, task: string | undefined, delta: 1 | -1): void {
-  if (task !== undefined) executing.set(task, (executing.get(task) ?? 0) + delta);
+function parseAbandonedHandler(timerId: unknown, rawTask: unknown, group: unknown): AbandonedHandler | undefined {
+  const task = parseOptionalStringField(rawTask);
+  return task === undefined
+    ? undefined
+    : { task, timerId: parseStringField(timerId), group: parseOptionalStringField(group) };
 }

@@ -6,21 +6,16 @@
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
 import type { TimerTable } from "../../core/state/timer-table.ts";
 
-/** Timers whose callbacks are in the same set of apps. The scheduler treats a group as a task with a name that no real task can have. */
+/** Timers whose callbacks are in the same set of apps. */
 export interface CallbackGroup<App> {
   readonly number: number;
   apps: readonly App[];
-  /** The queue for these timers' work. `sharedQueue` is for the timers whose callback the engine's process also has. */
-  readonly queue: string;
-  readonly sharedQueue: string;
+  /** The route for these timers' work (see `TaskRouter`). `sharedRoute` is for the timers whose callback the engine's process also has. */
+  readonly route: string;
+  readonly sharedRoute: string;
   timerCount: number;
   /** Whether any of the apps is accepting runs. */
   isServed: boolean;
-}
-
-/** Whether a `TaskQueues` name refers to a callback group. */
-export function isGroupQueue(name: string): boolean {
-  return name.startsWith("\0");
 }
 
 /** Assigns timers to callback groups. */
@@ -95,7 +90,7 @@ export class CallbackGroups<App> {
   #create(apps: readonly App[]): CallbackGroup<App> {
     this.#lastNumber += 1;
     const number = this.#lastNumber;
-    const group = { number, apps, queue: `\0${number}`, sharedQueue: `\0${number}+`, timerCount: 0, isServed: false };
+    const group = { number, apps, route: `\0${number}`, sharedRoute: `\0${number}+`, timerCount: 0, isServed: false };
     this.#groups.set(number, group);
     return group;
   }

@@ -5,12 +5,13 @@
  * attempt isn't over until that record commits. See `attempt.ts` for how attempts are stopped.
  */
 
-import { bypassesConcurrencyLimit } from "../../core/model/definition.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { Clock, Logger, Runner } from "../../ports.ts";
 import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, PrefetchBuffer } from "../scheduling/prefetch.ts";
+import type { Slots } from "../scheduling/slots.ts";
+import type { AbandonedHandler } from "../scheduling/task-router.ts";
 import { type Attempt, AttemptTimeouts, hasFinished, RunAttemptSpec } from "./attempt.ts";
 import type { AbortReason, ResultRecorder, ResultReport } from "./result-recorder.ts";
 
@@ -21,12 +22,12 @@ export interface DispatcherDeps {
   readonly runner: Runner;
   readonly logger: Logger;
   readonly results: ResultRecorder;
-  /** The maximum number of concurrent attempts. */
-  readonly concurrency: number;
+  /** Returns the current scheduler's slots. */
+  readonly slots: () => Slots;
   /** Whether jobs may currently be prefetched. See `PrefetchBuffer`. */
   readonly mayPrefetch: () => boolean;
-  /** Called when an abandoned attempt's target finally finishes. That may free a slot for its task, and no record reports it. */
-  readonly onLateResult: () => void;
+  /** Called when `abandonedHandlers` changes, which no record reports. */
+  readonly onAbandonedChanged: () => void;
 }
 
 /** Executes the running runs that aren't leased to another process. */
@@ -40,8 +41,7 @@ export class Dispatcher {
   #finishingCount = 0;
   /** The runs executing here for timers with their own `concurrency`, keyed by timer index. */
   readonly #runsByLimitedTimer = new ChurnMap<number, Set<Run>>();
-  /** The runs executing here without a slot. See `bypassesConcurrencyLimit`. */
-  readonly #slotless = new Set<Run>();
+  readonly #abandoned = new Map<Attempt, AbandonedHandler>();
   /** Closed until the engine is leader, because a follower applies the same start records. */
   #isOpen = false;
 
@@ -50,11 +50,14 @@ export class Dispatcher {
     this.#timeouts = new AttemptTimeouts<RunAttemptSpec>({
       ...deps,
       onResult: (attempt, report) => this.#recordResult(attempt, report),
+      onOverdue: ({ spec }) => deps.slots().of(spec.run)?.setIdle(true),
+      onLateResult: (attempt) => {
+        if (this.#abandoned.delete(attempt)) deps.onAbandonedChanged();
+      },
     });
     this.prefetch = new PrefetchBuffer({
       ...deps,
       canBuffer: deps.mayPrefetch,
-      hasRuntimeSlot: () => this.#attempts.size - this.slotlessCount < deps.concurrency,
       hasTimerSlot: (run) => this.#hasTimerSlot(run),
       dispatch: (run, monotonicMs) => this.#start(run, monotonicMs),
     });
@@ -87,18 +90,14 @@ export class Dispatcher {
     this.prefetch.clear();
   }
 
-  /**
-   * The number of attempts that count as running but don't hold a slot: finished ones waiting to commit, overdue ones, and notifications.
-   */
-  get slotlessCount(): number {
-    return this.#finishingCount + this.#timeouts.overdueCount + this.#slotless.size;
+  /** The number of attempts that have finished and are waiting for their result to commit. */
+  get finishingCount(): number {
+    return this.#finishingCount;
   }
 
-  /** Whether a running run holds a slot. See `slotlessCount`. */
-  holdsSlot(run: Run): boolean {
-    const attempt = this.#attempts.get(run.id);
-    if (attempt === undefined) return !this.prefetch.has(run);
-    return !this.#slotless.has(run) && (attempt.phase === "executing" || attempt.phase === "terminating");
+  /** The task handlers that are still executing although their attempts are over. */
+  get abandonedHandlers(): Iterable<AbandonedHandler> {
+    return this.#abandoned.values();
   }
 
   get abandonedCount(): number {
@@ -177,14 +176,14 @@ export class Dispatcher {
   }
 
   #markNotExecuting(run: Run): void {
-    if (this.#slotless.size > 0) this.#slotless.delete(run);
     const runs = this.#runsByLimitedTimer.get(run.timerIndex);
     if (runs?.delete(run) === true && runs.size === 0) this.#runsByLimitedTimer.delete(run.timerIndex);
   }
 
   #start(run: Run, monotonicMs?: number): void {
     const { logWriter, clock, runner } = this.#deps;
-    this.prefetch.onAttemptStarted(run);
+    const pool = this.#deps.slots().of(run)?.pool;
+    if (pool !== undefined) pool.lastToken = run.token;
     const spec = new RunAttemptSpec(logWriter.state, run, clock.nowMs());
     if (spec.definition.concurrency > 0) {
       this.#runsByLimitedTimer.set(
@@ -194,15 +193,22 @@ export class Dispatcher {
     }
     const attempt = this.#timeouts.create(spec, monotonicMs);
     this.#attempts.set(run.id, attempt);
-    if (bypassesConcurrencyLimit(spec.definition)) this.#slotless.add(run);
     this.#timeouts.execute(attempt, runner);
   }
 
-  #recordResult({ spec }: Attempt<RunAttemptSpec>, report: ResultReport): void {
+  #recordResult(attempt: Attempt<RunAttemptSpec>, report: ResultReport): void {
+    const { spec } = attempt;
+    const slots = this.#deps.slots();
+    const slot = slots.of(spec.run);
     this.#finishingCount += 1;
     this.#markNotExecuting(spec.run);
-    if (canPrefetch(this.#deps.logWriter.state.definitionOf(spec.run.timerIndex)))
-      this.prefetch.recordDuration(Math.max(report.tookUs, 1) / 1_000);
+    slots.free(slot);
+    if (attempt.phase === "abandoned") this.#trackAbandoned(attempt);
+    if (canPrefetch(spec.definition)) {
+      const durationMs = Math.max(report.tookUs, 1) / 1_000;
+      this.prefetch.recordDuration(slot?.own, durationMs);
+      this.prefetch.recordDuration(slot?.shared, durationMs);
+    }
     const { record, weight } = this.#deps.results.recordFor(spec.run, spec.fencingToken, report);
     this.#deps.logWriter.propose(record, undefined, weight);
     this.prefetch.dispatch();
@@ -212,6 +218,17 @@ export class Dispatcher {
     this.#attempts.delete(attempt.spec.runNumber);
     this.#markNotExecuting(attempt.spec.run);
     if (hasFinished(attempt)) this.#finishingCount -= 1;
-    else this.#timeouts.drop(attempt, "requested");
+    else {
+      // Track it first, because the abort may make the handler return.
+      this.#trackAbandoned(attempt);
+      this.#timeouts.drop(attempt, "requested");
+    }
+  }
+
+  #trackAbandoned(attempt: Attempt): void {
+    const { target, timerId, group } = attempt.spec;
+    if (target.kind !== "task") return;
+    this.#abandoned.set(attempt, { task: target.task, timerId, group });
+    this.#deps.onAbandonedChanged();
   }
 }

@@ -15,7 +15,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Clock, Heartbeat, Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
-import { DueRunQueue } from "../scheduling/run-lists.ts";
+import { DueRunQueue } from "../scheduling/run-queue.ts";
 import { type DataOrigin, removeInheritedHooks } from "./inherited-hooks.ts";
 
 /** A process's `notify` option. `rules` is undefined if it wasn't set. */

@@ -4,7 +4,7 @@ import type { Outcome } from "../../core/apply/applied.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { isMissedByChange, Kind, type LogRecord, type RunMissed } from "../../core/model/record.ts";
-import { formatRunId, type Run } from "../../core/model/run.ts";
+import { formatRunId } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
@@ -13,9 +13,10 @@ import { KronError } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import type { EventSink } from "../events/events.ts";
 import type { Apps } from "../execution/apps.ts";
-import { isGroupQueue } from "../execution/callback-groups.ts";
+import { oldestAwaitingSlot } from "../scheduling/delay-reasons.ts";
+import type { RouteLanes } from "../scheduling/lanes.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
-import type { TaskRouter } from "../scheduling/task-router.ts";
+import { isTaskRoute, type TaskRouter } from "../scheduling/task-router.ts";
 
 /** Warn when a run has waited this long for a slot. */
 const maxSlotWaitMs = 60_000;
@@ -36,8 +37,6 @@ export interface StallWarningsDeps {
   readonly apps: Apps;
   /** Whether this process or an attached app can execute the timer. */
   readonly canRun: (timerIndex: number) => boolean;
-  /** Whether a run executing in this process holds a slot. */
-  readonly holdsSlot: (run: Run) => boolean;
 }
 
 /** Runs periodic checks, and reports each problem once until it's resolved. */
@@ -158,11 +157,11 @@ export class StallWarnings {
     this.#warn(new KronError("KRON_TASK_MISSING", message, { hint, details: { task, count } }));
   }
 
-  #checkTasks({ tasks }: Scheduler, nowMs: number): void {
-    if (tasks.waiting.size === 0 && this.#missingTasks.size === 0) return;
+  #checkTasks(scheduler: Scheduler, nowMs: number): void {
+    const { tasks } = scheduler;
     for (const [task, tenant] of this.#missingTasks)
       if (tasks.hasProcessFor(task, tenant)) this.#missingTasks.delete(task);
-    for (const [task, count, dueMs, tenant] of this.#unreported(tasks)) {
+    for (const [task, count, dueMs, tenant] of this.#unreported(scheduler)) {
       if (this.#warnAtMs(dueMs, maxTaskWaitMs) <= nowMs) this.#warnAboutTask(task, count, tasks, tenant);
     }
   }
@@ -171,17 +170,19 @@ export class StallWarnings {
    * Yields waiting work that no process can take and that hasn't been reported: per task, or per tenant if only other tenants' workers have
    * it.
    */
-  *#unreported(
-    router: TaskRouter,
-  ): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
-    for (const [task, count, sinceMs] of router.waiting.byTask()) {
+  *#unreported({
+    tasks: router,
+    lanes,
+  }: Scheduler): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
+    for (const route of lanes.routes()) {
+      const { route: task, count } = route;
       // A process that serves timers with no tenant serves all tenants.
-      if (isGroupQueue(task) || this.#missingTasks.has(task) || router.hasProcessFor(task, null)) continue;
+      if (!isTaskRoute(task) || this.#missingTasks.has(task) || router.hasProcessFor(task, null)) continue;
       if (!router.hasProcessFor(task)) {
-        yield [task, count, sinceMs];
+        yield [task, count, lanes.oldestDueMsOf(route)];
         continue;
       }
-      for (const [tenant, ...work] of router.waiting.byTenant(task)) {
+      for (const [tenant, ...work] of lanes.tenantsOf(task)) {
         if (!router.hasProcessFor(task, tenant)) yield [task, ...work, tenant];
       }
     }
@@ -196,8 +197,8 @@ export class StallWarnings {
   nextReportMs(scheduler: Scheduler): number {
     let atMs = this.#hasWarnedAboutSlots
       ? Number.POSITIVE_INFINITY
-      : this.#warnAtMs(scheduler.awaitingSlotSinceMs(), maxSlotWaitMs);
-    for (const [, , dueMs] of this.#unreported(scheduler.tasks)) {
+      : this.#warnAtMs(this.#awaitingSlotSinceMs(scheduler), maxSlotWaitMs);
+    for (const [, , dueMs] of this.#unreported(scheduler)) {
       atMs = Math.min(atMs, this.#warnAtMs(dueMs, maxTaskWaitMs));
     }
     return atMs;
@@ -206,36 +207,51 @@ export class StallWarnings {
   /** Call at least once a minute, or at `nextReportMs`. */
   check(scheduler: Scheduler, nowMs: number): void {
     this.#checkTasks(scheduler, nowMs);
-    const isStuck = this.#warnAtMs(scheduler.awaitingSlotSinceMs(), maxSlotWaitMs) <= nowMs;
+    const isStuck = this.#warnAtMs(this.#awaitingSlotSinceMs(scheduler), maxSlotWaitMs) <= nowMs;
     if (isStuck && !this.#hasWarnedAboutSlots) this.#warnAboutSlots(scheduler, nowMs);
     this.#hasWarnedAboutSlots = isStuck;
   }
 
+  /** Returns the due time of the oldest work that's only waiting for a shared slot, or Infinity if there's none. */
+  #awaitingSlotSinceMs(scheduler: Scheduler): number {
+    const route = this.#oldestAwaitingSlot(scheduler);
+    return route === undefined ? Number.POSITIVE_INFINITY : scheduler.lanes.oldestDueMsOf(route);
+  }
+
+  #oldestAwaitingSlot(scheduler: Scheduler): RouteLanes | undefined {
+    const { lanes, tasks } = scheduler;
+    if (lanes.size === 0) return undefined;
+    const routes = [tasks.local, ...this.#deps.apps.ready].flatMap((one) => oldestAwaitingSlot(scheduler, one) ?? []);
+    return routes.sort((a, b) => lanes.oldestDueMsOf(a) - lanes.oldestDueMsOf(b))[0];
+  }
+
   #warnAboutSlots(scheduler: Scheduler, nowMs: number): void {
-    const { state, apps, holdsSlot } = this.#deps;
-    const queue = scheduler.queueOfFullApps();
-    const fullApps = apps.ready.filter(({ queues }) => queue !== undefined && queues.includes(queue));
+    const { state, apps } = this.#deps;
+    const { slots } = scheduler;
+    // If this process has a free slot, the work is waiting for the apps that serve its route.
+    const route = scheduler.hasFreeSlot ? this.#oldestAwaitingSlot(scheduler) : undefined;
+    const fullApps = apps.ready.filter(({ routes }) => route !== undefined && routes.includes(route.route));
     const pids = fullApps.flatMap(({ session }) => session?.connection.pid ?? []);
-    const waiting =
-      [...scheduler.tasks.waiting.byTask()].find(([name]) => name === queue)?.[1] ?? scheduler.dueCount(nowMs);
+    const waiting = route?.count ?? scheduler.dueCount(nowMs);
     const names: string[] = [];
     let count = 0;
     // Runs are in creation order, so the first ones have usually been running longest.
     for (const run of state.runs.values()) {
-      const app = apps.executorOf(run);
-      const isLocal = app?.isOwn ?? (run.state === "running" && run.worker === 0 && holdsSlot(run));
-      if (queue === undefined ? !isLocal : app === undefined || !fullApps.includes(app)) continue;
+      const slot = slots.of(run);
+      if (slot?.group === undefined || slot.shared === undefined || slot.isIdle || slot.isPrefetched) continue;
+      if (route === undefined ? slot.shared !== slots.shared : !fullApps.some(({ worker }) => worker === slot.worker))
+        continue;
       count += 1;
       if (names.length < maxNamed) names.push(`${state.timers.idOf(run.timerIndex)}/${formatRunId(run.id)}`);
     }
-    if (count === 0 && queue === undefined) {
+    if (count === 0 && route === undefined) {
       const message = `No runs can start until earlier starts have been written to the log; ${formatWaitingTimers(waiting)}`;
       const hint = "Writes are very slow. Check the disk or database";
       this.#warn(new KronError("KRON_SLOTS_EXHAUSTED", message, { hint, details: { count, runs: names, waiting } }));
       return;
     }
     const what =
-      queue === undefined
+      route === undefined
         ? `holding all slots, and ${formatWaitingTimers(waiting)}`
         : `holding all slots in process ${pids.join(", ")}, and ${formatWaitingTimers(waiting)}`;
     this.#warn(
@@ -244,7 +260,7 @@ export class StallWarnings {
         `${count === 1 ? "1 run is" : `${count} runs are`} ${what}: ${formatList(names, count)}`,
         {
           hint: "Cancel any hung runs, set a timeout and pass context.signal along, or raise concurrency",
-          details: { count, runs: names, waiting, ...(queue !== undefined && { processes: pids }) },
+          details: { count, runs: names, waiting, ...(route !== undefined && { processes: pids }) },
         },
       ),
     );

@@ -2,7 +2,7 @@
 
 import { hasStaleDueTime } from "../../core/apply/apply-clock.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
-import { Kind, type LogRecord, type RunDue, type RunStart, recordOf } from "../../core/model/record.ts";
+import { Kind, type LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { type DueSpan, fixedDelayDueMs, missedOrSkippedRecord, planMisfires } from "../../core/plan/misfire.ts";
 import { isFixedDelay, isOneShot, jitterOf, nextOccurrence, type Recurrence } from "../../core/plan/recurrence.ts";
@@ -10,8 +10,6 @@ import { byteColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "./recurrences.ts";
-import type { Executor, TaskRouter } from "./task-router.ts";
-import type { WaitReasons } from "./wait-reasons.ts";
 
 /** How long an orphaned timer's due occurrence waits for a callback before it's recorded as missed. */
 export const orphanSweepMs = 60_000;
@@ -24,30 +22,28 @@ export interface OccurrenceDeps {
   readonly canRun: (timerIndex: number) => boolean;
 }
 
-/** The part of the scheduler that `Occurrences` uses to check for and reserve slots, and to route tasks. */
-export interface SlotAllocator {
-  readonly tasks: TaskRouter;
-  readonly waitReasons: WaitReasons;
-  readonly hasFreeSlot: boolean;
-  reserveSlot(worker: number): void;
+/** An occurrence that should become a run. The fields are as in `RunDue`. */
+export interface DueRun {
+  readonly timer: number;
+  readonly scheduledAtMs: number;
+  readonly nextAtMs: number;
+  readonly missedCount: number;
 }
 
-/** What `take` did: nothing yet, proposed a record, or proposed a record that also starts an attempt. */
-export type TakeResult = "nothing" | "proposed" | "started";
+/** What `take` did: nothing yet, proposed a record that accounts for all due occurrences, or found one that the caller must run. */
+export type TakeResult = "nothing" | "proposed" | DueRun;
 
-/** Proposes the records for due occurrences. */
+/** Applies the misfire and overlap policies to due occurrences. */
 export class Occurrences {
   readonly #deps: OccurrenceDeps;
   readonly #state: State;
-  readonly #slots: SlotAllocator;
   /** 1 for each timer that was due during a `pauseAll`. */
   readonly #wasPaused = byteColumn();
   readonly #rewinds = new WeakSet<LogRecord>();
 
-  constructor(deps: OccurrenceDeps, slots: SlotAllocator) {
+  constructor(deps: OccurrenceDeps) {
     this.#deps = deps;
     this.#state = deps.logWriter.state;
-    this.#slots = slots;
   }
 
   /** Records that `pauseAll` delayed a timer's due occurrences, so that any misfires are attributed to the pause. */
@@ -55,8 +51,8 @@ export class Occurrences {
     this.#wasPaused.set(timerIndex, 1);
   }
 
-  /** Handles a timer's occurrences that are due at `atMs`. If the timer came from a `TaskRouter` queue, `executor` gets the run. */
-  take(timerIndex: number, atMs: number, executor: Executor | undefined): TakeResult {
+  /** Handles a timer's occurrences that are due at `atMs`. */
+  take(timerIndex: number, atMs: number): TakeResult {
     const recurrence = this.#deps.recurrences.of(this.#state, timerIndex);
     if (hasStaleDueTime(this.#state, timerIndex)) return this.#replaceDueTime(timerIndex, recurrence);
     const firstMs = this.#state.timers.nextAtMs.get(timerIndex);
@@ -75,7 +71,7 @@ export class Occurrences {
     }
     // No runner can execute it, and it isn't old enough to record as missed.
     if (!isRunnable) return "nothing";
-    return this.#createRun(timerIndex, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs }, executor);
+    return this.#applyMisfirePolicy(timerIndex, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs });
   }
 
   #replaceDueTime(timerIndex: number, recurrence: Recurrence): TakeResult {
@@ -98,14 +94,13 @@ export class Occurrences {
     return this.#rewinds.has(record);
   }
 
-  /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. Returns true if none was running. */
-  replaceRuns(timerIndex: number): boolean {
-    const runs = this.#state.runs.ofTimer(timerIndex);
-    for (const { id } of runs) this.#deps.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, id, "replaced", 1]);
-    return runs.every(({ state }) => state !== "running");
+  /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. */
+  replaceRuns(timerIndex: number): void {
+    for (const { id } of this.#state.runs.ofTimer(timerIndex))
+      this.#deps.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, id, "replaced", 1]);
   }
 
-  #createRun(timerIndex: number, recurrence: Recurrence, span: DueSpan, executor: Executor | undefined): TakeResult {
+  #applyMisfirePolicy(timerIndex: number, recurrence: Recurrence, span: DueSpan): TakeResult {
     const { definition } = recurrence;
     const { logWriter } = this.#deps;
     const timer = this.#state.timers.reference(timerIndex);
@@ -120,33 +115,7 @@ export class Occurrences {
       logWriter.propose([Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, runAtMs ?? nextAtMs, reason]);
     }
     if (runAtMs === undefined) return "proposed";
-    const start = this.#chooseStart(timerIndex, definition, executor);
-    const worker = start === 0 ? 0 : (executor?.worker ?? 0);
-    const missedCount = missed?.count ?? 0;
-    const waitedFor = start === 0 && executor === undefined ? 0 : this.#slots.waitReasons.take(timerIndex, runAtMs);
-    let record: RunDue;
-    if (waitedFor !== 0)
-      record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker, waitedFor);
-    else if (worker !== 0) record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker);
-    else record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start);
-    logWriter.propose(record, start === 0 ? undefined : executor?.settle);
-    if (start === 0 && executor === undefined) return "proposed";
-    this.#slots.reserveSlot(executor?.worker ?? 0);
-    // Run 0 refers to the run created by the preceding record, which has no number yet.
-    if (start === 0 && executor !== undefined)
-      this.#slots.tasks.propose(logWriter, timerIndex, 0, 1, executor, waitedFor);
-    return "started";
-  }
-
-  /** Decides whether attempt 1 starts in the same record (see `RunDue`). A start that may count toward a task limit gets its own record. */
-  #chooseStart(timerIndex: number, definition: TimerDefinition, executor: Executor | undefined): RunStart {
-    const { tasks } = this.#slots;
-    if (definition.overlap === "allow" || this.#state.timers.liveRuns.get(timerIndex) === 0) {
-      if (definition.target.kind !== "task") return 1;
-      return executor !== undefined && !tasks.limits.hasLimits ? 2 : 0;
-    }
-    const canStart = definition.overlap === "replace" && this.replaceRuns(timerIndex) && this.#slots.hasFreeSlot;
-    return canStart && tasks.queueOf(timerIndex) === undefined ? 1 : 0;
+    return { timer, scheduledAtMs: runAtMs, nextAtMs, missedCount: missed?.count ?? 0 };
   }
 }
 

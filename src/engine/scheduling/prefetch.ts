@@ -8,6 +8,8 @@
  * interruption even though its handler was never called. To bound the delay, we release the whole buffer back to the queue once its oldest
  * job has waited `maxPrefetchWaitMs`. Releasing a job doesn't use up an attempt.
  *
+ * Each pool of slots has its own buffer and depth, so a full or slow queue with a `concurrency` doesn't affect the others.
+ *
  * In this file, "job" means any run that passes `canPrefetch`.
  */
 
@@ -18,6 +20,7 @@ import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
+import type { Pool, Pools, Slot } from "./slots.ts";
 
 const maxPrefetchDepth = 512;
 /** How long `dispatch` may keep starting jobs before it yields to the event loop. */
@@ -31,7 +34,7 @@ export const maxPrefetchWaitMs = 100;
 const shortJobMs = 25;
 /** That minimum depth: the fraction of slots that short jobs may free in a single event loop iteration. */
 const burstFraction = 1 / 4;
-/** Weight of the newest sample in `#averageJobMs`. */
+/** Weight of the newest sample in `Pool.averageJobMs`. */
 const smoothingFactor = 1 / 8;
 
 /** Whether this kind of timer is eligible for prefetching. The scheduler applies further conditions to each run. */
@@ -46,84 +49,96 @@ export interface PrefetchDeps {
   readonly clock: Clock;
   /** Checked when a start commits. If prefetching has been disabled since it was proposed, the job is released instead of buffered. */
   readonly canBuffer: () => boolean;
-  /** Whether the runtime is below its concurrency limit. */
-  readonly hasRuntimeSlot: () => boolean;
   /** Whether the run's timer is below its own concurrency limit. */
   readonly hasTimerSlot: (run: Run) => boolean;
   /** Takes a slot and executes the job. `monotonicMs` is the current time, passed along to save a clock read. */
   readonly dispatch: (run: Run, monotonicMs: number) => void;
 }
 
+interface Buffered {
+  readonly run: Run;
+  readonly slot: Slot;
+  readonly pool: Pool;
+  readonly bufferedAtMs: number;
+}
+
 /** Holds jobs whose start is committed until a slot is free. */
 export class PrefetchBuffer {
   readonly #deps: PrefetchDeps;
-  /** Keyed by fencing token, so iteration follows log order. */
-  #buffered = new SortedIntMap<{ readonly run: Run; readonly bufferedAtMs: number }>();
+  /** Each pool's jobs, keyed by fencing token so that iteration follows log order. */
+  readonly #buffers = new Map<Pool, SortedIntMap<Buffered>>();
   /** Shared by all jobs in the log entry being applied, so we read the clock once per entry. */
   #entryAppliedAtMs: number | undefined;
   /** Jobs whose release is proposed but not yet committed, keyed by run ID. The log still shows them as running. */
-  readonly #releasing = new ChurnMap<number, Run>();
-  /** Exponential moving average. Infinity means there is no sample, which makes `targetDepth` zero. */
-  #averageJobMs = Number.POSITIVE_INFINITY;
+  readonly #releasing = new ChurnMap<number, Slot>();
   /** Stays true while `dispatch` is yielding to the event loop. */
   #isDispatching = false;
-  #lastStartedToken = 0;
   #isPaused = false;
 
   constructor(deps: PrefetchDeps) {
     this.#deps = deps;
   }
 
+  /** Includes jobs with a pending release, as does `has`. */
   get size(): number {
-    return this.#buffered.size + this.#releasing.size;
+    let size = this.#releasing.size;
+    for (const buffer of this.#buffers.values()) size += buffer.size;
+    return size;
   }
 
   has(run: Run): boolean {
-    return this.size > 0 && (this.#buffered.get(run.token) !== undefined || this.#releasing.has(run.id));
+    return this.#releasing.has(run.id) || this.#find(run) !== undefined;
   }
 
   /**
-   * Returns how many starts to commit on top of `slots`: enough to keep them busy for one log write, or to refill them after a burst of
-   * short jobs, whichever is more. Jobs already in the buffer are not subtracted.
+   * Returns how many starts to commit on top of `slots` in a pool: enough to keep them busy for one log write, or to refill them after a
+   * burst of short jobs, whichever is more. Jobs already in the buffer are not subtracted.
    */
-  targetDepth(slots: number): number {
+  targetDepth({ averageJobMs }: Pool, slots: number): number {
     const jobsPerSlot = Math.max(
-      this.#deps.logWriter.writeMs / this.#averageJobMs,
-      this.#averageJobMs < shortJobMs ? burstFraction : 0,
+      this.#deps.logWriter.writeMs / averageJobMs,
+      averageJobMs < shortJobMs ? burstFraction : 0,
     );
     return Math.min(maxPrefetchDepth, Math.floor(slots * jobsPerSlot));
   }
 
-  /** Call for every attempt that starts in this runtime, prefetched or not, so `dispatch` can tell when a job has been overtaken. */
-  onAttemptStarted({ token }: Run): void {
-    this.#lastStartedToken = token;
+  /** Whether these pools can take another job. They can't while jobs are being released, because it would overtake them. */
+  hasCredit({ own, shared }: Pools): boolean {
+    return this.#releasing.size === 0 && this.#hasCredit(own) && (shared === undefined || this.#hasCredit(shared));
+  }
+
+  #hasCredit(pool: Pool): boolean {
+    return pool.freeCount > 0 || pool.freeCount + this.targetDepth(pool, pool.limit) > 0;
   }
 
   /** `durationMs` must be positive, because `targetDepth` divides by the average. */
-  recordDuration(durationMs: number): void {
-    this.#averageJobMs =
-      this.#averageJobMs === Number.POSITIVE_INFINITY
-        ? durationMs
-        : this.#averageJobMs + (durationMs - this.#averageJobMs) * smoothingFactor;
+  recordDuration(pool: Pool | undefined, durationMs: number): void {
+    if (pool === undefined) return;
+    const averageMs = pool.averageJobMs === Number.POSITIVE_INFINITY ? durationMs : pool.averageJobMs;
+    pool.averageJobMs = averageMs + (durationMs - averageMs) * smoothingFactor;
   }
 
   /** Accepts a job whose start has just committed. */
-  add(run: Run): void {
+  add(run: Run, slot: Slot): void {
+    const { pool } = slot;
+    if (slot.isRecalled || pool === undefined || !this.#deps.canBuffer()) {
+      this.#proposeRelease(run, slot);
+      return;
+    }
     this.#entryAppliedAtMs ??= this.#deps.clock.monotonicMs();
-    if (this.#deps.canBuffer()) this.#buffered.set(run.token, { run, bufferedAtMs: this.#entryAppliedAtMs });
-    else this.release(run);
+    const buffer = this.#buffers.get(pool) ?? new SortedIntMap();
+    if (buffer.size === 0) this.#buffers.set(pool, buffer);
+    buffer.set(run.token, { run, slot, pool, bufferedAtMs: this.#entryAppliedAtMs });
   }
 
   /** Call once the log no longer shows the job as running, either because its release committed or because another record ended it. */
   remove(run: Run): void {
-    this.#buffered.delete(run.token);
+    const job = this.#find(run);
+    if (job !== undefined) this.#take(job);
     this.#releasing.delete(run.id);
   }
 
-  /**
-   * Suspends dispatch while a log entry is applied. The entry may also start runs that were granted a slot, and buffered jobs must not take
-   * those slots first.
-   */
+  /** Suspends dispatch while a log entry is applied, since the entry may also cancel a buffered job. */
   pause(): void {
     this.#isPaused = true;
   }
@@ -131,42 +146,54 @@ export class PrefetchBuffer {
   resume(): void {
     this.#isPaused = false;
     this.#entryAppliedAtMs = undefined;
-    if (this.#buffered.size > 0) this.dispatch();
+    this.dispatch();
   }
 
   /** Executes buffered jobs until none has a free slot, yielding to the event loop every `dispatchBudgetMs`. */
   dispatch(): void {
     // A synchronous handler finishes during the call that starts it, which reenters this method. Hundreds of nested calls would overflow
     // the stack.
-    if (this.#isDispatching || this.#isPaused) return;
+    if (this.#isDispatching || this.#isPaused || this.#buffers.size === 0) return;
     this.#isDispatching = true;
     const { clock, dispatch } = this.#deps;
     let yieldAtMs: number | undefined;
-    for (let run = this.#nextRunnable(); run !== undefined; run = this.#nextRunnable()) {
+    for (let job = this.#nextRunnable(); job !== undefined; job = this.#nextRunnable()) {
       const monotonicMs = clock.monotonicMs();
       yieldAtMs ??= monotonicMs + dispatchBudgetMs;
       if (monotonicMs > yieldAtMs) {
         clock.wakeAfter(0, () => this.#continueDispatch());
         return;
       }
-      // Attempts must start in fencing token order. A job that was overtaken goes back to the queue to get a new token.
-      if (run.token < this.#lastStartedToken) this.release(run);
+      const { run, slot, pool } = job;
+      this.#take(job);
+      // A pool's attempts must start in fencing token order. A job that was overtaken goes back to its lane to get a new token.
+      if (run.token < pool.lastToken) this.#proposeRelease(run, slot);
       else {
-        this.#buffered.delete(run.token);
+        slot.setPrefetched(false);
         dispatch(run, monotonicMs);
       }
     }
     this.#isDispatching = false;
   }
 
-  /** Returns the oldest job that can start now. Skips timers at their concurrency limit to avoid head-of-line blocking. */
-  #nextRunnable(): Run | undefined {
-    const { hasRuntimeSlot, hasTimerSlot } = this.#deps;
-    const first = this.#buffered.first()?.run;
-    if (first === undefined || !hasRuntimeSlot()) return undefined;
-    if (hasTimerSlot(first)) return first;
-    for (const { run } of this.#buffered.values())
-      if (run.timerIndex !== first.timerIndex && hasTimerSlot(run)) return run;
+  /** Returns the oldest job that can start now. */
+  #nextRunnable(): Buffered | undefined {
+    let oldest: Buffered | undefined;
+    for (const buffer of this.#buffers.values()) {
+      const job = this.#firstRunnable(buffer);
+      if (job !== undefined && (oldest === undefined || job.run.token < oldest.run.token)) oldest = job;
+    }
+    return oldest;
+  }
+
+  /** Skips timers at their concurrency limit to avoid head-of-line blocking. */
+  #firstRunnable(buffer: SortedIntMap<Buffered>): Buffered | undefined {
+    const { hasTimerSlot } = this.#deps;
+    const first = buffer.first();
+    if (first === undefined || !first.pool.hasIdleSlot || first.slot.shared?.hasIdleSlot === false) return undefined;
+    if (hasTimerSlot(first.run)) return first;
+    for (const job of buffer.values())
+      if (job.run.timerIndex !== first.run.timerIndex && hasTimerSlot(job.run)) return job;
     return undefined;
   }
 
@@ -175,40 +202,80 @@ export class PrefetchBuffer {
     this.dispatch();
   }
 
-  /** Returns the monotonic time at which `expire` is next due, or Infinity if the buffer is empty. */
+  /** Returns the monotonic time at which `expire` is next due, or Infinity if nothing is buffered. */
   nextDeadlineMs(): number {
-    return (this.#buffered.first()?.bufferedAtMs ?? Number.POSITIVE_INFINITY) + maxPrefetchWaitMs;
+    let deadlineMs = Number.POSITIVE_INFINITY;
+    for (const buffer of this.#buffers.values()) deadlineMs = Math.min(deadlineMs, deadlineOf(buffer));
+    return deadlineMs;
   }
 
-  /** Releases the whole buffer if its oldest job has waited `maxPrefetchWaitMs`. */
+  /** Releases each buffer whose oldest job has waited `maxPrefetchWaitMs`. */
   expire(monotonicMs: number): void {
-    if (this.nextDeadlineMs() > monotonicMs) return;
-    // Jobs have slowed down, so the average is stale. Discarding it turns prefetching off until the next job finishes.
-    this.#averageJobMs = Number.POSITIVE_INFINITY;
-    this.releaseAll();
+    for (const [pool, buffer] of this.#buffers) {
+      if (deadlineOf(buffer) > monotonicMs) continue;
+      // Jobs have slowed down, so the averages are stale. Discarding them turns prefetching off until the next job finishes.
+      const shared = buffer.first()?.slot.shared;
+      if (shared?.hasIdleSlot === false) shared.averageJobMs = Number.POSITIVE_INFINITY;
+      pool.averageJobMs = Number.POSITIVE_INFINITY;
+      for (const { run } of [...buffer.values()]) this.release(run);
+    }
   }
 
   releaseAll(): void {
-    for (const { run } of [...this.#buffered.values()]) this.release(run);
+    for (const { run } of this.#all()) this.release(run);
   }
 
   /** Call when a timer is cancelled or updated, since its buffered jobs may no longer be allowed to start. */
   releaseForTimer(timerIndex: number): void {
-    if (this.#buffered.size === 0 || this.#deps.logWriter.state.timers.runningRuns.get(timerIndex) === 0) return;
-    for (const { run } of this.#buffered.values()) if (run.timerIndex === timerIndex) this.release(run);
+    if (this.#buffers.size === 0 || this.#deps.logWriter.state.timers.runningRuns.get(timerIndex) === 0) return;
+    for (const run of this.#deps.logWriter.state.runs.ofTimer(timerIndex)) this.release(run);
   }
 
-  /** Returns a job to the queue. Does nothing if its release is already pending. */
+  /** Like `release`, for a job whose start may not have committed yet. */
+  recall(slot: Slot): void {
+    slot.isRecalled = true;
+    if (slot.run !== undefined) this.release(slot.run);
+  }
+
+  /** Returns a job to its lane. Does nothing if it isn't buffered. */
   release(run: Run): void {
-    if (this.#releasing.has(run.id)) return;
-    this.#buffered.delete(run.token);
-    this.#releasing.set(run.id, run);
-    this.#deps.logWriter.propose([Kind.RUN_RELEASED, run.id, run.token]);
+    const job = this.#find(run);
+    if (job === undefined) return;
+    this.#take(job);
+    this.#proposeRelease(run, job.slot);
   }
 
   /** Discards all jobs without writing to the log. The next engine to lead recovers them. */
   clear(): void {
-    this.#buffered = new SortedIntMap();
+    this.#buffers.clear();
     this.#releasing.clear();
   }
+
+  #proposeRelease(run: Run, slot: Slot): void {
+    this.#releasing.set(run.id, slot);
+    this.#deps.logWriter.propose([Kind.RUN_RELEASED, run.id, run.token]);
+  }
+
+  #all(): Buffered[] {
+    return [...this.#buffers.values()].flatMap((buffer) => [...buffer.values()]);
+  }
+
+  #find({ token }: Run): Buffered | undefined {
+    if (this.#buffers.size === 0) return undefined;
+    for (const buffer of this.#buffers.values()) {
+      const job = buffer.get(token);
+      if (job !== undefined) return job;
+    }
+    return undefined;
+  }
+
+  #take({ run, pool }: Buffered): void {
+    const buffer = this.#buffers.get(pool);
+    buffer?.delete(run.token);
+    if (buffer?.size === 0) this.#buffers.delete(pool);
+  }
+}
+
+function deadlineOf(buffer: SortedIntMap<Buffered>): number {
+  return (buffer.first()?.bufferedAtMs ?? Number.POSITIVE_INFINITY) + maxPrefetchWaitMs;
 }

@@ -1,32 +1,20 @@
 /**
- * The scheduler decides when an occurrence becomes a run, and when an attempt can start.
+ * The scheduler decides what starts next, and where. It only proposes records, and never changes the state itself.
  *
- * `pump` takes work from the queues below and proposes records. It never changes the state itself. A due timer that has no slot stays a
- * timer instead of becoming a run, so the backlog has at most one entry per timer, and the misfire policy decides what to do with it.
+ *     timeline ──falls due──▶ lanes ──next(executor)──▶ this process, an attached app, or an HTTP worker
  *
- * Work that isn't running waits in one of these places:
+ * - The **timeline** holds the timers and retries that aren't due yet.
+ * - The **lanes** hold all due work, ordered by priority and group (`lanes.ts`).
+ * - An **executor** starts the first job of its best lane whose gates are all open (`slots.ts`).
  *
- *     where           what    how it gets there                               how it leaves
- *     --------------  ------  ----------------------------------------------  -------------------------------------------------
- *     #due            timer   `arm`, after every change to the timer          it falls due: `pump`
- *     #awaitingSlot   timer   it's due, but all slots are in use              a slot frees up: `#startOne`
- *     #inFlight       timer   one of its records is proposed                  the log commits or rejects the record
- *     no queue        timer   it has no callback, or its last run is active   `onCallbackRegistered`, its orphan deadline, or a result
- *     #retries        run     an attempt failed (for a task, see `tasks`)     its retry falls due
- *     #slotless       run     a notification failed, which needs no slot      its retry falls due
- *     #lists, queued  run     other runs of its timer go first                one of them starts or finishes: `promote`
- *     #lists, ready   run     it only needs a slot                            a slot frees up: `#startOne`
- *     tasks.waiting   either  a task or an attached app's callback is due     a worker polls, or a process has a free slot
- *     no queue        either  `pauseAll` is in effect                         the pause ends: `#onPauseChanged`
- *     no queue        timer   it's a cron timer, and the clock is distrusted  the clock is trusted again
- *     prefetch        run     its start committed before a slot was free      a slot frees up, or it's released after 100 ms
- *
- * At the `debug` level, we log whenever a due timer starts waiting, and why.
+ * A due timer stays a timer until an executor takes it. The backlog therefore has at most one entry per timer, and the misfire policy is
+ * applied when the work is taken. Work that its own timer holds back is in neither place: the timer is paused, has no callback, or is
+ * waiting for one of its other runs. Whatever changes that also calls `arm`.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
-import { bypassesConcurrencyLimit, type TimerDefinition } from "../../core/model/definition.ts";
+import type { TimerDefinition } from "../../core/model/definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import {
@@ -35,53 +23,50 @@ import {
   previousTimer,
   recordOf,
   runOf,
-  startsAttempt,
   type TimerCreated,
   timerOf,
-  workerOf,
 } from "../../core/model/record.ts";
 import { maxInterruptionsOf } from "../../core/model/retry.ts";
 import type { Run } from "../../core/model/run.ts";
-import { BacklogQueue, DueQueue } from "../../core/plan/due-queue.ts";
+import { DueQueue } from "../../core/plan/due-queue.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { type Span, stepConfirmMs } from "../../core/state/clock-history.ts";
 import { byteColumn } from "../../core/state/column.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
 import type { State } from "../../core/state/state.ts";
-import type { Clock, Logger } from "../../ports.ts";
-import type { TaskDefaults } from "../commands/task-defaults.ts";
-import type { App, Apps } from "../execution/apps.ts";
+import type { Logger } from "../../ports.ts";
+import { assert } from "../../primitives/assert.ts";
+import type { App } from "../execution/apps.ts";
 import type { BlockedReason } from "../views.ts";
+import { describeDelay } from "./delay-reasons.ts";
+import type { Job } from "./job-table.ts";
+import { type Lane, Lanes, type QueueState } from "./lanes.ts";
 import {
+  type DueRun,
   hasTimerCapacity,
   isDelayedByRun,
   type OccurrenceDeps,
   Occurrences,
   orphanSweepMs,
   overlapAllowsStart,
-  type SlotAllocator,
 } from "./occurrences.ts";
 import type { OrphanDeadlines } from "./orphan-deadlines.ts";
-import { maxPrefetchWaitMs, type PrefetchBuffer } from "./prefetch.ts";
-import { DueRunQueue, RunLists } from "./run-lists.ts";
-import type { Job, WaitingTask } from "./task-queues.ts";
-import type { Executor, TaskRequest, TaskRouter } from "./task-router.ts";
+import { canPrefetch, type PrefetchBuffer } from "./prefetch.ts";
+import { BlockedRuns, DueRunQueue } from "./run-queue.ts";
+import { Slots, type SlotsDeps } from "./slots.ts";
+import { claimRecord, dueRecord, startedRecord } from "./start-records.ts";
+import { type Executor, isTaskRoute, localRoute, TaskRouter, type TaskRouterDeps } from "./task-router.ts";
 import { WaitReasons } from "./wait-reasons.ts";
 
-/**
- * How many due timers `pump` may process in one event loop iteration without starting them, because they're deferred or missed. The
- * iteration has to stay short, since the runs that did get a slot don't start until it ends.
- */
-const maxNotStartedPerPump = 500;
+/** How many jobs `pump` may handle without starting them before it yields to the event loop. */
+const maxStepsPerPump = 500;
 /** Smaller clock steps are harmless to one-time timers. */
 const minSuspectStepMs = 3_600_000;
-
-/** This runtime as the executor, for jobs that have a slot. */
-const thisRuntime: Executor = { worker: 0 };
-
 /** The approximate size of a definition update record, without its payload. */
 const updateBytes = 256;
+/** Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from the lane earlier. */
+const runRankOffset = -(2 ** 53);
 
 /** Bit flags for why a timer is in `#inFlight`. */
 const InFlight = {
@@ -92,54 +77,38 @@ const InFlight = {
 } as const;
 
 /** The dependencies of `Scheduler`. */
-export interface SchedulerDeps extends OccurrenceDeps {
-  /** The maximum number of concurrent attempts in this process, across all timers. */
-  readonly concurrency: number;
-  readonly apps: Apps;
-  readonly tasks: TaskRouter;
-  readonly defaults: TaskDefaults;
-  /** The number of attempts that count as running but don't hold a slot. */
-  readonly slotlessCount: () => number;
+export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router"> {
   readonly prefetch: PrefetchBuffer;
   readonly orphanDeadlines: OrphanDeadlines;
   /** See `ClockMonitor.isInSync`. */
   readonly isClockInSync: () => boolean;
-  readonly clock: Clock;
   readonly logger: Logger;
 }
 
-/** The queues of timers and runs, and the rules for starting them. */
-export class Scheduler implements SlotAllocator {
-  readonly #deps: SchedulerDeps;
-  readonly #occurrences: Occurrences;
-  readonly #state: State;
-  #due = new DueQueue();
-  /** Due timers that are waiting for a slot, ordered by due time. */
-  readonly #awaitingSlot = new BacklogQueue();
-  readonly #retries = new DueRunQueue();
-  readonly #slotless = new DueRunQueue();
-  /** Work that's waiting for a process with its task, or an app with its callback. */
+/** Starts due work, for one leader's term. */
+export class Scheduler {
   readonly tasks: TaskRouter;
-  readonly waitReasons: WaitReasons;
-  readonly #lists = new RunLists(
-    (run, startingCount) => this.#mayStart(run, startingCount),
-    (run) => this.tasks.offerRun(run),
-  );
-  /** `InFlight` flags by timer index. A timer with any flag set is in no queue. */
+  readonly lanes: Lanes;
+  readonly slots: Slots;
+  readonly #deps: SchedulerDeps;
+  readonly #state: State;
+  readonly #occurrences: Occurrences;
+  readonly #waitReasons: WaitReasons;
+  /** The timeline. */
+  readonly #timers = new DueQueue();
+  readonly #retries = new DueRunQueue();
+  readonly #blockedRuns = new BlockedRuns();
+  /** `InFlight` flags by timer index. A timer with any flag set is neither on the timeline nor in a lane. */
   readonly #inFlight = byteColumn();
-  #startsProposed = 0;
-  /** How many due timers the current `pump` has processed without starting them. */
-  #notStartedCount = 0;
-  /** This runtime as the executor, for prefetched jobs. */
-  readonly #prefetchExecutor: Executor = {
-    worker: 0,
-    settle: (outcome) => {
-      if (outcome?.kind === "run") this.#deps.prefetch.add(outcome);
-    },
-  };
+  #isOpen = false;
+  /** Whether the lanes and slots have to reread the queues' settings. */
+  #isStale = false;
+  /** Whether the lanes have work that `pump` hasn't looked at. */
+  #hasNewWork = false;
+  #remainingSteps = 0;
+  #rateOpensAtMs = Number.POSITIVE_INFINITY;
   /** The most recent job that didn't start in the entry that created it, until it commits. Later jobs must not overtake it. */
   #lastWaitingJob: LogRecord | undefined;
-  #isOpen = false;
   /** Whether an `ALL_RESUMED` record is in flight. */
   #isResuming = false;
   /** The most recent forward clock step, which may turn out to be a mistake. */
@@ -147,13 +116,15 @@ export class Scheduler implements SlotAllocator {
 
   constructor(deps: SchedulerDeps) {
     this.#deps = deps;
-    this.#state = deps.logWriter.state;
-    this.tasks = deps.tasks;
-    this.waitReasons = new WaitReasons(this.#state, deps.tasks, deps.canRun);
-    this.#occurrences = new Occurrences(deps, this);
+    this.#state = deps.state;
+    this.tasks = new TaskRouter(deps);
+    this.lanes = new Lanes(this.tasks);
+    this.slots = new Slots({ ...deps, router: this.tasks }, this.lanes);
+    this.#waitReasons = new WaitReasons(this.#state, this.tasks);
+    this.#occurrences = new Occurrences(deps);
   }
 
-  /** Allows runs to start. Until then, the queues only fill. */
+  /** Allows runs to start. Until then, the timeline and lanes only fill. */
   open(): void {
     this.#isOpen = true;
   }
@@ -163,9 +134,520 @@ export class Scheduler implements SlotAllocator {
     this.#isOpen = false;
   }
 
+  // Starting work
+
+  /**
+   * Moves the work that's due at `nowMs` into its lanes, and starts as much as the limits allow. If it yields before it's done,
+   * `nextWakeMs` is in the past.
+   */
+  pump(nowMs: number): void {
+    if (!this.#canStart()) return;
+    this.#refresh();
+    this.#waitReasons.setTime(nowMs);
+    if (this.#nextResumeAtMs() <= nowMs) this.#resume();
+    const monotonicMs = this.#deps.clock.monotonicMs();
+    for (let steps = 0; this.#timelineDueMs() <= nowMs; steps++) {
+      // Nothing starts until the timeline has caught up, because the most urgent job may be the last one on it.
+      if (steps === maxStepsPerPump) return;
+      this.#advanceTimeline(nowMs);
+    }
+    this.#remainingSteps = maxStepsPerPump;
+    while (this.#remainingSteps > 0 && this.#startNext(nowMs));
+    while (this.#remainingSteps > 0 && this.#prefetchNext(nowMs));
+    this.#hasNewWork = this.#remainingSteps <= 0;
+    if (!this.#hasNewWork) this.#deferRest(nowMs, monotonicMs);
+  }
+
+  /** Starts and returns a worker's next job, or returns undefined if it has none. Call it inside `LogWriter.together`. */
+  claim(worker: Executor, nowMs: number): Job | undefined {
+    if (!this.#canStart()) return undefined;
+    this.#waitReasons.setTime(nowMs);
+    for (let steps = 0; steps < maxStepsPerPump; steps++) {
+      const lane = this.next(worker);
+      if (lane === undefined) return undefined;
+      const job = this.lanes.peek(lane);
+      if (this.#start(lane, worker, nowMs, false)) return job;
+    }
+    // They were all missed. The pump that follows their records tells the workers about the rest.
+    return undefined;
+  }
+
+  /** Returns the lane whose first job an executor should start now, if there is one. */
+  next(executor: Executor): Lane | undefined {
+    this.#refresh();
+    return this.lanes.next(executor, this.#isOpenTo);
+  }
+
+  readonly #isOpenTo = ({ groupState }: Lane, { worker }: Executor): boolean =>
+    this.slots.closedGate(groupState.queue, worker) === undefined;
+
+  /** Starts the best job that this process or an app has room for. Returns false if there's none. */
+  #startNext(nowMs: number): boolean {
+    const { apps } = this.#deps;
+    const { local } = this.tasks;
+    let best = this.next(local);
+    for (const app of apps.ready) {
+      const lane = this.next(app);
+      if (lane !== undefined && this.lanes.isAhead(lane, best) && apps.isResponsive(app)) best = lane;
+    }
+    if (best === undefined) return false;
+    const executor = apps.isActive ? this.#leastBusy(best.route, best.groupState.queue) : local;
+    assert(executor !== undefined, "the executor that chose the lane can start its job");
+    this.#start(best, executor, nowMs, false);
+    return true;
+  }
+
+  /** Of the processes that can start a job on this route, returns the one with the most free slots, preferring this one in a tie. */
+  #leastBusy(route: string, queue: QueueState): Executor | undefined {
+    const { apps } = this.#deps;
+    const freeCountOf = ({ routes, worker }: Executor): number =>
+      routes.includes(route) && this.slots.closedGate(queue, worker) === undefined
+        ? this.slots.freeCountOf(queue, worker)
+        : 0;
+    let best: App | undefined;
+    let mostFree = freeCountOf(this.tasks.local);
+    for (const app of apps.ready) {
+      const freeCount = freeCountOf(app);
+      // Apps that share this process's slots always tie.
+      const isLessBusy = freeCount > mostFree || (freeCount === mostFree && app.busyCount < (best?.busyCount ?? 0));
+      if (isLessBusy && apps.isResponsive(app)) [best, mostFree] = [app, freeCount];
+    }
+    return best ?? (mostFree > 0 ? this.tasks.local : undefined);
+  }
+
+  /** Starts this process's next job before it has a slot. Returns false if it shouldn't. See `PrefetchBuffer`. */
+  #prefetchNext(nowMs: number): boolean {
+    const { local } = this.tasks;
+    const lane = this.lanes.next(local, this.#hasPrefetchCredit);
+    if (lane === undefined || !this.#canPrefetchFirst(lane)) return false;
+    this.#start(lane, local, nowMs, true);
+    return true;
+  }
+
+  readonly #hasPrefetchCredit = (lane: Lane): boolean => {
+    const { queue } = lane.groupState;
+    const gate = this.slots.closedGate(queue, 0);
+    // A job that's only waiting for a shared slot is never passed over, or prefetched jobs would keep it from ever getting one.
+    const isEligible = gate === "slots" || (gate === "concurrency" && this.#canPrefetchFirst(lane));
+    return isEligible && this.#deps.prefetch.hasCredit(this.slots.poolsOf(queue, 0));
+  };
+
+  #canPrefetchFirst(lane: Lane): boolean {
+    const hasRate = lane.groupState.queue.config.rate !== undefined;
+    return !hasRate && this.tasks.isLocalOnly(lane.route) && this.#canPrefetch(this.lanes.peek(lane));
+  }
+
+  /** The job must still run if the process crashes after its start has committed, but before its handler is called. */
+  #canPrefetch({ timerIndex, run }: Job): boolean {
+    const { definition } = this.#deps.defaults.of(timerIndex);
+    return canPrefetch(definition) && (run?.interruptions ?? 0) < maxInterruptionsOf(definition.retry);
+  }
+
+  /** Offers the jobs that are still waiting to the workers, and works out when a rate next lets one start. */
+  #deferRest(nowMs: number, monotonicMs: number): void {
+    this.#rateOpensAtMs = Number.POSITIVE_INFINITY;
+    for (const lanes of this.lanes.routes()) {
+      lanes.deferredAtMs = nowMs;
+      const opensAtMs = this.slots.rateOpensAtMs(lanes.queue);
+      if (opensAtMs > monotonicMs) this.#rateOpensAtMs = Math.min(this.#rateOpensAtMs, opensAtMs);
+      else if (isTaskRoute(lanes.route)) this.#deps.signals.onJobsWaiting(lanes.route);
+    }
+  }
+
+  /** Takes a lane's first job. Returns whether an attempt is starting, which it isn't if the job was missed or its timer holds it back. */
+  #start(lane: Lane, executor: Executor, nowMs: number, isPrefetched: boolean): boolean {
+    const { timerIndex, run } = this.lanes.peek(lane);
+    this.lanes.remove(timerIndex, run);
+    const isStarting = this.#deps.logWriter.together(undefined, () => {
+      this.#applyTaskDefaults(timerIndex);
+      return run === undefined
+        ? this.#startOccurrence(timerIndex, lane, executor, nowMs, isPrefetched)
+        : this.#startRun(run, lane, executor, isPrefetched);
+    });
+    if (!isStarting) this.#remainingSteps -= 1;
+    return isStarting;
+  }
+
+  #startOccurrence(timerIndex: number, lane: Lane, executor: Executor, nowMs: number, isPrefetched: boolean): boolean {
+    const due = this.#takeOccurrences(timerIndex, nowMs);
+    if (due === undefined) return false;
+    const { config } = lane.groupState.queue;
+    const waitedFor = this.#waitReasons.take(timerIndex, due.scheduledAtMs, false, lane, isPrefetched);
+    let record: LogRecord;
+    if (config.rate === undefined) record = dueRecord(due, isTaskRoute(lane.route) ? 2 : 1, executor.worker, waitedFor);
+    else {
+      // Only `RUN_CLAIMED` counts toward a rate. Run 0 is the run that the preceding record creates.
+      this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
+      record = claimRecord(0, 1, executor.worker, waitedFor, config);
+    }
+    this.#proposeStart(record, timerIndex, lane, executor, isPrefetched);
+    return true;
+  }
+
+  #startRun(run: Run, lane: Lane, executor: Executor, hasNoSlot: boolean): boolean {
+    const { timerIndex, id, attempt } = run;
+    if (!this.#mayStart(run, 0)) {
+      this.#blockedRuns.add(run);
+      return false;
+    }
+    const isPrefetched = hasNoSlot || !overlapAllowsStart(this.#state, run, this.slots.proposedCountOf(timerIndex));
+    const waitedFor =
+      attempt === 0 ? this.#waitReasons.take(timerIndex, run.scheduledAtMs, run.isManual, lane, isPrefetched) : 0;
+    const record =
+      executor.worker === 0 && !isTaskRoute(lane.route)
+        ? startedRecord(id, attempt + 1, isPrefetched, waitedFor)
+        : claimRecord(id, attempt + 1, executor.worker, waitedFor, lane.groupState.queue.config);
+    this.#proposeStart(record, timerIndex, lane, executor, isPrefetched);
+    return true;
+  }
+
+  #proposeStart(record: LogRecord, timerIndex: number, lane: Lane, executor: Executor, isPrefetched: boolean): void {
+    const slot = this.slots.reserve(record, lane, timerIndex, executor.worker);
+    if (isPrefetched) slot.prefetch(this.tasks.priorityOf(timerIndex));
+    this.#deps.logWriter.propose(record, executor.settle);
+  }
+
+  /** Records a timer's missed or skipped occurrences, and returns the one to run, if any. */
+  #takeOccurrences(timerIndex: number, nowMs: number): DueRun | undefined {
+    const taken = this.#occurrences.take(timerIndex, nowMs);
+    if (taken === "nothing") this.arm(timerIndex);
+    else this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.OCCURRENCE);
+    return typeof taken === "string" ? undefined : taken;
+  }
+
+  /** Applies the task's current options to the timer before an attempt starts. */
+  #applyTaskDefaults(timerIndex: number): void {
+    const record = this.#deps.defaults.recordFor(timerIndex);
+    // If the log rejects this, the attempt uses the old options, and the next one tries again.
+    if (record !== undefined) this.#deps.logWriter.propose(record, () => undefined, updateBytes);
+  }
+
   /** Whether runs can start. After a rejected write, the records still missing from the log must go first, especially `RUNTIME_STARTED`. */
   #canStart(): boolean {
     return this.#isOpen && this.#deps.logWriter.isWritable && this.#deps.isClockInSync();
+  }
+
+  #refresh(): void {
+    if (!this.#isStale && !this.lanes.needsSweep) return;
+    this.#isStale = false;
+    this.lanes.refresh();
+    this.slots.refresh();
+  }
+
+  // Starting work in the entry that creates it, which saves a write
+
+  /** Starts a job if it's the one that this process would start next anyway. Call it right after proposing `created`. */
+  onJobCreated(definition: TimerDefinition, created: TimerCreated, nowMs: number, mayStart = true): void {
+    const { target, jitterMs } = definition;
+    const { 1: id, 4: dueMs, 7: group } = created;
+    const isOnTime = jitterMs === 0 && dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
+    const isFirst = mayStart && this.#lastWaitingJob === undefined && this.#canStart() && this.#timelineDueMs() > nowMs;
+    if (isOnTime && isFirst && target.kind === "task" && this.next(this.tasks.local) === undefined) {
+      const address = { route: target.task, tenant: tenantOf(id), group: group || undefined, isNotification: false };
+      const queue = this.lanes.queueAt(address);
+      const isOpen = this.lanes.isOpenAt(address) && this.slots.closedGate(queue, 0) === undefined;
+      const isLocal = queue.config.rate === undefined && this.tasks.isLocalOnly(target.task);
+      // A cancelled ID may still have a run.
+      if (isOpen && isLocal && this.#state.timers.indexOf(id) === undefined) {
+        const record = recordOf(Kind.RUN_DUE, previousTimer, dueMs, 0, 0, 2);
+        this.slots.reserve(record, address, -1, 0);
+        this.#deps.logWriter.propose(record);
+        return;
+      }
+    }
+    this.#lastWaitingJob = created;
+  }
+
+  /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait. */
+  pickExecutorForNewRun(timerIndex: number): Executor | undefined {
+    if (!this.#canStart() || !this.#deps.canRun(timerIndex) || this.tasks.taskOf(timerIndex) !== undefined)
+      return undefined;
+    const definition = this.#state.definitionOf(timerIndex);
+    const mayStart =
+      definition.overlap === "allow"
+        ? hasTimerCapacity(this.#state, timerIndex, definition)
+        : this.#state.timers.liveRuns.get(timerIndex) === 0 &&
+          (this.#inFlight.get(timerIndex) & InFlight.OCCURRENCE) === 0;
+    if (!mayStart) return undefined;
+    this.#refresh();
+    const address = this.tasks.addressOf(timerIndex);
+    return this.lanes.isOpenAt(address) ? this.#leastBusy(address.route, this.lanes.queueAt(address)) : undefined;
+  }
+
+  /** Takes a slot for a start that the caller is about to propose, in the process that `pickExecutorForNewRun` returned. */
+  reserveSlot(record: LogRecord, timerIndex: number, worker: number): void {
+    this.slots.reserve(record, this.tasks.addressOf(timerIndex), timerIndex, worker);
+  }
+
+  /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. */
+  replaceRuns(timerIndex: number): void {
+    this.#occurrences.replaceRuns(timerIndex);
+  }
+
+  // Placing work on the timeline or in a lane
+
+  /** Updates a timer's place, and unblocks its runs. Call it after every change to the timer. */
+  arm(timerIndex: number): void {
+    this.#moveRunOf(timerIndex);
+    this.#unblockRuns(timerIndex);
+    if (this.#inFlight.get(timerIndex) !== 0) return;
+    const dueMs = this.#dueMs(timerIndex);
+    const isReady = dueMs !== undefined && this.#hasPassed(dueMs) && this.#needsSlot(timerIndex);
+    if (isReady) this.#addToLane(timerIndex, undefined, dueMs);
+    else this.lanes.remove(timerIndex);
+    if (isReady || dueMs === undefined) this.#timers.remove(timerIndex);
+    else this.#timers.set(timerIndex, dueMs, this.#rankOf(timerIndex));
+  }
+
+  /** Arms every timer. With a million timers, this is a significant part of startup time. */
+  armAll(): void {
+    for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.arm(timerIndex);
+  }
+
+  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. */
+  beginChange(timerIndex: number): void {
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE);
+    this.#timers.remove(timerIndex);
+    this.lanes.remove(timerIndex);
+  }
+
+  endChange(timerIndex: number): void {
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~InFlight.CHANGE);
+    this.arm(timerIndex);
+  }
+
+  /** Updates a run's place and its slot. Call it after every change to the run, and for every run at startup. */
+  onRunChanged(run: Run): void {
+    this.slots.reconcile(run);
+    this.lanes.remove(run.timerIndex, run);
+    this.#retries.drop(run);
+    this.#blockedRuns.drop(run);
+    if (run.state === "running" || run.state === "finished") return;
+    if (run.state === "retrying" && !this.#hasPassed(run.retryAtMs)) this.#retries.add(run);
+    else this.#onRunDue(run);
+  }
+
+  #timelineDueMs(): number {
+    return Math.min(this.#timers.peekDueMs(), this.#retries.peekDueMs());
+  }
+
+  #hasPassed(dueMs: number): boolean {
+    return dueMs <= this.#state.atMs && dueMs <= this.#deps.clock.nowMs() && this.#deps.isClockInSync();
+  }
+
+  /** Takes the first item off the timeline. */
+  #advanceTimeline(nowMs: number): void {
+    const dueMs = this.#timers.peekDueMs();
+    const run = this.#retries.takeDue(dueMs);
+    if (run !== undefined) {
+      this.#onRunDue(run);
+      return;
+    }
+    const timerIndex = this.#timers.pop();
+    if (this.#needsSlot(timerIndex)) this.#addToLane(timerIndex, undefined, dueMs);
+    // The end of the pause arms it again.
+    else if (!this.isInPause(timerIndex)) this.#queueOccurrence(timerIndex, nowMs);
+  }
+
+  /** Handles an occurrence that can't start: it's missed, skipped, or becomes a run that waits for the timer's other runs. */
+  #queueOccurrence(timerIndex: number, nowMs: number): void {
+    const due = this.#takeOccurrences(timerIndex, nowMs);
+    if (due === undefined) return;
+    if (this.#state.definitionOf(timerIndex).overlap === "replace") this.replaceRuns(timerIndex);
+    this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
+  }
+
+  #onRunDue(run: Run): void {
+    const { timerIndex } = run;
+    // `onCallbackRegistered` brings it back.
+    if (!this.#deps.canRun(timerIndex)) return;
+    if (this.#blockedRuns.first(timerIndex) === undefined && this.#mayStart(run, 0)) this.#addRunToLane(run);
+    else {
+      this.#blockedRuns.add(run);
+      this.#unblockRuns(timerIndex);
+      if (this.lanes.laneOf(timerIndex, run) === undefined) this.#logWait(timerIndex, "waiting for its other runs");
+    }
+  }
+
+  /** Updates the place of a job's pending run, since a change to the job may pause it, or give it another priority or group. */
+  #moveRunOf(timerIndex: number): void {
+    const { liveRuns, runningRuns } = this.#state.timers;
+    if (liveRuns.get(timerIndex) !== 1 || runningRuns.get(timerIndex) !== 0) return;
+    const [run] = this.#state.runs.ofTimer(timerIndex);
+    if (run === undefined || this.lanes.laneOf(timerIndex, run) === undefined) return;
+    if (this.#state.isHeld(timerIndex)) this.onRunChanged(run);
+    else this.#addRunToLane(run);
+  }
+
+  /** Moves as many of a timer's blocked runs to their lane as the timer has room for. */
+  #unblockRuns(timerIndex: number): void {
+    for (let count = 0; ; count++) {
+      const run = this.#blockedRuns.first(timerIndex);
+      if (run === undefined || !this.#mayStart(run, count)) return;
+      this.#blockedRuns.drop(run);
+      this.#addRunToLane(run);
+    }
+  }
+
+  /** A retry goes to the back of its lane, but an interrupted run keeps its place. */
+  #addRunToLane(run: Run): void {
+    const hasFailed = run.state === "retrying" && run.failures?.at(-1)?.outcome !== "LOST";
+    this.#addToLane(run.timerIndex, run, hasFailed ? run.retryAtMs : run.scheduledAtMs);
+  }
+
+  #addToLane(timerIndex: number, run: Run | undefined, dueMs: number): void {
+    const rank = run === undefined ? this.#rankOf(timerIndex) : run.id + runRankOffset;
+    const lane = this.lanes.add(timerIndex, run, dueMs, rank);
+    this.#hasNewWork = true;
+    if (run?.state !== "retrying") this.#waitReasons.onQueued(timerIndex, dueMs, lane);
+    if (lane.position !== -1) this.slots.recallLessUrgent(lane, this.#deps.prefetch);
+    const reason = this.#isLoggingWaits() ? describeDelay(this, this.#state.pauseOf(timerIndex), lane) : undefined;
+    if (reason !== undefined) this.#logWait(timerIndex, reason);
+  }
+
+  /** Breaks due time ties in definition order. Timer indexes won't do, because they're reused. */
+  #rankOf(timerIndex: number): number {
+    return this.#state.timers.rank.get(timerIndex);
+  }
+
+  /** Whether the occurrence would start immediately, given a slot. An overlapping one is skipped, queued, or replaces a run instead. */
+  #needsSlot(timerIndex: number): boolean {
+    const isAlone = this.#state.timers.liveRuns.get(timerIndex) === 0;
+    return (isAlone || this.#state.definitionOf(timerIndex).overlap === "allow") && this.#deps.canRun(timerIndex);
+  }
+
+  /** Whether a run's own timer lets it start after the starts that are already proposed, and `aheadCount` more. */
+  #mayStart(run: Run, aheadCount: number): boolean {
+    const { timerIndex } = run;
+    if (!this.#deps.canRun(timerIndex)) return false;
+    const startingCount = this.slots.proposedCountOf(timerIndex) + aheadCount;
+    if (overlapAllowsStart(this.#state, run, startingCount)) return true;
+    const { concurrency, overlap } = this.#state.definitionOf(timerIndex);
+    if (overlap !== "allow" || this.tasks.routeOf(timerIndex) !== localRoute) return false;
+    // Double the depth, because the log counts attempts as running until their result is durable.
+    const depth = Math.min(concurrency, this.#deps.prefetch.targetDepth(this.slots.shared, 2 * concurrency));
+    return this.#canPrefetch({ timerIndex, run }) && overlapAllowsStart(this.#state, run, startingCount - depth);
+  }
+
+  /** Returns when a timer's next occurrence should be taken, or undefined if something else has to happen first. */
+  #dueMs(timerIndex: number): number | undefined {
+    const { timers } = this.#state;
+    const nextAtMs = timers.nextAtMs.get(timerIndex);
+    if (nextAtMs === 0 || timers.status.get(timerIndex) !== Status.ACTIVE) return undefined;
+    if (awaitsTrustedClock(this.#state, timerIndex)) return undefined;
+    const canRun = this.#deps.canRun(timerIndex);
+    const isDue = nextAtMs <= this.#state.atMs;
+    if (!canRun) this.#waitReasons.record(timerIndex, "process");
+    if (!canRun && isDue) this.#logWait(timerIndex, "no process has registered its callback");
+    if (!canRun && this.#deps.orphanDeadlines.has(timerIndex)) return undefined;
+    const definition = this.#state.definitionOf(timerIndex);
+    const dueMs = nextAtMs + jitterOf(this.#state, timerIndex, nextAtMs);
+    if (!canRun) return isOneShot(definition) ? undefined : dueMs + orphanSweepMs;
+    if (isDelayedByRun(this.#state, timerIndex, definition, dueMs)) {
+      if (isDue) this.#logWait(timerIndex, "waiting for its other runs");
+      return undefined;
+    }
+    const step = isOneShot(definition) ? this.#suspectStep : undefined;
+    if (step !== undefined && dueMs > step.fromMs && dueMs <= step.toMs) {
+      this.#logWait(timerIndex, "the clock jumped forward, possibly by mistake");
+      return step.toMs + stepConfirmMs;
+    }
+    // An `@reboot` timer is due as soon as Kron starts, even if the clock was set back and its nominal time is later.
+    return isReboot(definition) ? Math.min(dueMs, this.#state.atMs + dueMs - nextAtMs) : dueMs;
+  }
+
+  // Reacting to changes
+
+  /** Call for every record that the log settles. `outcome` is undefined if the record wasn't written. */
+  onSettled(record: LogRecord, outcome: Outcome | undefined): void {
+    switch (record[0]) {
+      case Kind.RUN_DUE:
+        this.#onStartSettled(record, outcome);
+        this.#onOccurrenceSettled(timerOf(record), outcome);
+        break;
+      case Kind.RUN_TRIGGERED:
+        this.#onStartSettled(record, outcome);
+        break;
+      case Kind.RUN_STARTED:
+      case Kind.RUN_CLAIMED: {
+        this.#onStartSettled(record, outcome);
+        const run = outcome?.kind === "run" ? undefined : this.#state.runs.get(runOf(record));
+        if (run !== undefined) this.onRunChanged(run);
+        break;
+      }
+      case Kind.RUN_MISSED:
+      case Kind.RUN_SKIPPED_OVERLAP:
+        this.#onOccurrenceSettled(timerOf(record), outcome);
+        break;
+      case Kind.TIMER_CLOCK_CORRECTED:
+        if (this.#occurrences.isOwn(record)) this.#onOccurrenceSettled(timerOf(record), outcome);
+        break;
+      case Kind.TIMER_CREATED:
+        if (record === this.#lastWaitingJob) this.#lastWaitingJob = undefined;
+        if (outcome?.kind === "timer") this.#waitReasons.record(outcome.timerIndex, undefined);
+        break;
+      case Kind.TIMER_RESUMED:
+        if (outcome?.kind === "timer") this.#recordPauseWait(outcome.timerIndex);
+        break;
+      case Kind.TIMER_UPDATED:
+        // A task's job stays prefetched, because the entry that starts it may also update its options.
+        if (outcome?.kind === "timer" && this.tasks.taskOf(outcome.timerIndex) === undefined)
+          this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
+        break;
+      case Kind.ALL_PAUSED:
+      case Kind.ALL_RESUMED: {
+        const [, tenant] = record;
+        if (outcome?.kind === "accepted") this.#onPauseChanged(tenant);
+        break;
+      }
+      case Kind.WORKER_REGISTERED:
+      case Kind.WORKER_LOST:
+        this.#isStale = true;
+        break;
+      default:
+    }
+  }
+
+  #onStartSettled(record: LogRecord, outcome: Outcome | undefined): void {
+    const slot = this.slots.settle(record, outcome?.kind === "run" ? outcome : undefined);
+    if (slot === undefined) return;
+    if (slot.run !== undefined && slot.isPrefetched) this.#deps.prefetch.add(slot.run, slot);
+    if (slot.run === undefined) this.#unblockRuns(slot.timerIndex);
+  }
+
+  /** If the record was applied, the entry rearms the timer. Otherwise we have to do it here. */
+  #onOccurrenceSettled(timer: number, outcome: Outcome | undefined): void {
+    const timerIndex = this.#state.timers.resolve(timer);
+    if (timerIndex === undefined) return;
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~InFlight.OCCURRENCE);
+    if (outcome === undefined || outcome.kind === "rejected") this.arm(timerIndex);
+  }
+
+  /** Call when a queue's settings, a process's tasks, or the set of abandoned handlers may have changed. */
+  onQueuesChanged(): void {
+    this.#isStale = true;
+    for (const slot of this.slots.values()) if (slot.isPrefetched) this.#deps.prefetch.recall(slot);
+  }
+
+  /**
+   * Call when the set of processes with the timer's callback changes. If none is left, its runs wait for `onCallbackRegistered`, and its
+   * occurrences are treated like those of any timer with no callback.
+   */
+  onRunnersChanged(timerIndex: number): void {
+    if (!this.#state.timers.has(timerIndex)) return;
+    if (!this.#deps.canRun(timerIndex)) this.#deps.orphanDeadlines.start(timerIndex);
+    this.onCallbackRegistered(timerIndex);
+  }
+
+  /** Call when a timer has a callback again, or is about to. */
+  onCallbackRegistered(timerIndex: number): void {
+    if (this.#deps.canRun(timerIndex)) this.#deps.orphanDeadlines.cancel(timerIndex);
+    this.arm(timerIndex);
+    this.#requeueRunsOf(timerIndex);
+  }
+
+  #requeueRunsOf(timerIndex: number): void {
+    for (const run of this.#state.runs.ofTimer(timerIndex)) this.onRunChanged(run);
   }
 
   /**
@@ -213,49 +695,22 @@ export class Scheduler implements SlotAllocator {
     }
   }
 
-  /** Returns why the timer's next run wouldn't start on time, if there's a reason. */
-  blockedReasonOf(timerIndex: number): BlockedReason {
-    if (
-      !this.#deps.orphanDeadlines.has(timerIndex) &&
-      (!this.#deps.canRun(timerIndex) || this.tasks.isOrphaned(timerIndex))
-    )
-      return "orphaned";
-    const isWaiting =
-      this.tasks.waiting.hasTimer(timerIndex) || this.#awaitingSlot.has(timerIndex) || this.#isDueInPause(timerIndex);
-    return isWaiting ? "unclaimed" : undefined;
-  }
-
-  /** Whether `pauseAll` applies to the timer, globally or through its tenant. */
-  isInPause(timerIndex: number): boolean {
-    return this.#state.pauseOf(timerIndex) !== undefined;
-  }
-
-  #isDueInPause(timerIndex: number): boolean {
-    return this.isInPause(timerIndex) && this.#isDue(timerIndex);
-  }
-
-  #isDue(timerIndex: number): boolean {
-    const nextAtMs = this.#state.timers.nextAtMs.get(timerIndex);
-    return nextAtMs !== 0 && nextAtMs <= this.#deps.clock.nowMs();
-  }
-
-  /** Dequeues a tenant's work when its pause starts, and requeues it when the pause ends. An empty `tenant` means all work. */
+  /** Closes a tenant's lanes when its pause starts, and reopens them when it ends. An empty `tenant` means all work. */
   #onPauseChanged(tenant: string): void {
-    const { timers, runs } = this.#state;
+    const { timers } = this.#state;
     const isAffected = (timerIndex: number): boolean => tenant === "" || timers.tenantOf(timerIndex) === tenant;
-    this.#deps.prefetch.releaseAll();
+    this.onQueuesChanged();
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
       if (!timers.has(timerIndex) || !isAffected(timerIndex)) continue;
       if (this.#isDue(timerIndex)) this.#occurrences.markPaused(timerIndex);
       this.#recordPauseWait(timerIndex);
       this.arm(timerIndex);
     }
-    for (const run of runs.values()) if (isAffected(run.timerIndex)) this.onRunChanged(run);
   }
 
   #recordPauseWait(timerIndex: number): void {
     if (this.#isDue(timerIndex) || this.#state.timers.waitingRuns.get(timerIndex) > 0)
-      this.waitReasons.record(timerIndex, "pause");
+      this.#waitReasons.record(timerIndex, "pause");
   }
 
   /** Returns when the next timed pause ends, or Infinity if there's none. */
@@ -271,6 +726,46 @@ export class Scheduler implements SlotAllocator {
     });
   }
 
+  // Queries
+
+  /** Returns when `pump` next has work, or Infinity while it's only waiting for a slot or the log. */
+  nextWakeMs(): number {
+    if (!this.#canStart()) return Number.POSITIVE_INFINITY;
+    return this.#hasNewWork ? 0 : Math.min(this.#timelineDueMs(), this.#nextResumeAtMs());
+  }
+
+  /** Returns the monotonic time at which a rate next lets a waiting job start, or Infinity if none is waiting for that. */
+  nextRateLimitMs(): number {
+    return this.#canStart() ? this.#rateOpensAtMs : Number.POSITIVE_INFINITY;
+  }
+
+  /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */
+  delayedBy(timerIndex: number): string | undefined {
+    this.#refresh();
+    let lane = this.lanes.laneOf(timerIndex);
+    for (const run of lane === undefined ? this.#state.runs.ofTimer(timerIndex) : [])
+      lane ??= this.lanes.laneOf(timerIndex, run);
+    return describeDelay(this, this.#state.pauseOf(timerIndex), lane);
+  }
+
+  /** Returns why the timer's next run wouldn't start on time, if there's a reason. */
+  blockedReasonOf(timerIndex: number): BlockedReason {
+    const isOrphaned = !this.#deps.canRun(timerIndex) || this.tasks.isOrphaned(timerIndex);
+    if (isOrphaned && !this.#deps.orphanDeadlines.has(timerIndex)) return "orphaned";
+    const isDueInPause = this.isInPause(timerIndex) && this.#isDue(timerIndex);
+    return isDueInPause || this.lanes.laneOf(timerIndex) !== undefined ? "unclaimed" : undefined;
+  }
+
+  /** Whether `pauseAll` applies to the timer, globally or through its tenant. */
+  isInPause(timerIndex: number): boolean {
+    return this.#state.pauseOf(timerIndex) !== undefined;
+  }
+
+  #isDue(timerIndex: number): boolean {
+    const nextAtMs = this.#state.timers.nextAtMs.get(timerIndex);
+    return nextAtMs !== 0 && nextAtMs <= this.#deps.clock.nowMs();
+  }
+
   /** The number of runs that are waiting for a slot or for an earlier run. */
   get waitingCount(): number {
     let sum = 0;
@@ -280,608 +775,32 @@ export class Scheduler implements SlotAllocator {
 
   /** Counts the timers that are due at `nowMs` but haven't become runs yet. */
   dueCount(nowMs: number): number {
-    return this.#due.countUntil(nowMs) + this.#awaitingSlot.countUntil(nowMs) + this.tasks.waiting.timerCount;
+    return this.#timers.countUntil(nowMs) + this.lanes.timerCount;
   }
 
   /** Whether any timer, retry, or job is due at `nowMs` and waiting for this process. */
   hasDueWork(nowMs: number): boolean {
-    return Math.min(this.#due.peekDueMs(), this.#localDueMs(nowMs)) <= nowMs;
+    const isOpenButForSlots = ({ groupState }: Lane): boolean => !this.slots.isClosed("rate", groupState.queue, 0);
+    return this.#timelineDueMs() <= nowMs || this.lanes.next(this.tasks.local, isOpenButForSlots) !== undefined;
   }
 
-  /** Whether this runtime has a free slot. */
+  /** Whether this process's shared pool has a free slot. */
   get hasFreeSlot(): boolean {
-    return this.#usedCount() < this.#deps.concurrency;
+    return this.slots.shared.freeCount > 0;
   }
 
-  /** Counts the slots that are in use or reserved for a proposed start. */
-  #usedCount(): number {
-    const { runningCount, leasedCount } = this.#state;
-    const { slotlessCount, apps } = this.#deps;
-    return this.#startsProposed + runningCount - leasedCount - slotlessCount() + apps.ownBusyCount;
-  }
-
-  /**
-   * Picks the process that should start the timer's next run: of those with its handler, the one with the most free slots, preferring this
-   * one in a tie. Returns undefined if they're all full. HTTP workers aren't considered, because they poll for work.
-   */
-  pickExecutor(timerIndex: number): Executor | undefined {
-    const { apps } = this.#deps;
-    const queue = apps.isActive ? this.tasks.queueOf(timerIndex) : undefined;
-    if (queue === undefined) return this.hasFreeSlot ? thisRuntime : undefined;
-    const { limits } = this.tasks;
-    const app = this.#leastBusyApp(
-      ({ queues, worker }) => queues.includes(queue) && limits.blockerOf(queue, worker) === undefined,
-    );
-    return this.#prefersLocal(queue, app) ? thisRuntime : app;
-  }
-
-  /** Returns the app with the most free slots, among those that have capacity and match `predicate`. */
-  #leastBusyApp(predicate: (app: App) => boolean): App | undefined {
-    const { apps } = this.#deps;
-    const { hasFreeSlot } = this;
-    let best: App | undefined;
-    for (const app of apps.ready) {
-      const isLessBusy = best === undefined || app.freeCount > best.freeCount;
-      if (isLessBusy && apps.hasCapacity(app, hasFreeSlot) && predicate(app)) best = app;
-    }
-    return best;
-  }
-
-  /** Whether this process should take the queue's work instead of `app`. */
-  #prefersLocal(queue: string, app: App | undefined): boolean {
-    const { concurrency } = this.#deps;
-    const freeCount = concurrency - this.#usedCount();
-    if (freeCount <= 0 || (app !== undefined && app.freeCount > freeCount)) return false;
-    return this.tasks.localQueues.includes(queue) && this.tasks.limits.blockerOf(queue, 0) === undefined;
-  }
-
-  /** Returns the due time of the oldest work that's waiting for a slot, or Infinity if there's none or a slot is available to it. */
-  awaitingSlotSinceMs(): number {
-    const appsMs = Math.min(...this.#deps.apps.ready.map((app) => this.#dueMsOf(app)));
-    return this.hasFreeSlot ? appsMs : Math.min(appsMs, this.#localDueMs(Number.POSITIVE_INFINITY));
-  }
-
-  /** Returns the queue that has waited longest for full apps, provided that this runtime has a free slot. */
-  queueOfFullApps(): string | undefined {
-    const dueMs = this.awaitingSlotSinceMs();
-    const app = this.hasFreeSlot
-      ? this.#deps.apps.ready.find((candidate) => this.#dueMsOf(candidate) === dueMs)
-      : undefined;
-    return app && this.tasks.waiting.peek(this.tasks.filterOf(app))?.task;
-  }
-
-  /** Returns the due time of the oldest work that an app can start, or Infinity if there's none. */
-  #dueMsOf(app: App): number {
-    return this.tasks.waiting.firstDueMs(this.tasks.filterOf(app).tasks);
-  }
-
-  /** Like `#dueMsOf`, for this process. */
-  #localDueMs(nowMs: number): number {
-    return Math.min(this.#awaitingSlot.peekDueMs(), this.#retries.peekDueMs(), this.tasks.localDueMs(nowMs));
-  }
-
-  /** The number of starts that the log hasn't settled yet. */
+  /** The number of this process's starts that the log hasn't settled yet. */
   get startsProposed(): number {
-    return this.#startsProposed;
+    return this.slots.localProposedCount;
   }
 
-  /** Returns when `pump` next has work, or Infinity while it's only waiting for the log. */
-  nextWakeMs(): number {
-    if (!this.#canStart()) return Number.POSITIVE_INFINITY;
-    // `pump` runs after every write. Until then, a due timer could only be deferred, or propose a record that queues behind this write.
-    const isOnlyExecutor = !this.#deps.apps.isActive && this.#state.workers.aliveCount === 0;
-    const awaitsWrite = isOnlyExecutor && this.#usedCount() === this.#deps.concurrency && this.#startsProposed > 0;
-    const checkMs = awaitsWrite ? Number.POSITIVE_INFINITY : this.#nextCheckMs();
-    const dueMs = Math.min(checkMs, this.tasks.nextRetryMs(), this.#nextResumeAtMs(), this.#slotless.peekDueMs());
-    if (!this.hasFreeSlot) return dueMs;
-    return this.#lists.hasReady ? 0 : Math.min(dueMs, this.#awaitingSlot.peekDueMs(), this.#retries.peekDueMs());
-  }
-
-  /**
-   * Returns when `pump` should look at the next due timer. While we're prefetching, a local job can stay queued briefly, since it will get
-   * a slot soon. That doesn't hold if there are workers, which might be free to take it or the jobs behind it.
-   */
-  #nextCheckMs(): number {
-    const dueMs = this.#due.peekDueMs();
-    const isPrefetching = this.#usedCount() > this.#deps.concurrency && this.#state.workers.aliveCount === 0;
-    return isPrefetching && this.#due.size > 0 && this.#isLocalJob(this.#due.peek())
-      ? dueMs + maxPrefetchWaitMs
-      : dueMs;
-  }
-
-  /** Updates a timer's position in the queue. Call it after every change to the timer. */
-  arm(timerIndex: number): void {
-    if (this.#inFlight.get(timerIndex) !== 0) return;
-    this.#dropDue(timerIndex);
-    this.#queue(timerIndex);
-  }
-
-  /** Removes a timer from the queues that hold due timers. */
-  #dropDue(timerIndex: number): void {
-    this.#awaitingSlot.remove(timerIndex);
-    this.tasks.waiting.dropTimer(timerIndex);
-  }
-
-  #queue(timerIndex: number): void {
-    const dueMs = this.#dueMs(timerIndex);
-    if (dueMs === undefined) this.#due.remove(timerIndex);
-    else this.#due.set(timerIndex, dueMs, this.#rankOf(timerIndex));
-    if (this.#state.timers.liveRuns.get(timerIndex) > 0) this.#lists.promote(timerIndex);
-  }
-
-  /** Arms every timer in a new scheduler, whose queues are empty. With a million timers, this is a significant part of startup time. */
-  armAll(): void {
-    const { indexCount, nextAtMs } = this.#state.timers;
-    let dueCount = 1;
-    for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) if (nextAtMs.get(timerIndex) !== 0) dueCount += 1;
-    this.#due = new DueQueue(dueCount);
-    for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) this.#queue(timerIndex);
-  }
-
-  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. */
-  beginChange(timerIndex: number): void {
-    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE);
-    this.#due.remove(timerIndex);
-    this.#dropDue(timerIndex);
-  }
-
-  endChange(timerIndex: number): void {
-    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~InFlight.CHANGE);
-    this.arm(timerIndex);
-  }
-
-  /** Updates a run's position in the queues. Call it after every change to the run, and for every run at startup. */
-  onRunChanged(run: Run): void {
-    this.tasks.drop(run);
-    if (run.state === "waiting") this.waitReasons.onQueued(run.timerIndex, run.scheduledAtMs);
-    const isInPause = this.isInPause(run.timerIndex) || this.#state.isHeld(run.timerIndex);
-    if (run.state === "retrying" && !isInPause) {
-      this.#lists.drop(run);
-      if (bypassesConcurrencyLimit(this.#state.definitionOf(run.timerIndex))) this.#slotless.add(run);
-      else if (!this.tasks.addRetry(run)) this.#retries.add(run);
-      return;
-    }
-    this.#retries.drop(run);
-    this.#slotless.drop(run);
-    if (run.state !== "waiting" || isInPause) this.#lists.drop(run);
-    else if (!this.tasks.offerIfUnblocked(run)) {
-      this.#lists.addWaiting(run);
-      if (this.#state.timers.liveRuns.get(run.timerIndex) > 1)
-        this.#logWait(run.timerIndex, "waiting for its other runs");
-    }
-  }
-
-  /**
-   * Call when the set of processes with the timer's callback changes. If none is left, its runs wait for `onCallbackRegistered`, and its
-   * occurrences are treated like those of any timer with no callback.
-   */
-  onRunnersChanged(timerIndex: number): void {
-    if (!this.#state.timers.has(timerIndex)) return;
-    if (!this.#deps.canRun(timerIndex)) this.#deps.orphanDeadlines.start(timerIndex);
-    this.onCallbackRegistered(timerIndex);
-  }
-
-  /** Call when a timer has a callback again, or is about to. */
-  onCallbackRegistered(timerIndex: number): void {
-    if (this.#deps.canRun(timerIndex)) this.#deps.orphanDeadlines.cancel(timerIndex);
-    this.arm(timerIndex);
-    this.#requeueRunsOf(timerIndex);
-  }
-
-  #requeueRunsOf(timerIndex: number): void {
-    for (const run of this.#state.runs.ofTimer(timerIndex)) this.onRunChanged(run);
-  }
-
-  /** Call for every record that the log settles. `outcome` is undefined if the record wasn't written. */
-  onSettled(record: LogRecord, outcome: Outcome | undefined): void {
-    switch (record[0]) {
-      case Kind.RUN_DUE:
-        if (startsAttempt(record)) this.#countStart(workerOf(record), -1);
-        this.#onOccurrenceSettled(timerOf(record), outcome);
-        break;
-      case Kind.RUN_MISSED:
-      case Kind.RUN_SKIPPED_OVERLAP:
-        this.#onOccurrenceSettled(timerOf(record), outcome);
-        break;
-      case Kind.TIMER_CLOCK_CORRECTED:
-        if (this.#occurrences.isOwn(record)) this.#onOccurrenceSettled(timerOf(record), outcome);
-        break;
-      case Kind.TIMER_CREATED:
-        if (record === this.#lastWaitingJob) this.#lastWaitingJob = undefined;
-        if (outcome?.kind === "timer") this.waitReasons.record(outcome.timerIndex, undefined);
-        break;
-      case Kind.TIMER_RESUMED:
-        if (outcome?.kind === "timer") this.#recordPauseWait(outcome.timerIndex);
-        break;
-      case Kind.TIMER_UPDATED:
-        // A task's job stays prefetched, because the entry that starts it may also update its options.
-        if (outcome?.kind === "timer" && this.tasks.taskOf(outcome.timerIndex) === undefined) {
-          this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
-        }
-        break;
-      case Kind.ALL_PAUSED:
-      case Kind.ALL_RESUMED: {
-        const [, tenant] = record;
-        if (outcome?.kind === "accepted") this.#onPauseChanged(tenant);
-        break;
-      }
-      case Kind.RUN_TRIGGERED:
-        if (startsAttempt(record)) this.#countStart(workerOf(record), -1);
-        break;
-      case Kind.RUN_STARTED:
-      case Kind.RUN_CLAIMED: {
-        this.#countStart(workerOf(record), -1);
-        const run = this.#state.runs.get(runOf(record));
-        if (run !== undefined && (outcome === undefined || outcome.kind === "rejected")) this.onRunChanged(run);
-        break;
-      }
-      default:
-    }
-  }
-
-  /** Reserves a slot for a proposed start, in the app with this worker number, or in this runtime for 0. */
-  reserveSlot(worker: number): void {
-    this.#countStart(worker, 1);
-  }
-
-  #countStart(worker: number, delta: 1 | -1): void {
-    if (worker === 0) this.#startsProposed += delta;
-    else this.#deps.apps.adjustStarting(worker, delta);
-  }
-
-  /**
-   * Proposes everything that's due at `nowMs` and either has a slot or doesn't need one. Returns when there's nothing left to do, or when
-   * it has deferred so much that it should yield, in which case `nextWakeMs` is in the past.
-   */
-  pump(nowMs: number): void {
-    if (this.#canStart()) this.waitReasons.setTime(nowMs);
-    if (this.#nextResumeAtMs() <= nowMs && this.#canStart()) this.#resume();
-    for (let run = this.tasks.takeRetry(nowMs); run !== undefined; run = this.tasks.takeRetry(nowMs)) {
-      this.#lists.addParked(run);
-      this.#lists.promote(run.timerIndex);
-    }
-    while (this.#slotless.peekDueMs() <= nowMs && this.#canStart()) this.#startRetry(nowMs, this.#slotless);
-    this.#notStartedCount = 0;
-    while (this.#notStartedCount < maxNotStartedPerPump && this.#canStart()) {
-      if (this.#deps.apps.isActive && this.#startInApp(nowMs)) continue;
-      if (this.hasFreeSlot ? this.#startOne(nowMs) : this.#prefetch(nowMs)) continue;
-      if (this.#nextCheckMs() > nowMs) return;
-      const dueMs = this.#due.peekDueMs();
-      const timerIndex = this.#due.pop();
-      if (this.hasFreeSlot && this.#isLocalJob(timerIndex))
-        this.#startIn({ timerIndex, run: undefined }, thisRuntime, nowMs);
-      else if (this.tasks.queueOf(timerIndex) !== undefined && this.#needsSlot(timerIndex))
-        this.#offer(timerIndex, dueMs, nowMs);
-      else if (this.hasFreeSlot || !this.#needsSlot(timerIndex)) this.#fire(timerIndex, nowMs);
-      else {
-        this.#awaitingSlot.set(timerIndex, dueMs, this.#rankOf(timerIndex));
-        this.#onDeferred(timerIndex, dueMs, "all slots are busy");
-      }
-    }
-  }
-
-  #onDeferred(timerIndex: number, dueMs: number, reason: string): void {
-    this.waitReasons.onQueued(timerIndex, dueMs);
-    this.#notStartedCount += 1;
-    this.#logWait(timerIndex, reason);
+  /** Until the scheduler opens, every timer is waiting. */
+  #isLoggingWaits(): boolean {
+    return this.#isOpen && this.#deps.logger.isLevelEnabled?.("debug") !== false;
   }
 
   #logWait(timerIndex: number, reason: string): void {
-    const { logger } = this.#deps;
-    // Until the scheduler opens, every timer is waiting.
-    if (!this.#isOpen || logger.isLevelEnabled?.("debug") === false) return;
-    logger.debug({ timerId: this.#state.timers.idOf(timerIndex), reason }, "A due timer is waiting");
-  }
-
-  /** Routes an occurrence to a process with a free slot, or queues it if there's none. */
-  #offer(timerIndex: number, dueMs: number, nowMs: number): void {
-    const executor = this.#deps.apps.isActive ? this.pickExecutor(timerIndex) : undefined;
-    if (executor !== undefined) this.#startIn({ timerIndex, run: undefined }, executor, nowMs);
-    else {
-      this.tasks.offerTimer(timerIndex, dueMs);
-      const isTask = this.tasks.taskOf(timerIndex) !== undefined;
-      this.#onDeferred(
-        timerIndex,
-        dueMs,
-        isTask ? "no process has claimed its task yet" : "the processes with its callback have no free slots",
-      );
-    }
-  }
-
-  /** Gives the least busy app the oldest work that it can run. Returns false if there's none. */
-  #startInApp(nowMs: number): boolean {
-    const { tasks } = this;
-    if (tasks.waiting.size === 0) return false;
-    const app = this.#leastBusyApp((candidate) => tasks.waiting.has(tasks.filterOf(candidate)));
-    const job = app && tasks.waiting.peek(tasks.filterOf(app));
-    if (app === undefined || job === undefined) return false;
-    // An app that shares this runtime's slots competes for them with all other work, in order.
-    const hasOlderLocalWork = app.isOwn && (this.#lists.hasReady || this.#localDueMs(nowMs) < this.#dueMsOf(app));
-    if ((hasOlderLocalWork || this.#prefersLocal(job.task, app)) && this.#startOne(nowMs)) return true;
-    tasks.waiting.drop(job);
-    this.#startIn(job, app, nowMs);
-    return true;
-  }
-
-  /** Gives a slot to a ready run or, failing that, to the retry, timer, or task that has waited longest. */
-  #startOne(nowMs: number): boolean {
-    if (this.#startReady()) return true;
-    const retryMs = this.#retries.peekDueMs();
-    const awaitingSlotMs = this.#awaitingSlot.peekDueMs();
-    const taskMs = this.tasks.localDueMs(nowMs);
-    const firstMs = Math.min(retryMs, awaitingSlotMs, taskMs);
-    if (firstMs > Math.min(nowMs, this.#due.peekDueMs())) return false;
-    if (taskMs < Math.min(retryMs, awaitingSlotMs)) this.#claimLocally(nowMs);
-    else if (retryMs <= awaitingSlotMs) this.#startRetry(nowMs);
-    else this.#fire(this.#awaitingSlot.pop(), nowMs);
-    return true;
-  }
-
-  /** Proposes starts for the jobs that are next in line for a slot, before they have one. See `PrefetchBuffer`. */
-  #prefetch(nowMs: number): boolean {
-    const { concurrency: slots, prefetch } = this.#deps;
-    if (!this.tasks.isUnrestricted) return false;
-    const capacity = slots + prefetch.targetDepth(slots) - this.#usedCount();
-    const retryMs = this.#retries.peekDueMs();
-    for (let count = 0; count < capacity; count++) {
-      if (this.#lists.hasReady) {
-        const run = this.#lists.takeReady((first) => this.#canPrefetchRun(first));
-        if (run === undefined) return count > 0;
-        this.#startRun(run, true);
-        continue;
-      }
-      const next = this.#nextJob(nowMs, retryMs);
-      if (next === undefined || !this.#survivesCrash(next)) return count > 0;
-      this.tasks.waiting.drop(next);
-      if (next.run === undefined)
-        this.waitReasons.onQueued(next.timerIndex, this.#state.timers.nextAtMs.get(next.timerIndex));
-      if (next.run === undefined && !this.#due.remove(next.timerIndex)) this.#awaitingSlot.remove(next.timerIndex);
-      this.#startIn(next, this.#prefetchExecutor, nowMs);
-    }
-    return capacity > 0;
-  }
-
-  /** Returns this runtime's next job, whether deferred or newly due, if it was due before `beforeMs`. */
-  #nextJob(nowMs: number, beforeMs: number): Job | undefined {
-    const { tasks } = this;
-    const deferredMs = tasks.localDueMs(nowMs);
-    const timers = this.#awaitingSlot.peekDueMs() <= this.#due.peekDueMs() ? this.#awaitingSlot : this.#due;
-    const dueMs = timers.peekDueMs();
-    if (Math.min(deferredMs, dueMs) >= beforeMs) return undefined;
-    if (deferredMs < dueMs || (deferredMs === dueMs && timers === this.#due))
-      return tasks.waiting.peek({ tasks: tasks.localQueues, scope: undefined });
-    const timerIndex = timers.peek();
-    return dueMs <= nowMs && this.#isLocalJob(timerIndex) ? { timerIndex, run: undefined } : undefined;
-  }
-
-  /** Whether the occurrence is a task or a one-time callback that would start immediately if this runtime had a slot. */
-  #isLocalJob(timerIndex: number): boolean {
-    const definition = this.#state.definitionOf(timerIndex);
-    const isCallback = definition.target.kind === "callback" && isOneShot(definition);
-    const isOwn = isCallback ? this.tasks.isUnrestricted : this.tasks.canStartLocally(timerIndex);
-    return isOwn && this.#needsSlot(timerIndex);
-  }
-
-  /** Starts a job in the same entry that creates it, if nothing else is waiting for the slot. Call it right after proposing `created`. */
-  onJobCreated(definition: TimerDefinition, created: TimerCreated, nowMs: number): void {
-    const { target, jitterMs } = definition;
-    const { 1: id, 4: dueMs } = created;
-    const hasSlot = this.#canStart() && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
-    const isFirst = hasSlot && !this.hasDueWork(nowMs);
-    const isOnTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
-    // A cancelled ID may still have a run.
-    const isDue = isFirst && isOnTime && jitterMs === 0 && this.#state.timers.indexOf(id) === undefined;
-    const isFree = isDue && this.#state.pauses.of(tenantOf(id)) === undefined;
-    if (isFree && target.kind === "task" && this.tasks.canStartTaskLocally(target.task)) {
-      this.reserveSlot(0);
-      this.#deps.logWriter.propose(recordOf(Kind.RUN_DUE, previousTimer, dueMs, 0, 0, 2));
-    } else this.#lastWaitingJob = created;
-  }
-
-  /** Whether the run can be prefetched, as a callback with `overlap: "allow"`. */
-  #canPrefetchRun(run: Run): boolean {
-    if (!this.tasks.isUnrestricted) return false;
-    const { overlap, target } = this.#state.definitionOf(run.timerIndex);
-    return (
-      overlap === "allow" && target.kind === "callback" && this.#survivesCrash({ timerIndex: run.timerIndex, run })
-    );
-  }
-
-  /** Whether the job would still run if the process crashed after its start committed but before its handler was called. */
-  #survivesCrash({ timerIndex, run }: Job): boolean {
-    const { retry } = this.#deps.defaults.of(timerIndex).definition;
-    return (run?.interruptions ?? 0) < maxInterruptionsOf(retry);
-  }
-
-  #claimLocally(nowMs: number): void {
-    const { waiting, limits, localQueues } = this.tasks;
-    const job = waiting.take({ tasks: limits.filterStartable(localQueues, 0), scope: undefined });
-    if (job !== undefined) this.#startIn(job, thisRuntime, nowMs);
-  }
-
-  /** Starts a job in this runtime or an attached app. */
-  #startIn(job: Job, executor: Executor, nowMs: number): void {
-    this.#deps.logWriter.together(undefined, () => this.#start(job, executor, nowMs));
-  }
-
-  /** Whether the occurrence would start immediately, given a slot. An overlapping one is skipped, queued, or replaces a run instead. */
-  #needsSlot(timerIndex: number): boolean {
-    const { timers } = this.#state;
-    if (!this.#deps.canRun(timerIndex)) return false;
-    const definition = this.#state.definitionOf(timerIndex);
-    return (
-      (timers.liveRuns.get(timerIndex) === 0 || definition.overlap === "allow") && !bypassesConcurrencyLimit(definition)
-    );
-  }
-
-  #startReady(): boolean {
-    const run = this.#lists.takeReady();
-    if (run !== undefined) this.#startRun(run);
-    return run !== undefined;
-  }
-
-  #startRetry(nowMs: number, retries = this.#retries): void {
-    const run = retries.takeDue(nowMs);
-    if (run === undefined) return;
-    if (run.state !== "retrying" || !this.#deps.canRun(run.timerIndex)) return;
-    if (this.#mayStart(run)) this.#startRun(run);
-    else this.#lists.addParked(run);
-  }
-
-  /** The run is prefetched if this runtime or its timer has no free slot. */
-  #startRun(run: Run, hasNoSlot = false): void {
-    const { logWriter } = this.#deps;
-    const isLimited = this.#state.definitionOf(run.timerIndex).concurrency > 0;
-    const isPrefetching =
-      hasNoSlot ||
-      (isLimited &&
-        !overlapAllowsStart(this.#state, run, this.#lists.othersStarting(run)) &&
-        this.#canPrefetchRun(run));
-    this.reserveSlot(0);
-    const settle = isPrefetching ? this.#prefetchExecutor.settle : undefined;
-    const waitedFor = this.#takeWaitCode(run);
-    if (waitedFor !== 0)
-      logWriter.propose(recordOf(Kind.RUN_STARTED, run.id, 1, isPrefetching ? 1 : 0, waitedFor), settle);
-    else if (isPrefetching) logWriter.propose(recordOf(Kind.RUN_STARTED, run.id, run.attempt + 1, 1), settle);
-    else logWriter.propose(recordOf(Kind.RUN_STARTED, run.id, run.attempt + 1));
-  }
-
-  #takeWaitCode({ attempt, timerIndex, scheduledAtMs, isManual }: Run): number {
-    return attempt === 0 ? this.waitReasons.take(timerIndex, scheduledAtMs, isManual) : 0;
-  }
-
-  /**
-   * Starts and returns the oldest work for a worker's tasks, or returns undefined if nothing can start. Call it inside
-   * `LogWriter.together`.
-   */
-  claim(request: TaskRequest, nowMs: number): WaitingTask | undefined {
-    if (!this.#canStart()) return undefined;
-    this.waitReasons.setTime(nowMs);
-    const { waiting, limits } = this.tasks;
-    const open = { tasks: limits.filterStartable(request.tasks, request.worker), scope: request.scope };
-    let missedCount = 0;
-    for (let next = waiting.take(open); next !== undefined; next = waiting.take(open)) {
-      if (missedCount >= maxNotStartedPerPump && next.run === undefined) {
-        // `pump` will offer it again, and the worker continues from there.
-        this.arm(next.timerIndex);
-        return undefined;
-      }
-      if (this.#start(next, request, nowMs)) return next;
-      missedCount += 1;
-    }
-    return undefined;
-  }
-
-  /** Handles work that was taken from a queue. Returns whether an attempt is starting. */
-  #start({ timerIndex, run }: Job, executor: Executor, nowMs: number): boolean {
-    this.#applyTaskDefaults(timerIndex);
-    return run === undefined ? this.#fire(timerIndex, nowMs, executor) : this.#claimRun(run, executor);
-  }
-
-  /** Applies the task's current options to the timer before an attempt starts. */
-  #applyTaskDefaults(timerIndex: number): void {
-    const record = this.#deps.defaults.recordFor(timerIndex);
-    // If the log rejects this, the attempt uses the old options, and the next one tries again.
-    if (record !== undefined) this.#deps.logWriter.propose(record, () => undefined, updateBytes);
-  }
-
-  #claimRun(run: Run, executor: Executor): boolean {
-    if (!this.#mayStart(run)) {
-      // It's offered again once it can start.
-      this.#lists.addParked(run);
-      return false;
-    }
-    this.reserveSlot(executor.worker);
-    this.tasks.propose(
-      this.#deps.logWriter,
-      run.timerIndex,
-      run.id,
-      run.attempt + 1,
-      executor,
-      this.#takeWaitCode(run),
-    );
-    return true;
-  }
-
-  /** Handles a timer's due occurrences. Returns whether an attempt is starting. */
-  #fire(timerIndex: number, nowMs: number, executor?: Executor): boolean {
-    const taken = this.#occurrences.take(timerIndex, nowMs, executor);
-    if (taken === "nothing") this.arm(timerIndex);
-    else this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.OCCURRENCE);
-    if (taken !== "started") this.#notStartedCount += 1;
-    return taken === "started";
-  }
-
-  /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait. */
-  pickExecutorForNewRun(timerIndex: number): Executor | undefined {
-    if (!this.#canStart() || !this.#deps.canRun(timerIndex) || this.tasks.taskOf(timerIndex) !== undefined)
-      return undefined;
-    if (this.isInPause(timerIndex)) return undefined;
-    const definition = this.#state.definitionOf(timerIndex);
-    const mayStart =
-      definition.overlap === "allow"
-        ? hasTimerCapacity(this.#state, timerIndex, definition)
-        : this.#state.timers.liveRuns.get(timerIndex) === 0 &&
-          (this.#inFlight.get(timerIndex) & InFlight.OCCURRENCE) === 0;
-    return mayStart ? this.pickExecutor(timerIndex) : undefined;
-  }
-
-  /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. */
-  replaceRuns(timerIndex: number): void {
-    this.#occurrences.replaceRuns(timerIndex);
-  }
-
-  #dueMs(timerIndex: number): number | undefined {
-    const { timers } = this.#state;
-    const nextAtMs = timers.nextAtMs.get(timerIndex);
-    if (nextAtMs === 0 || timers.status.get(timerIndex) !== Status.ACTIVE || this.isInPause(timerIndex))
-      return undefined;
-    if (awaitsTrustedClock(this.#state, timerIndex)) return undefined;
-    const canRun = this.#deps.canRun(timerIndex);
-    const isDue = nextAtMs <= this.#state.atMs;
-    if (!canRun) this.waitReasons.record(timerIndex, "process");
-    if (!canRun && isDue) this.#logWait(timerIndex, "no process has registered its callback");
-    if (!canRun && this.#deps.orphanDeadlines.has(timerIndex)) return undefined;
-    const definition = this.#state.definitionOf(timerIndex);
-    const dueMs = nextAtMs + jitterOf(this.#state, timerIndex, nextAtMs);
-    if (!canRun) return isOneShot(definition) ? undefined : dueMs + orphanSweepMs;
-    if (isDelayedByRun(this.#state, timerIndex, definition, dueMs)) {
-      if (isDue) this.#logWait(timerIndex, "waiting for its other runs");
-      return undefined;
-    }
-    const step = isOneShot(definition) ? this.#suspectStep : undefined;
-    if (step !== undefined && dueMs > step.fromMs && dueMs <= step.toMs) {
-      this.#logWait(timerIndex, "the clock jumped forward, possibly by mistake");
-      return step.toMs + stepConfirmMs;
-    }
-    // An `@reboot` timer is due as soon as Kron starts, even if the clock was set back and its nominal time is later.
-    return isReboot(definition) ? Math.min(dueMs, this.#state.atMs + dueMs - nextAtMs) : dueMs;
-  }
-
-  #mayStart(run: Run, startingCount = 0): boolean {
-    if (run.state !== "waiting" && run.state !== "retrying") return false;
-    if (!this.#deps.canRun(run.timerIndex)) return false;
-    if (overlapAllowsStart(this.#state, run, startingCount)) return true;
-    // Double the depth, because the log counts attempts as running until their result is durable.
-    const { concurrency } = this.#state.definitionOf(run.timerIndex);
-    const prefetchCount = Math.min(concurrency, this.#deps.prefetch.targetDepth(2 * concurrency));
-    return (
-      prefetchCount > 0 &&
-      this.#canPrefetchRun(run) &&
-      overlapAllowsStart(this.#state, run, startingCount - prefetchCount)
-    );
-  }
-
-  /** Breaks due time ties in definition order. Timer indexes won't do, because they're reused. */
-  #rankOf(timerIndex: number): number {
-    return this.#state.timers.rank.get(timerIndex);
-  }
-
-  /** If the record was applied, the entry rearms the timer. Otherwise we have to do it here. */
-  #onOccurrenceSettled(timer: number, outcome: Outcome | undefined): void {
-    const timerIndex = this.#state.timers.resolve(timer);
-    if (timerIndex === undefined) return;
-    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~InFlight.OCCURRENCE);
-    if (outcome === undefined || outcome.kind === "rejected") this.arm(timerIndex);
+    if (!this.#isLoggingWaits()) return;
+    this.#deps.logger.debug({ timerId: this.#state.timers.idOf(timerIndex), reason }, "A due timer is waiting");
   }
 }

@@ -1,102 +1,172 @@
 /**
- * Routes due work to the processes that can execute it. Tasks can go to this runtime, attached apps, or workers, and callbacks to the apps
- * that registered them. Each group of such callbacks has a queue, just like a task (see `callback-groups.ts`).
+ * Works out where due work belongs: its queue, its group, and its **route**, which identifies the executors that can run it.
+ *
+ * A task's route is its name. Other routes start with a null character, which no task name can: one for each set of callbacks that attached
+ * apps have (see `callback-groups.ts`), and one for the targets that only this process executes. They all share an unnamed queue.
  */
 
-import type { Tenant } from "../../core/model/ids.ts";
-import { Kind, type RunClaimed } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import { bypassesConcurrencyLimit } from "../../core/model/definition.ts";
+import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import type { Queue } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
-import type { App, Apps } from "../execution/apps.ts";
-import type { LogWriter, Settle } from "../log-writer.ts";
-import { DueRunQueue } from "./run-lists.ts";
-import type { TaskLimits } from "./task-limits.ts";
-import { type TaskFilter, TaskQueues, type WaitingTask } from "./task-queues.ts";
+import type { TaskDefaults } from "../commands/task-defaults.ts";
+import type { Apps } from "../execution/apps.ts";
+import type { Settle } from "../log-writer.ts";
+import type { QueueRegistry } from "../queue-registry.ts";
 
-/** The process that will execute an attempt. `settle` is called with the outcome of its start record. */
+/** The route for modules, commands, HTTP requests, and the callbacks that no app has. */
+export const localRoute = "\0local";
+/** The route and queue key for notifications that need no slot. See `bypassesConcurrencyLimit`. */
+export const slotlessRoute = "\0slotless";
+
+const unnamedQueue: Queue = {
+  key: localRoute,
+  name: "",
+  globalConcurrency: 0,
+  groupConcurrency: 0,
+  rate: undefined,
+  pause: undefined,
+};
+const slotlessQueue: Queue = { ...unnamedQueue, key: slotlessRoute };
+
+/** Whether a route is a task's name. */
+export function isTaskRoute(route: string): boolean {
+  return route.charCodeAt(0) !== 0;
+}
+
+/** Identifies a lane. */
+export interface Address {
+  readonly route: string;
+  readonly tenant: Tenant;
+  /** Undefined for the tenant's common group. */
+  readonly group: string | undefined;
+  /** `pauseAll` doesn't apply to notifications. */
+  readonly isNotification: boolean;
+}
+
+/** A task handler that's still executing although its attempt is over. It counts against its queue's limits until it returns. */
+export interface AbandonedHandler {
+  readonly task: string;
+  readonly timerId: string;
+  readonly group: string | undefined;
+}
+
+/** Which tenants an executor serves: all (undefined), only timers with no tenant (null), or one. */
+export type TenantScope = Tenant | undefined;
+
+/** Something that starts attempts: this process, an attached app, or an HTTP worker's poll. */
 export interface Executor {
-  /** The worker's number, or 0 for this runtime. */
+  /** The worker's number, or 0 for this process. */
   readonly worker: number;
+  readonly routes: readonly string[];
+  readonly scope?: TenantScope;
+  /** Called with the outcome of each of its start records. */
   readonly settle?: Settle;
 }
 
-/** A worker's request for one attempt. */
-export interface TaskRequest extends TaskFilter, Executor {}
+/** The dependencies of `TaskRouter`. */
+export interface TaskRouterDeps {
+  readonly state: State;
+  readonly runner: Runner;
+  readonly apps: Apps;
+  readonly queues: QueueRegistry;
+  readonly defaults: TaskDefaults;
+  readonly signals: TaskSignals;
+}
 
-/** Holds the timers and runs that a worker or attached app can execute. */
+/** Maps timers to lanes, and knows which processes have which tasks. */
 export class TaskRouter {
-  /** The work that's waiting for a worker. */
-  readonly waiting: TaskQueues;
-  readonly limits: TaskLimits;
+  readonly #deps: TaskRouterDeps;
   readonly #state: State;
-  readonly #signals: TaskSignals;
-  readonly #runner: Runner;
-  readonly #apps: Apps;
-  readonly #retries = new DueRunQueue();
+  /** Cached along with the two lists that it was built from. */
+  #local: (Executor & { readonly tasks: unknown; readonly sharedRoutes: unknown }) | undefined;
 
-  constructor(state: State, signals: TaskSignals, runner: Runner, limits: TaskLimits, apps: Apps) {
-    this.#apps = apps;
-    this.limits = limits;
-    this.#state = state;
-    this.#signals = signals;
-    this.#runner = runner;
-    this.waiting = new TaskQueues((waiting) => signals.waiting(waiting));
+  constructor(deps: TaskRouterDeps) {
+    this.#deps = deps;
+    this.#state = deps.state;
   }
 
-  /** The queues that this process takes work from: its tasks, and the callback groups that it shares with apps. */
-  get localQueues(): readonly string[] {
-    const tasks = this.#runner.tasks ?? [];
-    return this.#apps.sharedQueues.length === 0 ? tasks : [...tasks, ...this.#apps.sharedQueues];
+  /** This process as an executor. */
+  get local(): Executor {
+    const { tasks } = this.#deps.runner;
+    const { sharedRoutes } = this.#deps.apps;
+    if (this.#local === undefined || this.#local.tasks !== tasks || this.#local.sharedRoutes !== sharedRoutes) {
+      const routes = [...(tasks ?? []), ...sharedRoutes, localRoute, slotlessRoute];
+      this.#local = { worker: 0, routes, tasks, sharedRoutes };
+    }
+    return this.#local;
   }
 
-  /** Returns the queue for the timer's due work, or undefined if only this process can execute it. */
-  queueOf(timerIndex: number): string | undefined {
-    const group = this.#apps.groupOf(timerIndex);
-    if (group === undefined) return this.taskOf(timerIndex);
-    return this.#runner.canRun(timerIndex) ? group.sharedQueue : group.queue;
+  addressOf(timerIndex: number): Address {
+    const { timers } = this.#state;
+    return {
+      route: this.routeOf(timerIndex),
+      tenant: timers.tenantOf(timerIndex),
+      group: timers.groups.get(timerIndex),
+      isNotification: this.#state.definitionOf(timerIndex).notification !== undefined,
+    };
   }
 
-  /** Whether this process or an attached app has a handler for the task. */
-  hasHandler(task: string): boolean {
-    return this.#runner.tasks?.includes(task) === true || this.#apps.ready.some(({ tasks }) => tasks.has(task));
+  addressOfHandler({ task, timerId, group }: AbandonedHandler): Address {
+    return { route: task, tenant: tenantOf(timerId), group, isNotification: false };
   }
 
-  /** Returns a filter for the work that an app can start right now. */
-  filterOf({ queues, worker }: App): TaskFilter {
-    return { tasks: this.limits.filterStartable(queues, worker), scope: undefined };
+  routeOf(timerIndex: number): string {
+    const definition = this.#state.definitionOf(timerIndex);
+    if (definition.target.kind === "task") return definition.target.task;
+    const callbacks = this.#deps.apps.groupOf(timerIndex);
+    if (callbacks === undefined) return bypassesConcurrencyLimit(definition) ? slotlessRoute : localRoute;
+    return this.#deps.runner.canRun(timerIndex) ? callbacks.sharedRoute : callbacks.route;
+  }
+
+  /** Returns the timer's priority, which it may inherit from its task. */
+  priorityOf(timerIndex: number): number {
+    return this.#deps.defaults.of(timerIndex).definition.priority ?? 0;
+  }
+
+  /** Returns the priority that a route's jobs get unless they have their own. */
+  defaultPriorityOf(route: string): number {
+    return this.#deps.defaults.priorityOf(route);
+  }
+
+  queueOf(route: string, tenant: Tenant): Queue {
+    if (isTaskRoute(route)) return this.#deps.queues.of(route, tenant);
+    return route === slotlessRoute ? slotlessQueue : unnamedQueue;
+  }
+
+  /** Returns how many slots of its own a queue has in a worker (or this process, for 0), or 0 if it has none. */
+  concurrencyOf(queue: Queue, worker: number): number {
+    return queue.name === "" ? 0 : this.#deps.queues.concurrencyOf(queue, worker);
+  }
+
+  /** Whether the queue's own pause or `pauseAll` applies to a tenant's jobs. */
+  isPaused(queue: Queue, tenant: Tenant): boolean {
+    return queue.pause !== undefined || this.#state.pauses.of(tenant) !== undefined;
   }
 
   /** Returns the timer's task, or undefined for any other target. */
   taskOf(timerIndex: number): string | undefined {
-    const { definitions } = this.#state;
-    if (!definitions.hasTasks) return undefined;
+    if (!this.#state.definitions.hasTasks) return undefined;
     const { target } = this.#state.definitionOf(timerIndex);
     return target.kind === "task" ? target.task : undefined;
   }
 
-  /** Whether this runtime can start the timer's runs without consulting any limit or app. */
-  canStartLocally(timerIndex: number): boolean {
-    const task = this.taskOf(timerIndex);
-    return task !== undefined && this.canStartTaskLocally(task);
+  /** Whether this process is the only one that the scheduler can send a route's jobs to. HTTP workers may still poll for them. */
+  isLocalOnly(route: string): boolean {
+    return this.local.routes.includes(route) && !this.#deps.apps.ready.some(({ routes }) => routes.includes(route));
   }
 
-  /** Like `canStartLocally`, for a task. */
-  canStartTaskLocally(task: string): boolean {
-    return this.isUnrestricted && this.hasHandler(task);
-  }
-
-  /** Whether no task has a limit and no app is accepting runs. Prefetching requires this. */
-  get isUnrestricted(): boolean {
-    return !this.limits.hasLimits && !this.#apps.isActive;
+  /** Whether this process or an attached app has a handler for the task. */
+  hasHandler(task: string): boolean {
+    const { runner, apps } = this.#deps;
+    return runner.tasks?.includes(task) === true || apps.ready.some(({ tasks }) => tasks.has(task));
   }
 
   /** Returns the tasks of this runtime, its apps, and all live workers. */
   knownTasks(): ReadonlySet<string> {
-    const known = new Set([
-      ...(this.#runner.tasks ?? []),
-      ...this.#apps.ready.flatMap(({ tasks }) => [...tasks.keys()]),
-    ]);
+    const { runner, apps } = this.#deps;
+    const known = new Set([...(runner.tasks ?? []), ...apps.ready.flatMap(({ tasks }) => [...tasks.keys()])]);
     for (const { isLost, tasks } of this.#state.workers.values()) {
       if (!isLost) for (const task of tasks) known.add(task);
     }
@@ -108,131 +178,34 @@ export class TaskRouter {
     return this.hasHandler(task) || this.#state.workers.withTask(task, tenant).next().done === false;
   }
 
+  /** Returns the worker numbers of the processes that can run an address's jobs. */
+  workersFor({ route, tenant }: Address): number[] {
+    const processes = [this.local, ...this.#deps.apps.ready].filter(({ routes }) => routes.includes(route));
+    const workers = Array.from(this.#state.workers.withTask(route, tenant), ({ number }) => number);
+    return [...processes.map(({ worker }) => worker), ...workers];
+  }
+
   /** Whether no process has the timer's task, and no worker could provide it because this runtime doesn't accept workers. */
   isOrphaned(timerIndex: number): boolean {
-    if (this.#signals.hasWorkers) return false;
+    if (this.#deps.signals.hasWorkers) return false;
     const task = this.taskOf(timerIndex);
     return task !== undefined && !this.hasHandler(task);
   }
-
-  /** Returns the due time of the oldest work that this runtime can start, capped at `nowMs`, or Infinity if there's none. */
-  localDueMs(nowMs: number): number {
-    // This is called for every run, and most runtimes have no tasks.
-    if (this.waiting.size === 0) return Number.POSITIVE_INFINITY;
-    const dueMs = this.waiting.firstDueMs(this.limits.filterStartable(this.localQueues, 0));
-    // Anything queued has already fallen due, even if the clock has been set back since.
-    return dueMs === Number.POSITIVE_INFINITY ? dueMs : Math.min(dueMs, nowMs);
-  }
-
-  /** Whether there's queued work that the worker can start. */
-  hasWorkFor({ tasks, scope, worker }: TaskRequest): boolean {
-    return this.waiting.has({ tasks: this.limits.filterStartable(tasks, worker), scope });
-  }
-
-  /** Proposes the start of an attempt. `run` 0 refers to the run created by the preceding record. */
-  propose(
-    logWriter: LogWriter,
-    timerIndex: number,
-    run: number,
-    attempt: number,
-    { worker, settle }: Executor,
-    waitedFor = 0,
-  ): void {
-    const start = this.limits.hasLimits ? this.limits.reserveStart(this.taskOf(timerIndex) ?? "", worker) : undefined;
-    const rateWindowMs = start?.windowMs ?? 0;
-    let record: RunClaimed = [Kind.RUN_CLAIMED, run, attempt, worker];
-    if (waitedFor !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs, waitedFor];
-    else if (rateWindowMs !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs];
-    if (start === undefined) {
-      logWriter.propose(record, settle);
-      return;
-    }
-    logWriter.propose(record, (outcome, error) => {
-      start.settled(outcome?.kind === "run" ? outcome : undefined);
-      settle?.(outcome, error);
-    });
-  }
-
-  /** Returns the monotonic time at which a rate limit next lifts for a task with queued work, or Infinity if none is rate-limited. */
-  nextRateLimitMs(monotonicMs: number): number {
-    let nextMs = Number.POSITIVE_INFINITY;
-    if (this.waiting.size === 0 || !this.limits.hasLimits) return nextMs;
-    for (const [task, freeAtMs] of this.limits.tasks()) {
-      if (freeAtMs > monotonicMs && this.waiting.firstDueMs([task]) < Number.POSITIVE_INFINITY) {
-        nextMs = Math.min(nextMs, freeAtMs);
-      }
-    }
-    return nextMs;
-  }
-
-  /** Announces work to workers again, in case a limit was holding it back. */
-  reannounce(monotonicMs: number): void {
-    if (this.waiting.size === 0 || !this.#signals.hasWorkers || !this.limits.hasLimits) return;
-    for (const [task, freeAtMs] of this.limits.tasks()) if (freeAtMs <= monotonicMs) this.waiting.reannounce(task);
-  }
-
-  /** Returns when the next retry is due. */
-  nextRetryMs(): number {
-    return this.#retries.peekDueMs();
-  }
-
-  /** Queues a timer's due occurrence. */
-  offerTimer(timerIndex: number, dueMs: number): void {
-    const task = this.queueOf(timerIndex);
-    const { timers } = this.#state;
-    if (task !== undefined)
-      this.waiting.addTimer(timerIndex, task, timers.tenantOf(timerIndex), dueMs, timers.revision.get(timerIndex));
-  }
-
-  /** Queues a run's next attempt, which must be allowed to start. Returns false if the run isn't routed through a queue. */
-  offerRun(run: Run): boolean {
-    const task = this.queueOf(run.timerIndex);
-    if (task === undefined) return false;
-    const { timers } = this.#state;
-    const dueMs = run.retryAtMs || run.scheduledAtMs;
-    const rank = run.isManual ? run.id : timers.revision.get(run.timerIndex);
-    this.waiting.addRun(run, task, timers.tenantOf(run.timerIndex), dueMs, rank);
-    return true;
-  }
-
-  /** Queues a waiting run right away, if none of its timer's other runs could delay it. */
-  offerIfUnblocked(run: Run): boolean {
-    if (!this.#state.definitions.hasTasks && !this.#apps.isActive) return false;
-    const definition = this.#state.definitionOf(run.timerIndex);
-    return definition.overlap === "allow" && definition.concurrency === 0 && this.offerRun(run);
-  }
-
-  /** Holds a retrying run until its backoff ends. Returns false if the run isn't routed through a queue. */
-  addRetry(run: Run): boolean {
-    if (this.queueOf(run.timerIndex) === undefined) return false;
-    this.#retries.add(run);
-    return true;
-  }
-
-  /** Removes and returns a run whose retry is due. */
-  takeRetry(nowMs: number): Run | undefined {
-    return this.#retries.takeDue(nowMs);
-  }
-
-  /** Removes a run that has started, has finished, or has to wait. */
-  drop(run: Run): void {
-    this.#retries.drop(run);
-    this.waiting.dropRun(run);
-  }
 }
-
-// Relays engine changes to the worker and app APIs. It outlives any one scheduler.
 
 const noop = (): void => undefined;
 
-/** Each signal has a single listener. A listener must not change anything synchronously, because the engine may be mid-update. */
+/**
+ * Relays engine changes to the worker API, and outlives any one scheduler. Each signal has a single listener, which must not change
+ * anything synchronously, because the engine may be mid-update.
+ */
 export class TaskSignals {
-  /** An item was queued for a worker. */
-  waiting: (waiting: WaitingTask) => void = noop;
+  /** The task has due jobs that neither this process nor an app has taken. */
+  onJobsWaiting: (task: string) => void = noop;
 
   /** Whether this runtime accepts workers. */
   get hasWorkers(): boolean {
-    return this.waiting !== noop;
+    return this.onJobsWaiting !== noop;
   }
 
   /** One of the worker's leases expired. The worker counts as gone, even though a suspended process keeps its connections open. */

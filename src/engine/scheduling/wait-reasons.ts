@@ -5,7 +5,8 @@ import { jitterOf } from "../../core/plan/recurrence.ts";
 import { byteColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import { minLateMs, type WaitReason } from "../../core/views/views.ts";
-import type { TaskRouter } from "./task-router.ts";
+import type { Lane } from "./lanes.ts";
+import { isTaskRoute, type TaskRouter } from "./task-router.ts";
 
 const [slotCode, processCode, pauseCode] = [waitCode("slot"), waitCode("process"), waitCode("pause")];
 
@@ -13,17 +14,15 @@ const [slotCode, processCode, pauseCode] = [waitCode("slot"), waitCode("process"
 export class WaitReasons {
   readonly #state: State;
   readonly #tasks: TaskRouter;
-  readonly #canRun: (timerIndex: number) => boolean;
   readonly #codes = byteColumn();
   /** The downtime: from the previous runtime's last write until this one first looked for due runs. */
   readonly #downFromMs: number;
   #downUntilMs: number | undefined;
   #nowMs = 0;
 
-  constructor(state: State, tasks: TaskRouter, canRun: (timerIndex: number) => boolean) {
+  constructor(state: State, tasks: TaskRouter) {
     this.#state = state;
     this.#tasks = tasks;
-    this.#canRun = canRun;
     this.#downFromMs = state.atMs;
   }
 
@@ -39,35 +38,34 @@ export class WaitReasons {
   }
 
   /** Call when a timer's due work is queued. If something has already made it late, that stays the reason. */
-  onQueued(timerIndex: number, dueMs: number): void {
+  onQueued(timerIndex: number, dueMs: number, { route, tenant }: Lane): void {
     if (this.#codes.get(timerIndex) !== 0 && Math.max(this.#nowMs, this.#state.atMs) - dueMs >= minLateMs) return;
-    const task = this.#tasks.taskOf(timerIndex);
-    const hasProcess =
-      task === undefined
-        ? this.#canRun(timerIndex)
-        : this.#tasks.hasHandler(task) || this.#tasks.hasProcessFor(task, this.#state.timers.tenantOf(timerIndex));
+    const hasProcess = !isTaskRoute(route) || this.#tasks.hasProcessFor(route, tenant);
     this.#codes.set(timerIndex, hasProcess ? slotCode : processCode);
   }
 
   /** Returns the `waitCode` for a first attempt that's starting now, or 0 if it isn't late or the reason is unknown. */
-  take(timerIndex: number, scheduledAtMs: number, isManual = false): number {
+  take(timerIndex: number, scheduledAtMs: number, isManual: boolean, lane: Lane, isPrefetched: boolean): number {
     const recorded = this.#codes.get(timerIndex);
     if (recorded !== 0 && this.#state.timers.waitingRuns.get(timerIndex) <= 1) this.#codes.set(timerIndex, 0);
     if (this.#nowMs - scheduledAtMs < minLateMs) return 0;
     const dueMs = scheduledAtMs + (isManual ? 0 : jitterOf(this.#state, timerIndex, scheduledAtMs));
     if (this.#nowMs - dueMs < minLateMs) return 0;
-    const reason = recorded === pauseCode ? undefined : this.#mainReason(timerIndex, dueMs, recorded);
-    return reason === undefined ? recorded : waitCode(reason);
+    if (recorded === pauseCode) return recorded;
+    const reason = this.#mainReason(timerIndex, dueMs, recorded, lane);
+    if (reason !== undefined) return waitCode(reason);
+    // A job that starts at the first opportunity didn't wait for a slot, however late that was.
+    return recorded === slotCode && !isPrefetched && lane.parent.parent.deferredAtMs < dueMs ? 0 : recorded;
   }
 
   /** Infers a reason from timestamps, provided that it explains at least half of the wait. */
-  #mainReason(timerIndex: number, dueMs: number, recorded: number): WaitReason | undefined {
+  #mainReason(timerIndex: number, dueMs: number, recorded: number, { groupState }: Lane): WaitReason | undefined {
     const halfMs = (this.#nowMs - dueMs) / 2;
     if ((this.#downUntilMs ?? 0) - Math.max(dueMs, this.#downFromMs) >= halfMs) return "runtime";
-    const { overlap, concurrency, target } = this.#state.definitionOf(timerIndex);
+    const { overlap, concurrency } = this.#state.definitionOf(timerIndex);
     const waitsForEarlierRuns = overlap !== "allow" || concurrency > 0;
     if (waitsForEarlierRuns && this.#state.timers.lastFinishedAtMs.get(timerIndex) - dueMs >= halfMs) return "run";
-    const isLimited = target.kind === "task" && this.#tasks.limits.reachedAtMs(target.task) >= dueMs;
+    const isLimited = groupState.queue.limitedAtMs >= dueMs;
     return isLimited && recorded !== processCode ? "limit" : undefined;
   }
 }

@@ -307,8 +307,9 @@ export class AppAttempts {
     this.#engineLink?.sender.send([FromApp.OVERDUE, spec.runNumber, spec.fencingToken]);
   }
 
-  #reportAbandoned({ spec: { target } }: Attempt, isExecuting: boolean): void {
-    this.#engineLink?.sender.send([FromApp.ABANDONED, target.kind === "task" ? target.task : null, isExecuting]);
+  #reportAbandoned({ spec: { fencingToken, timerId, target, group } }: Attempt, isExecuting: boolean): void {
+    const task = target.kind === "task" ? target.task : null;
+    this.#engineLink?.sender.send([FromApp.ABANDONED, fencingToken, isExecuting, timerId, task, group ?? null]);
   }
 
   #checkWaiters(): void {

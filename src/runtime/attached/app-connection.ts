@@ -189,7 +189,8 @@ export class AppConnection implements AppCalls {
 
   /** Starts accepting runs. */
   async ready(): Promise<void> {
-    await this.client.call("app.ready", { concurrency: this.#options.settings.concurrency });
+    const { concurrency, isConcurrencyCeiling: isCeiling } = this.#options.settings;
+    await this.client.call("app.ready", { concurrency, isCeiling });
   }
 
   /** Stops accepting runs. Never rejects, since an unresponsive leader won't be sending any. */

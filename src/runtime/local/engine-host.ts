@@ -482,7 +482,7 @@ function createEngine(
 ): Omit<Opened, keyof OpenedDirectory> {
   const { settings, events, recurrences } = deps;
   const output: OutputSink = createOutputRecorder(deps.output, () => engine);
-  const { clock, logger, concurrency, orphanAfterMs, keepAlive } = settings;
+  const { clock, logger, concurrency, isConcurrencyCeiling, orphanAfterMs, keepAlive } = settings;
   const { timers } = state;
   const referenceOf = (timerIndex: number): number => timers.reference(timerIndex);
   const targetOf = (timerIndex: number) => state.definitionOf(timerIndex).target;
@@ -504,6 +504,7 @@ function createEngine(
     logger,
     recurrences,
     concurrency,
+    isConcurrencyCeiling,
     orphanAfterMs,
     keepAlive,
     process: formatProcess(processName()),

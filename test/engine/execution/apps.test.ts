@@ -98,7 +98,7 @@ test("routes each run to the process with the most free slots, preferring the lo
   is(rig.history("t").length, 9);
 });
 
-test("supervised apps share the supervisor's slots evenly, without starving older work", async () => {
+test("supervised apps share the supervisor's slots evenly, and take turns with its own work", async () => {
   const rig = new EngineRig({ concurrency: 4 });
   const workloads = [new Work(rig, 1_000), new Work(rig, 1_000)];
   for (const work of workloads) (await RigApp.start(rig, { isOwn: true })).task("mail", work.run);
@@ -111,7 +111,7 @@ test("supervised apps share the supervisor's slots evenly, without starving olde
   await rig.settle(Promise.all(add(8)));
   equal([workloads.map(({ executing }) => executing), rig.engine.concurrency], [[2, 2], 4]);
   await rig.clock.advance("10s");
-  equal([workloads.map(({ peakExecuting }) => peakExecuting), localWork.startedAt], [[2, 2], [2]]);
+  equal([workloads.map(({ peakExecuting }) => peakExecuting), localWork.startedAt], [[2, 2], [1]]);
 });
 
 test("a task's concurrency limit in an app includes abandoned handlers", async () => {

@@ -107,7 +107,7 @@ test("defers a full process's timers in batches", async () => {
     Promise.all(Array.from({ length: 2_000 }, (_, n) => app.schedule(`t${n}`, { after: "1s" }, work.run))),
   );
   const { scheduler } = rig.engine;
-  const { waiting } = scheduler.tasks;
+  const { lanes: waiting } = scheduler;
   const pump = scheduler.pump.bind(scheduler);
   let largestBatch = 0;
   scheduler.pump = (nowMs) => {

@@ -5,6 +5,7 @@ import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import { dispatchBudgetMs, maxPrefetchWaitMs, PrefetchBuffer } from "../../../src/engine/scheduling/prefetch.ts";
+import { Pool, type Slot } from "../../../src/engine/scheduling/slots.ts";
 import type { Clock } from "../../../src/ports.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -98,12 +99,35 @@ test("prefetches only once while long jobs hold the slots", async () => {
   assert.is(startedCount(rig), 2);
 });
 
-test("releases prefetched jobs when a task limit is registered", async () => {
-  const { rig } = await rigWithJobs(60_000);
-  rig.log.release();
+test("a limit on one task doesn't stop other tasks from prefetching", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
   rig.task("print", () => undefined, { concurrency: 1 });
-  await rig.clock.settle();
-  assert.is(startedCount(rig), 2);
+  await warmUpAndStart(rig, 1, () => {
+    for (let n = 0; n < 100; n++) void rig.schedule(`job-${n}`, { task: "work", after: 0 });
+  });
+  assert.is(startedCount(rig), 22);
+});
+
+test("a queue with its own slots prefetches without exceeding them", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 5);
+  rig.task("work", work.run, { concurrency: 4 });
+  for (let n = 0; n < 400; n++) void rig.schedule(`job-${n}`, { task: "work", after: 0 });
+  await writeSlowly(rig, 2, 250);
+  // Four slots can execute 200 jobs in this time, or at most 143 if each waited for a write.
+  assert.ok(work.startedAt.length > 180, `${work.startedAt.length} started`);
+  assert.is(work.peakExecuting, 4);
+});
+
+test("a more urgent job recalls the prefetched ones", async () => {
+  const { rig, work } = await rigWithJobs(50);
+  rig.log.release();
+  await rig.add("urgent", { task: "work", after: 0, priority: -1 });
+  await rig.clock.advance(50);
+  assert.equal(
+    work.contexts.map(({ timerId }) => timerId),
+    ["job-0", "job-1", "urgent", "job-2"],
+  );
 });
 
 test("yields to the event loop once the dispatch budget is spent", () => {
@@ -119,14 +143,14 @@ test("yields to the event loop once the dispatch budget is spent", () => {
     logWriter: {} as LogWriter,
     clock: clock as unknown as Clock,
     canBuffer: () => true,
-    hasRuntimeSlot: () => true,
     hasTimerSlot: () => true,
     dispatch: ({ id }) => {
       started.push(id);
       nowMs += dispatchBudgetMs / 2;
     },
   });
-  for (let id = 0; id < 5; id++) prefetch.add({ id, token: id } as Run);
+  const slot = { pool: new Pool(1), setPrefetched: () => undefined } as unknown as Slot;
+  for (let id = 0; id < 5; id++) prefetch.add({ id, token: id } as Run, slot);
   prefetch.dispatch();
   assert.equal(started, [0, 1, 2]);
   prefetch.dispatch();
@@ -165,21 +189,11 @@ async function rigBeforeJobs(
   return rig;
 }
 
-test("leaves the remaining due jobs in the timer queue until the prefetch wait expires", async () => {
-  const rig = await rigBeforeJobs(60_000, 100);
-  const { waiting } = rig.engine.scheduler.tasks;
-  assert.equal([rig.engine.scheduler.startsProposed, waiting.size], [22, 0]);
-  await rig.clock.advance(maxPrefetchWaitMs - 1);
-  assert.is(waiting.size, 0);
-  await rig.clock.advance(1);
-  assert.is(waiting.size, 78);
-});
-
 test("offers the remaining due jobs to workers immediately", async () => {
   const rig = await rigBeforeJobs(60_000, 100, (one) => {
     void new WorkerRig(one).api.registerWorker({ id: "worker", tenant: null, tasks: ["work"] });
   });
-  assert.equal([rig.engine.scheduler.startsProposed, rig.engine.scheduler.tasks.waiting.size], [22, 78]);
+  assert.equal([rig.engine.scheduler.startsProposed, rig.engine.scheduler.lanes.size], [22, 78]);
 });
 
 test("a due job for another process doesn't block further prefetching", async () => {

@@ -177,7 +177,8 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   const work = new Work(rig, 100);
   rig.task("mail", work.run);
   await rig.clock.advance("1s");
-  assert.is(work.contexts.length, 3);
+  // The tenant's own job stays under the tenant's rate, whichever process would run it.
+  assert.is(startOrder(work), "cd");
 });
 
 test.run();

@@ -82,17 +82,15 @@ test("a waiting task run starts promptly even after a backward clock step", asyn
   assert.is(work.startedAt.length, 2);
 });
 
-test("processes a large backlog in batches at startup", async () => {
+test("a backlog goes straight to its lane at startup", async () => {
   const rig = new EngineRig();
   for (let n = 0; n < 5_000; n++) rig.schedule(`t${n}`, { after: 0, task: "mail" }).catch(() => undefined);
   await rig.settle(rig.commands.settled());
   rig.restart();
   await rig.clock.settle();
   const { scheduler } = rig.engine;
-  assert.is(scheduler.tasks.waiting.timerCount, 500);
   assert.is(scheduler.dueCount(rig.clock.nowMs()), 5_000);
-  await rig.clock.advance("1s");
-  assert.is(scheduler.tasks.waiting.timerCount, 5_000);
+  assert.is(scheduler.lanes.timerCount, 5_000);
 });
 
 test("retries a failed task, and reruns an interrupted one in the next process", async () => {

@@ -162,7 +162,7 @@ const entries: Entry[] = [
     2_021,
     [Kind.RUN_CANCELLED, 47, "requested", 0],
     [Kind.RUN_TRIGGERED, 7, 0, null],
-    [Kind.RUN_CLAIMED, 0, 1, 31, 60_000, 3],
+    [Kind.RUN_CLAIMED, 0, 1, 31, 60_000, 3, "send-mail"],
   ],
   // A single record creates a task's run and starts it on a worker.
   [

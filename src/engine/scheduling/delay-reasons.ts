@@ -1,0 +1,73 @@
+/** Explains why due work is waiting, by asking the same gates that hold it up. */
+
+import { formatRate } from "../../core/policy/task-limit.ts";
+import { formatPause, type Pause } from "../../core/state/pauses.ts";
+import { formatInstant } from "../../core/time/instant.ts";
+import { quote } from "../../primitives/describe.ts";
+import { isGroupFull, type Lane, type Lanes, type QueueState, type RouteLanes } from "./lanes.ts";
+import type { Gate, Slots } from "./slots.ts";
+import { type Address, isTaskRoute, type TaskRouter } from "./task-router.ts";
+
+/** The parts of the scheduler that have gates. */
+interface Gates {
+  readonly tasks: TaskRouter;
+  readonly lanes: Lanes;
+  readonly slots: Slots;
+}
+
+/** Returns every reason why a lane's jobs can't start, separated by semicolons, or undefined if there's none. */
+export function describeDelay(gates: Gates, pauseAll: Pause | undefined, lane: Lane | undefined): string | undefined {
+  const reasons = pauseAll === undefined ? [] : [formatPause(pauseAll)];
+  if (lane !== undefined) {
+    const { groupState: group } = lane;
+    reasons.push(...queueDelays(gates, group.queue, lane));
+    const name = lane.group ?? lane.tenant ?? "(default)";
+    if (isGroupFull(group))
+      reasons.push(`group ${name}: ${group.runningCount} of ${group.queue.config.groupConcurrency}`);
+  }
+  return reasons.length === 0 ? undefined : reasons.join("; ");
+}
+
+/** Like `describeDelay`, for the limits that hold up all of a task's jobs without a tenant. */
+export function describeTaskDelay(gates: Gates, task: string): string | undefined {
+  if (gates.lanes.countOf(task, undefined) === 0 || !gates.tasks.hasProcessFor(task, null)) return undefined;
+  const address = { route: task, tenant: null, group: undefined, isNotification: false };
+  return queueDelays(gates, gates.lanes.queueAt(address), address).join("; ") || undefined;
+}
+
+function queueDelays({ tasks, slots }: Gates, queue: QueueState, address: Address): string[] {
+  const { name, globalConcurrency, rate } = queue.config;
+  const { pause } = tasks.queueOf(address.route, address.tenant);
+  const workers = tasks.workersFor(address);
+  const reasons: string[] = [];
+  if (pause !== undefined) {
+    const end = pause.untilMs === undefined ? "resumed" : formatInstant(pause.untilMs);
+    reasons.push(`queue ${quote(name)} is paused until ${end}${pause.reason === undefined ? "" : `: ${pause.reason}`}`);
+  }
+  if (workers.length === 0 && isTaskRoute(address.route))
+    reasons.push(`no process handles task ${quote(address.route)}`);
+  if (slots.isClosed("globalConcurrency", queue, 0))
+    reasons.push(`globalConcurrency: ${queue.runningCount} of ${globalConcurrency}`);
+  if (rate !== undefined && slots.isClosed("rate", queue, 0))
+    reasons.push(`rate ${formatRate(rate.count, rate.withinMs)}`);
+  // A process's own limits only matter if no other process has room.
+  if (workers.some((worker) => slots.freeCountOf(queue, worker) > 0)) return reasons;
+  const isClosed = (gate: Gate): boolean => workers.some((worker) => slots.isClosed(gate, queue, worker));
+  if (isClosed("concurrency")) reasons.push("concurrency");
+  if (isClosed("slots")) reasons.push("all slots are busy");
+  return reasons;
+}
+
+/** Returns the route with the oldest job among those that only lack a shared slot in a process that can run them. */
+export function oldestAwaitingSlot(
+  { lanes, slots }: Gates,
+  { routes, worker }: { readonly routes: readonly string[]; readonly worker: number },
+): RouteLanes | undefined {
+  let oldest: RouteLanes | undefined;
+  for (const route of lanes.routes()) {
+    if (route.open.first === undefined || !routes.includes(route.route)) continue;
+    const isOlder = oldest === undefined || lanes.oldestDueMsOf(route) < lanes.oldestDueMsOf(oldest);
+    if (isOlder && slots.closedGate(route.queue, worker) === "slots") oldest = route;
+  }
+  return oldest;
+}

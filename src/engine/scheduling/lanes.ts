@@ -1,0 +1,468 @@
+/**
+ * All due work waits in lanes, and `next` chooses among them.
+ *
+ * A **lane** holds one group's jobs for one route. A **route** identifies the executors that can run a job: it's a task name, or a
+ * reserved name for other targets (see `TaskRouter`). An executor may have only some of a queue's tasks, or serve only one tenant, so lanes
+ * are kept in nested heaps, and it never looks at work that it can't run:
+ *
+ *     RouteLanes ──▶ TenantLanes ──▶ Lane ──▶ jobs
+ *         │                           │
+ *         ▼                           ▼
+ *     QueueState ◀─────────────── GroupState
+ *
+ * A lane is **closed** while it's paused or its group is full. It then leaves the heaps, so its jobs delay nobody. The gates that close
+ * a whole queue, or depend on the executor, are in `slots.ts`.
+ *
+ * Everything here is derived from the state, and rebuilt by each new leader.
+ */
+
+import type { Tenant } from "../../core/model/ids.ts";
+import type { Run } from "../../core/model/run.ts";
+import type { PairingHeap } from "../../core/plan/pairing-heaps.ts";
+import type { Queue } from "../../core/policy/queue.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+import { Heap, type HeapItem } from "../../primitives/heap.ts";
+import { type Job, JobTable } from "./job-table.ts";
+import type { Address, Executor, TaskRouter, TenantScope } from "./task-router.ts";
+
+/** A larger job table is replaced once it's empty, to free its memory. */
+const maxRetainedRows = 2 ** 16;
+/** Empty tenants and routes are kept for reuse, and only swept once there are at least this many. */
+const minSweepCount = 256;
+
+/** A queue that has waiting or running jobs. */
+export interface QueueState {
+  config: Queue;
+  /** Increases each time it starts a job, so the lowest is next. */
+  turn: number;
+  /** Attempts in all processes, including starts that aren't committed yet. */
+  runningCount: number;
+  /** When one of its own limits last held up a job. */
+  limitedAtMs: number;
+  readonly groups: ChurnMap<string, GroupState>;
+}
+
+/** A group that has waiting or running jobs. It's dropped as soon as it has neither. */
+export interface GroupState {
+  readonly queue: QueueState;
+  readonly key: string;
+  /** As in `QueueState`. */
+  turn: number;
+  runningCount: number;
+  /** One for each route on which it has waiting jobs. */
+  lanes: readonly Lane[];
+}
+
+/** One group's jobs for one route, ordered by priority and then due time. */
+export interface Lane extends Address, PairingHeap, HeapItem {
+  readonly parent: TenantLanes;
+  readonly groupState: GroupState;
+  count: number;
+  /** The priority of its first job. */
+  priority: number;
+}
+
+interface TenantLanes extends HeapItem {
+  readonly parent: RouteLanes;
+  readonly open: Heap<Lane>;
+  count: number;
+  /** The due time of the job that last made it non-empty. */
+  sinceMs: number;
+  isPaused: boolean;
+}
+
+/** A route's lanes in one queue. There are several per route only if some tenants have queues of their own. */
+export interface RouteLanes {
+  readonly route: string;
+  readonly queue: QueueState;
+  /** The priority that jobs inherited from the task when they were added. */
+  readonly defaultPriority: number;
+  readonly open: Heap<TenantLanes>;
+  readonly byAge: PairingHeap;
+  count: number;
+  /** When the scheduler last had to leave some of its jobs waiting. */
+  deferredAtMs: number;
+}
+
+interface RouteIndex {
+  readonly byQueue: RouteLanes[];
+  readonly byTenant: Map<Tenant, TenantLanes>;
+}
+
+/** A count of due jobs, and the due time of the oldest (Infinity if there are none). */
+export interface Backlog {
+  readonly count: number;
+  readonly oldestDueMs: number;
+}
+
+/** A group's jobs. `group` is undefined for its tenant's common group. */
+export interface GroupLoad {
+  readonly tenant: Tenant;
+  readonly group: string | undefined;
+  readonly waitingCount: number;
+  readonly runningCount: number;
+}
+
+const noLanes: readonly Lane[] = [];
+
+/** The due jobs of all queues. */
+export class Lanes {
+  readonly #router: TaskRouter;
+  #jobs = new JobTable<Lane>();
+  readonly #routes = new Map<string, RouteIndex>();
+  readonly #queues = new Map<string, QueueState>();
+  #lastTurn = 0;
+  /** How many more `TenantLanes` may be created before the empty ones are swept. */
+  #sweepCountdown = minSweepCount;
+
+  constructor(router: TaskRouter) {
+    this.#router = router;
+  }
+
+  get size(): number {
+    return this.#jobs.size;
+  }
+
+  /** How many of the jobs are occurrences that haven't become runs. */
+  get timerCount(): number {
+    return this.#jobs.size - this.#jobs.runCount;
+  }
+
+  /** Whether it's time to call `refresh`, even if nothing has changed. */
+  get needsSweep(): boolean {
+    return this.#sweepCountdown <= 0 || this.#isOversized;
+  }
+
+  get #isOversized(): boolean {
+    return this.#jobs.capacity > maxRetainedRows && this.#jobs.size === 0;
+  }
+
+  /**
+   * Returns the lane whose first job the executor should start next. Queues take turns, and `#isBefore` decides within a queue. `isOpen`
+   * is called with the best lane of each of the executor's routes.
+   */
+  next(executor: Executor, isOpen: (lane: Lane, executor: Executor) => boolean): Lane | undefined {
+    if (this.#jobs.size === 0) return undefined;
+    const { routes, scope } = executor;
+    let best: Lane | undefined;
+    for (const route of routes) {
+      const index = this.#routes.get(route);
+      if (index === undefined) continue;
+      const count = scope === undefined ? index.byQueue.length : 1;
+      for (let at = 0; at < count; at++) {
+        const lane = (scope === undefined ? index.byQueue[at]?.open.first : index.byTenant.get(scope))?.open.first;
+        if (lane !== undefined && this.isAhead(lane, best) && isOpen(lane, executor)) best = lane;
+      }
+    }
+    return best;
+  }
+
+  /** Whether `lane` goes before `other`, which may be in another queue. */
+  isAhead(lane: Lane, other: Lane | undefined): boolean {
+    if (other === undefined) return true;
+    const { queue } = lane.groupState;
+    return queue === other.groupState.queue ? this.#isBefore(lane, other) : queue.turn < other.groupState.queue.turn;
+  }
+
+  /** The order within a queue: the lowest priority number, then the group whose turn it is, then the job that was due first. */
+  readonly #isBefore = (a: Lane, b: Lane): boolean => {
+    const order = a.priority - b.priority || a.groupState.turn - b.groupState.turn;
+    return order === 0 ? this.#jobs.isBefore(a.root, b.root) : order < 0;
+  };
+
+  readonly #isTenantBefore = (a: TenantLanes, b: TenantLanes): boolean =>
+    this.#isBefore(a.open.first as Lane, b.open.first as Lane);
+
+  /** Returns a lane's first job. */
+  peek(lane: Lane): Job {
+    return this.#jobs.jobAt(lane.root);
+  }
+
+  /** Returns the lane that holds a timer's occurrence or, with `run`, that run's next attempt. */
+  laneOf(timerIndex: number, run?: Run): Lane | undefined {
+    return this.#jobs.laneAt(this.#jobs.rowOf(timerIndex, run));
+  }
+
+  /** Adds a job, or moves it if it's already in a lane. `rank` breaks ties between equal due times. */
+  add(timerIndex: number, run: Run | undefined, dueMs: number, rank: number): Lane {
+    const lane = this.#laneFor(this.#router.addressOf(timerIndex), dueMs);
+    const { parent: tenant } = lane;
+    // Count it first, so that its group isn't dropped and keeps its turn.
+    lane.count += 1;
+    this.remove(timerIndex, run);
+    const jobs = this.#jobs;
+    const row = jobs.insert(timerIndex, run, lane, this.#router.priorityOf(timerIndex));
+    jobs.dueMs.set(row, dueMs);
+    jobs.rank.set(row, rank);
+    jobs.byPriority.insert(lane, row);
+    jobs.byAge.insert(tenant.parent.byAge, row);
+    tenant.count += 1;
+    tenant.parent.count += 1;
+    if (lane.root === row) this.#reposition(lane);
+    return lane;
+  }
+
+  /** Removes a job if it's in a lane. */
+  remove(timerIndex: number, run?: Run): void {
+    const jobs = this.#jobs;
+    if (jobs.size === 0) return;
+    const row = jobs.rowOf(timerIndex, run);
+    const lane = jobs.laneAt(row);
+    if (lane === undefined) return;
+    const { parent: tenant, groupState: group } = lane;
+    const wasFirst = lane.root === row;
+    jobs.byPriority.remove(lane, row);
+    jobs.byAge.remove(tenant.parent.byAge, row);
+    jobs.delete(row);
+    lane.count -= 1;
+    tenant.count -= 1;
+    tenant.parent.count -= 1;
+    if (wasFirst) this.#reposition(lane);
+    if (lane.count > 0) return;
+    group.lanes = group.lanes.length === 1 ? noLanes : group.lanes.filter((other) => other !== lane);
+    dropIfIdle(group);
+  }
+
+  /** Returns the queue that an address belongs to. */
+  queueAt(address: Address): QueueState {
+    return this.#tenantLanesFor(address).parent.queue;
+  }
+
+  /** Whether the gates of this address's lane are open, even if it has no jobs. */
+  isOpenAt(address: Address): boolean {
+    const tenant = this.#tenantLanesFor(address);
+    const group = tenant.parent.queue.groups.get(groupKeyOf(address));
+    return !this.#isPaused(tenant, address) && (group === undefined || !isGroupFull(group));
+  }
+
+  /** Counts an attempt in its group and queue, until `leave`. If `isNew`, both go to the end of their rounds. */
+  enter(address: Address, isNew: boolean): GroupState {
+    const group = this.#groupFor(this.queueAt(address), address);
+    group.runningCount += 1;
+    group.queue.runningCount += 1;
+    if (isNew) {
+      group.turn = ++this.#lastTurn;
+      group.queue.turn = group.turn;
+    }
+    for (const lane of group.lanes) this.#reposition(lane);
+    return group;
+  }
+
+  leave(group: GroupState): void {
+    const wasFull = isGroupFull(group);
+    group.runningCount -= 1;
+    group.queue.runningCount -= 1;
+    if (wasFull) for (const lane of group.lanes) this.#reposition(lane);
+    dropIfIdle(group);
+  }
+
+  /** Rereads every queue's settings, moves the jobs whose queue or inherited priority has changed, and sweeps what's empty. */
+  refresh(): void {
+    const moved = new Set<TenantLanes>();
+    const changed = new Set<QueueState>();
+    const inUse = new Set<QueueState>();
+    this.#sweepCountdown = minSweepCount;
+    if (this.#isOversized) this.#jobs = new JobTable();
+    for (const [route, { byTenant, byQueue }] of this.#routes) {
+      const defaultPriority = this.#router.defaultPriorityOf(route);
+      const kept = new Set<RouteLanes>();
+      for (const [tenant, lanes] of byTenant) {
+        const { queue } = lanes.parent;
+        const config = this.#router.queueOf(route, tenant);
+        if (lanes.count === 0 || config.key !== queue.config.key || defaultPriority !== lanes.parent.defaultPriority) {
+          byTenant.delete(tenant);
+          if (lanes.count > 0) moved.add(lanes);
+          continue;
+        }
+        const isPaused = this.#router.isPaused(config, tenant);
+        if (this.#configure(queue, config) || isPaused !== lanes.isPaused) changed.add(queue);
+        lanes.isPaused = isPaused;
+        kept.add(lanes.parent);
+        inUse.add(queue);
+        this.#sweepCountdown += 1;
+      }
+      byQueue.splice(0, byQueue.length, ...kept);
+      if (kept.size === 0) this.#routes.delete(route);
+    }
+    for (const queue of changed) this.#recheckGates(queue);
+    for (const [key, queue] of this.#queues) if (!inUse.has(queue) && queue.groups.size === 0) this.#queues.delete(key);
+    if (moved.size > 0) this.#move(moved);
+  }
+
+  /** Returns whether the new settings may open or close lanes. */
+  #configure(queue: QueueState, config: Queue): boolean {
+    const hasChanged = config.groupConcurrency !== queue.config.groupConcurrency;
+    queue.config = config;
+    return hasChanged;
+  }
+
+  #recheckGates(queue: QueueState): void {
+    for (const { lanes } of queue.groups.values()) for (const lane of lanes) this.#reposition(lane);
+  }
+
+  #move(moved: ReadonlySet<TenantLanes>): void {
+    const jobs = this.#jobs;
+    // A moved job gets its old row back, so this visits each job once.
+    for (let row = 1; row <= jobs.capacity; row++) {
+      const lane = jobs.laneAt(row);
+      if (lane === undefined || !moved.has(lane.parent)) continue;
+      const { timerIndex, run } = jobs.jobAt(row);
+      this.add(timerIndex, run, jobs.dueMs.get(row), jobs.rank.get(row));
+    }
+  }
+
+  /** Yields the routes that have jobs. */
+  *routes(): Generator<RouteLanes> {
+    if (this.#jobs.size === 0) return;
+    for (const { byQueue } of this.#routes.values()) for (const lanes of byQueue) if (lanes.count > 0) yield lanes;
+  }
+
+  /** Returns the due time of a route's oldest job. */
+  oldestDueMsOf({ byAge }: RouteLanes): number {
+    return byAge.root === 0 ? Number.POSITIVE_INFINITY : this.#jobs.dueMs.get(byAge.root);
+  }
+
+  /** Counts a route's jobs within a tenant scope. */
+  countOf(route: string, scope: TenantScope): number {
+    const index = this.#routes.get(route);
+    if (scope !== undefined) return index?.byTenant.get(scope)?.count ?? 0;
+    return index?.byQueue.reduce((sum, { count }) => sum + count, 0) ?? 0;
+  }
+
+  /** Yields the tenants that have jobs on a route, with a count and the time since which there have been any. */
+  *tenantsOf(route: string): Generator<readonly [tenant: Tenant, count: number, sinceMs: number]> {
+    for (const [tenant, { count, sinceMs }] of this.#routes.get(route)?.byTenant ?? [])
+      if (count > 0) yield [tenant, count, sinceMs];
+  }
+
+  /** Returns a queue's due jobs without scanning them. For a single tenant, finding the oldest does take a scan. */
+  backlogOf(queueName: string, scope?: TenantScope): Backlog {
+    let count = 0;
+    let oldestDueMs = Number.POSITIVE_INFINITY;
+    for (const lanes of this.routes()) {
+      if (lanes.queue.config.name !== queueName) continue;
+      const tenant = scope === undefined ? undefined : this.#routes.get(lanes.route)?.byTenant.get(scope);
+      if (scope !== undefined && tenant?.parent !== lanes) continue;
+      const isWhole = tenant === undefined || tenant.count === lanes.count;
+      count += (tenant ?? lanes).count;
+      oldestDueMs = Math.min(oldestDueMs, isWhole ? this.oldestDueMsOf(lanes) : this.#scanForOldest(tenant));
+    }
+    return { count, oldestDueMs };
+  }
+
+  #scanForOldest(tenant: TenantLanes): number {
+    const jobs = this.#jobs;
+    let oldestDueMs = Number.POSITIVE_INFINITY;
+    for (let row = 1, remaining = tenant.count; remaining > 0; row++) {
+      if (jobs.laneAt(row)?.parent !== tenant) continue;
+      oldestDueMs = Math.min(oldestDueMs, jobs.dueMs.get(row));
+      remaining -= 1;
+    }
+    return oldestDueMs;
+  }
+
+  /** Returns the `limit` groups with the most due jobs in a queue. Takes time proportional to the number of groups. */
+  busiestGroups(queueName: string, limit: number, scope?: TenantScope): GroupLoad[] {
+    const busiest: GroupLoad[] = [];
+    for (const queue of this.#queues.values()) {
+      if (queue.config.name !== queueName) continue;
+      for (const { lanes, runningCount } of queue.groups.values()) {
+        const lane = lanes[0];
+        const waitingCount = lanes.reduce((sum, { count }) => sum + count, 0);
+        if (lane === undefined || waitingCount <= (busiest[limit - 1]?.waitingCount ?? 0)) continue;
+        if (scope !== undefined && lane.tenant !== scope) continue;
+        const at = busiest.findLastIndex((other) => other.waitingCount >= waitingCount) + 1;
+        busiest.splice(at, 0, { tenant: lane.tenant, group: lane.group, waitingCount, runningCount });
+        busiest.length = Math.min(busiest.length, limit);
+      }
+    }
+    return busiest;
+  }
+
+  /** Moves a lane to its place in the heaps, or takes it out if it's closed. */
+  #reposition(lane: Lane): void {
+    const { parent: tenant } = lane;
+    if (lane.root !== 0 && !isGroupFull(lane.groupState) && !this.#isPaused(tenant, lane)) {
+      lane.priority = this.#jobs.priorityAt(lane.root);
+      tenant.open.set(lane);
+    } else tenant.open.delete(lane);
+    if (tenant.open.first === undefined) tenant.parent.open.delete(tenant);
+    else tenant.parent.open.set(tenant);
+  }
+
+  #isPaused(tenant: TenantLanes, { isNotification }: Address): boolean {
+    // Only its own queue's pause holds up a notification.
+    return tenant.isPaused && (!isNotification || tenant.parent.queue.config.pause !== undefined);
+  }
+
+  #laneFor(address: Address, dueMs: number): Lane {
+    const parent = this.#tenantLanesFor(address);
+    const groupState = this.#groupFor(parent.parent.queue, address);
+    for (const lane of groupState.lanes) if (lane.parent === parent) return lane;
+    if (parent.count === 0) parent.sinceMs = dueMs;
+    const { route, tenant, group, isNotification } = address;
+    // biome-ignore format: one line for the address, and one for the lane's own fields
+    const lane: Lane = {
+      route, tenant, group, isNotification,
+      parent, groupState, count: 0, priority: 0, root: 0, newest: 0, position: -1,
+    };
+    groupState.lanes = groupState.lanes.concat(lane);
+    return lane;
+  }
+
+  #groupFor(queue: QueueState, address: Address): GroupState {
+    const key = groupKeyOf(address);
+    let group = queue.groups.get(key);
+    if (group === undefined) {
+      group = { queue, key, turn: ++this.#lastTurn, runningCount: 0, lanes: noLanes };
+      queue.groups.set(key, group);
+    }
+    return group;
+  }
+
+  #tenantLanesFor({ route, tenant }: Address): TenantLanes {
+    return this.#routes.get(route)?.byTenant.get(tenant) ?? this.#createTenantLanes(route, tenant);
+  }
+
+  #createTenantLanes(route: string, tenant: Tenant): TenantLanes {
+    const config = this.#router.queueOf(route, tenant);
+    const queue = this.#queues.get(config.key) ?? {
+      config,
+      turn: ++this.#lastTurn,
+      runningCount: 0,
+      limitedAtMs: 0,
+      groups: new ChurnMap(),
+    };
+    this.#queues.set(config.key, queue);
+    if (this.#configure(queue, config)) this.#recheckGates(queue);
+    const index: RouteIndex = this.#routes.get(route) ?? { byQueue: [], byTenant: new Map() };
+    this.#routes.set(route, index);
+    let parent = index.byQueue.find((lanes) => lanes.queue === queue);
+    if (parent === undefined) {
+      const defaultPriority = this.#router.defaultPriorityOf(route);
+      const open = new Heap(this.#isTenantBefore);
+      parent = { route, queue, defaultPriority, open, byAge: { root: 0, newest: 0 }, count: 0, deferredAtMs: 0 };
+      index.byQueue.push(parent);
+    }
+    const isPaused = this.#router.isPaused(config, tenant);
+    const lanes = { parent, open: new Heap(this.#isBefore), count: 0, sinceMs: 0, isPaused, position: -1 };
+    index.byTenant.set(tenant, lanes);
+    this.#sweepCountdown -= 1;
+    return lanes;
+  }
+}
+
+/** Whether the group has reached its queue's `groupConcurrency`. */
+export function isGroupFull({ queue, runningCount }: GroupState): boolean {
+  return queue.config.groupConcurrency !== 0 && runningCount >= queue.config.groupConcurrency;
+}
+
+/** Equal names in two tenants are different groups, and notifications are a group of their own. */
+function groupKeyOf({ tenant, group = "", isNotification }: Address): string {
+  if (isNotification) return `${tenant ?? ""}\0\0`;
+  return tenant === null ? group : `${tenant}\0${group}`;
+}
+
+function dropIfIdle(group: GroupState): void {
+  if (group.runningCount === 0 && group.lanes.length === 0) group.queue.groups.delete(group.key);
+}

@@ -1,0 +1,60 @@
+/** Runs that aren't in a lane, because they're backing off or their timer's other runs go first. */
+
+import type { Run } from "../../core/model/run.ts";
+import { TimedSet } from "../../core/plan/due-queue.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+
+/** A priority queue of runs, ordered by retry time unless you pass another, and then by ID. */
+export class DueRunQueue {
+  readonly #runs = new TimedSet<Run>();
+  readonly #handles = new ChurnMap<number, number>();
+
+  peek(): Run | undefined {
+    return this.#runs.peek();
+  }
+
+  /** Returns the earliest due time, or Infinity if the queue is empty. */
+  peekDueMs(): number {
+    return this.#runs.peekDueMs();
+  }
+
+  add(run: Run, dueMs = run.retryAtMs): void {
+    this.drop(run);
+    this.#handles.set(run.id, this.#runs.add(run, dueMs, run.id));
+  }
+
+  drop(run: Run): void {
+    const handle = this.#handles.get(run.id);
+    if (handle === undefined) return;
+    this.#handles.delete(run.id);
+    this.#runs.remove(handle);
+  }
+
+  /** Removes and returns the first run, if it's due at `nowMs`. */
+  takeDue(nowMs: number): Run | undefined {
+    const run = this.#runs.takeDue(nowMs);
+    if (run !== undefined) this.#handles.delete(run.id);
+    return run;
+  }
+}
+
+/** Due runs that their own timer is holding back. Each timer's retries come first, followed by its other runs in creation order. */
+export class BlockedRuns {
+  readonly #byTimer = new ChurnMap<number, DueRunQueue>();
+
+  first(timerIndex: number): Run | undefined {
+    return this.#byTimer.get(timerIndex)?.peek();
+  }
+
+  add(run: Run): void {
+    const runs = this.#byTimer.get(run.timerIndex) ?? new DueRunQueue();
+    this.#byTimer.set(run.timerIndex, runs);
+    runs.add(run, run.state === "retrying" ? 0 : 1);
+  }
+
+  drop(run: Run): void {
+    const runs = this.#byTimer.get(run.timerIndex);
+    runs?.drop(run);
+    if (runs?.peek() === undefined) this.#byTimer.delete(run.timerIndex);
+  }
+}

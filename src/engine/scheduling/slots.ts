@@ -1,0 +1,357 @@
+/**
+ * Counts attempts against every limit, and tells the scheduler which limit keeps an executor from starting another.
+ *
+ * An attempt holds a **slot** from when its start is proposed until its handler returns. The slot counts in its group, in its queue, and in
+ * two **pools** of its process: the queue's own, and the one that all queues share. A queue with a `concurrency` stays out of the shared
+ * pool, unless the process was given a `concurrency` too, which makes that a ceiling.
+ *
+ * None of this is stored. A new leader derives the slots from the running runs in the log, so they can't leak or be granted twice.
+ */
+
+import type { LogRecord } from "../../core/model/record.ts";
+import type { Run } from "../../core/model/run.ts";
+import { wordColumn } from "../../core/state/column.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Clock } from "../../ports.ts";
+import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
+import type { Apps } from "../execution/apps.ts";
+import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
+import type { PrefetchBuffer } from "./prefetch.ts";
+import { type ConfirmStart, RateWindow } from "./rate-window.ts";
+import { type AbandonedHandler, type Address, slotlessRoute, type TaskRouter } from "./task-router.ts";
+
+/** A limit that closes a whole queue to an executor. `slots` is the process's shared pool. */
+export type Gate = "globalConcurrency" | "rate" | "concurrency" | "slots";
+
+/** Some of one process's slots. */
+export class Pool {
+  limit: number;
+  /** Includes prefetched jobs, so it can exceed `limit`. */
+  used = 0;
+  prefetched = 0;
+  /** An exponential moving average, for `PrefetchBuffer`. Infinity means there is no sample, which turns prefetching off. */
+  averageJobMs = Number.POSITIVE_INFINITY;
+  /** No prefetched job has a higher priority number. */
+  maxPrefetchedPriority = Number.NEGATIVE_INFINITY;
+  /** The fencing token of the latest attempt to start executing. */
+  lastToken = 0;
+
+  constructor(limit: number) {
+    this.limit = limit;
+  }
+
+  get freeCount(): number {
+    return this.limit - this.used;
+  }
+
+  /** Whether a prefetched job could execute now. */
+  get hasIdleSlot(): boolean {
+    return this.used - this.prefetched < this.limit;
+  }
+}
+
+/** The pools that one process's attempts in one queue count toward. */
+export interface Pools {
+  /** Unlimited if the queue has no `concurrency` in this process. */
+  readonly own: Pool;
+  /** Undefined if the queue stays out of the shared pool, and for an HTTP worker, which only asks for work that it has room for. */
+  shared: Pool | undefined;
+}
+
+/** One attempt's share of the limits. */
+export class Slot {
+  readonly address: Address;
+  /** -1 if there's no timer: it's being created, or the handler was abandoned. */
+  readonly timerIndex: number;
+  worker: number;
+  /** Undefined until the start commits. */
+  run: Run | undefined;
+  /** Undefined once the slot has been freed. */
+  group: GroupState | undefined;
+  own: Pool | undefined;
+  shared: Pool | undefined;
+  isPrefetched = false;
+  /** Whether the attempt has given back its place in the shared pool. */
+  isIdle = false;
+  /** For a prefetched job: its priority, and whether it must go back to its lane instead of executing. */
+  priority = 0;
+  isRecalled = false;
+  /** Set if the start counts toward a rate, and its time isn't known yet. */
+  confirmStart: ConfirmStart | undefined;
+
+  constructor(address: Address, timerIndex: number, worker: number) {
+    this.address = address;
+    this.timerIndex = timerIndex;
+    this.worker = worker;
+  }
+
+  /** The pool that limits the attempt most directly. */
+  get pool(): Pool | undefined {
+    return this.own?.limit === Number.POSITIVE_INFINITY ? (this.shared ?? this.own) : this.own;
+  }
+
+  /** Marks the attempt as started ahead of its slot. */
+  prefetch(priority: number): void {
+    this.priority = priority;
+    if (this.own !== undefined) this.own.maxPrefetchedPriority = Math.max(this.own.maxPrefetchedPriority, priority);
+    this.setPrefetched(true);
+  }
+
+  setPrefetched(isPrefetched: boolean): void {
+    this.count(-1);
+    this.isPrefetched = isPrefetched;
+    this.count(1);
+  }
+
+  setIdle(isIdle: boolean): void {
+    this.count(-1);
+    this.isIdle = isIdle;
+    this.count(1);
+  }
+
+  /** Adds the slot to its pools' counts, or subtracts it. */
+  count(delta: 1 | -1): void {
+    if (this.group === undefined) return;
+    this.#countIn(this.own, delta);
+    if (!this.isIdle) this.#countIn(this.shared, delta);
+  }
+
+  #countIn(pool: Pool | undefined, delta: 1 | -1): void {
+    if (pool === undefined) return;
+    pool.used += delta;
+    if (this.isPrefetched) pool.prefetched += delta;
+  }
+}
+
+/** The dependencies of `Slots`. */
+export interface SlotsDeps {
+  readonly state: State;
+  readonly clock: Clock;
+  readonly apps: Apps;
+  readonly router: TaskRouter;
+  /** The size of this process's shared pool, which the apps it has spawned use too. */
+  readonly concurrency: number;
+  /** Whether queues with a `concurrency` count toward that pool as well. */
+  readonly isConcurrencyCeiling?: boolean | undefined;
+  /** Yields the task handlers that are still executing although their attempts are over, with their worker numbers. */
+  readonly abandonedHandlers: () => Iterable<readonly [handler: AbandonedHandler, worker: number]>;
+}
+
+/** The slots of all processes. */
+export class Slots {
+  /** This process's shared pool. */
+  readonly shared: Pool;
+  readonly #deps: SlotsDeps;
+  readonly #lanes: Lanes;
+  /** Keyed by the record that starts the attempt. */
+  readonly #proposed = new ChurnMap<LogRecord, Slot>();
+  readonly #byRunId = new SortedIntMap<Slot>();
+  #abandoned: Slot[] = [];
+  readonly #proposedByTimer = wordColumn();
+  #localProposedCount = 0;
+  /** By queue, then by worker number. */
+  #pools = new Map<QueueState, Map<number, Pools>>();
+  readonly #sharedByApp = new Map<number, Pool>();
+  /** By queue key. */
+  readonly #rateWindows = new Map<string, RateWindow>();
+
+  constructor(deps: SlotsDeps, lanes: Lanes) {
+    this.#deps = deps;
+    this.#lanes = lanes;
+    this.shared = new Pool(deps.concurrency);
+  }
+
+  /** The number of starts for this process that the log hasn't settled yet. */
+  get localProposedCount(): number {
+    return this.#localProposedCount;
+  }
+
+  /** The number of a timer's starts that the log hasn't settled yet. */
+  proposedCountOf(timerIndex: number): number {
+    return this.#proposedByTimer.get(timerIndex);
+  }
+
+  /** Returns a running run's slot. */
+  of(run: Run): Slot | undefined {
+    return this.#byRunId.get(run.id);
+  }
+
+  /** Yields the slots of all proposed starts and running runs that haven't been freed. */
+  *values(): Generator<Slot> {
+    yield* this.#proposed.values();
+    for (const slot of this.#byRunId.values()) if (slot.group !== undefined) yield slot;
+  }
+
+  /** Returns the first gate that's closed to a worker (or this process, for 0), or undefined if it can start one of the queue's jobs. */
+  closedGate(queue: QueueState, worker: number): Gate | undefined {
+    const gate = this.#firstClosedGate(queue, worker);
+    if (gate !== undefined && gate !== "slots") queue.limitedAtMs = this.#deps.clock.nowMs();
+    return gate;
+  }
+
+  #firstClosedGate(queue: QueueState, worker: number): Gate | undefined {
+    if (this.isClosed("globalConcurrency", queue, worker)) return "globalConcurrency";
+    if (this.isClosed("rate", queue, worker)) return "rate";
+    const { own, shared } = this.poolsOf(queue, worker);
+    if (own.freeCount <= 0) return "concurrency";
+    return shared !== undefined && shared.freeCount <= 0 ? "slots" : undefined;
+  }
+
+  /** Checks one gate. */
+  isClosed(gate: Gate, queue: QueueState, worker: number): boolean {
+    const { globalConcurrency, rate } = queue.config;
+    if (gate === "globalConcurrency") return globalConcurrency !== 0 && queue.runningCount >= globalConcurrency;
+    if (gate === "rate") return rate !== undefined && this.rateOpensAtMs(queue) > this.#deps.clock.monotonicMs();
+    const { own, shared } = this.poolsOf(queue, worker);
+    return ((gate === "concurrency" ? own : shared)?.freeCount ?? 1) <= 0;
+  }
+
+  /** Returns the monotonic time at which the queue's rate next allows a start. */
+  rateOpensAtMs({ config: { key, rate } }: QueueState): number {
+    return rate === undefined ? Number.NEGATIVE_INFINITY : this.#rateWindowOf(key).opensAtMs(rate);
+  }
+
+  /** Returns how many more of the queue's jobs a process has room for. */
+  freeCountOf(queue: QueueState, worker: number): number {
+    const { own, shared } = this.poolsOf(queue, worker);
+    return Math.min(own.freeCount, shared?.freeCount ?? Number.POSITIVE_INFINITY);
+  }
+
+  poolsOf(queue: QueueState, worker: number): Pools {
+    return this.#pools.get(queue)?.get(worker) ?? this.#createPools(queue, worker, new Pool(0));
+  }
+
+  /** Takes a slot for a start that's being proposed, until `settle`. */
+  reserve(record: LogRecord, address: Address, timerIndex: number, worker: number): Slot {
+    const slot = new Slot(address, timerIndex, worker);
+    const { key, rate } = this.#place(slot, true).config;
+    if (rate !== undefined) slot.confirmStart = this.#rateWindowOf(key).reserve(rate, this.#deps.clock.monotonicMs());
+    this.#proposed.set(record, slot);
+    this.#countProposed(slot, 1);
+    return slot;
+  }
+
+  /** Passes a record's slot on to the run that it started, or frees it if there's none. Returns undefined if the record has no slot. */
+  settle(record: LogRecord, run: Run | undefined): Slot | undefined {
+    const slot = this.#proposed.get(record);
+    if (slot === undefined) return undefined;
+    this.#proposed.delete(record);
+    this.#countProposed(slot, -1);
+    if (run?.state === "running") {
+      this.free(this.of(run));
+      slot.run = run;
+      this.#byRunId.set(run.id, slot);
+    } else {
+      this.free(slot);
+      slot.confirmStart?.(undefined);
+    }
+    return slot;
+  }
+
+  /** For a run whose start has just committed and counts toward a rate, returns the function to call once it really starts. */
+  takeUnconfirmed(run: Run): ConfirmStart | undefined {
+    const slot = this.#rateWindows.size === 0 ? undefined : this.of(run);
+    const confirm = slot?.confirmStart;
+    if (slot !== undefined) slot.confirmStart = undefined;
+    return confirm;
+  }
+
+  /** Call for every run that changes, and for every run at startup. */
+  reconcile(run: Run): void {
+    let slot = this.of(run);
+    if (run.state !== "running") {
+      this.free(slot);
+      if (slot !== undefined) this.#byRunId.delete(run.id);
+    } else if (slot === undefined || (slot.worker !== run.worker && slot.group !== undefined)) {
+      slot ??= new Slot(this.#deps.router.addressOf(run.timerIndex), run.timerIndex, run.worker);
+      slot.run = run;
+      slot.worker = run.worker;
+      this.#byRunId.set(run.id, slot);
+      this.#place(slot, false);
+    }
+  }
+
+  /** Frees a slot. This may precede the commit of its attempt's result, so that the next start can share an entry with it. */
+  free(slot: Slot | undefined): void {
+    if (slot?.group === undefined) return;
+    slot.count(-1);
+    if (isGroupFull(slot.group)) slot.group.queue.limitedAtMs = this.#deps.state.atMs;
+    this.#lanes.leave(slot.group);
+    slot.group = undefined;
+  }
+
+  /** Sends the prefetched jobs of a lane's queue back to their lanes if they're less urgent than its first job. */
+  recallLessUrgent({ groupState, priority, route }: Lane, prefetch: PrefetchBuffer): void {
+    const { own } = this.poolsOf(groupState.queue, 0);
+    if (own.maxPrefetchedPriority <= priority || !this.#deps.router.local.routes.includes(route)) return;
+    own.maxPrefetchedPriority = priority;
+    for (const slot of this.values())
+      if (slot.isPrefetched && slot.own === own && slot.priority > priority) prefetch.recall(slot);
+  }
+
+  /** Rereads the limits and recounts every slot, since a task may have moved to another queue. Call it after `Lanes.refresh`. */
+  refresh(): void {
+    const previous = this.#pools;
+    this.#pools = new Map();
+    this.#sharedByApp.clear();
+    for (const [queue, byWorker] of previous) {
+      // This process's pools carry over, because they hold the prefetch statistics.
+      const own = byWorker.get(0)?.own;
+      if (own !== undefined && queue.groups.size > 0) this.#createPools(queue, 0, own);
+    }
+    for (const slot of [...this.values()]) this.#place(slot, false);
+    const abandoned = this.#abandoned;
+    this.#abandoned = Array.from(this.#deps.abandonedHandlers(), ([handler, worker]) => {
+      const slot = new Slot(this.#deps.router.addressOfHandler(handler), -1, worker);
+      slot.isIdle = true;
+      this.#place(slot, false);
+      return slot;
+    });
+    for (const slot of abandoned) this.free(slot);
+  }
+
+  /** Counts a slot in its group and pools, instead of the ones that it was in before. */
+  #place(slot: Slot, isNew: boolean): QueueState {
+    const group = this.#lanes.enter(slot.address, isNew);
+    this.free(slot);
+    const { own, shared } = this.poolsOf(group.queue, slot.worker);
+    slot.group = group;
+    slot.own = own;
+    slot.shared = shared;
+    slot.count(1);
+    return group.queue;
+  }
+
+  #createPools(queue: QueueState, worker: number, own: Pool): Pools {
+    const { apps, router, isConcurrencyCeiling } = this.#deps;
+    const app = apps.byWorker(worker);
+    // An own app that takes no work holds the attempts that this process started under an earlier leader.
+    if (app?.isOwn === true && app.state !== "ready") return this.poolsOf(queue, 0);
+    own.limit = router.concurrencyOf(queue.config, worker) || Number.POSITIVE_INFINITY;
+    const isLocal = worker === 0 || app?.isOwn === true;
+    const isCeiling = isLocal ? isConcurrencyCeiling : app?.isConcurrencyCeiling;
+    const isShared = queue.config.key !== slotlessRoute && (isCeiling || own.limit === Number.POSITIVE_INFINITY);
+    if (app !== undefined && !this.#sharedByApp.has(worker)) this.#sharedByApp.set(worker, new Pool(app.concurrency));
+    const pools = { own, shared: isShared ? (isLocal ? this.shared : this.#sharedByApp.get(worker)) : undefined };
+    this.#pools.set(queue, (this.#pools.get(queue) ?? new Map<number, Pools>()).set(worker, pools));
+    return pools;
+  }
+
+  #countProposed({ timerIndex, worker }: Slot, delta: 1 | -1): void {
+    if (timerIndex !== -1) this.#proposedByTimer.add(timerIndex, delta);
+    if (worker === 0) this.#localProposedCount += delta;
+    else this.#deps.apps.adjustStarting(worker, delta);
+  }
+
+  /** A new window starts out with the starts in the log, which include those of earlier leaders. */
+  #rateWindowOf(key: string): RateWindow {
+    let window = this.#rateWindows.get(key);
+    if (window === undefined) {
+      const { state, clock } = this.#deps;
+      const toMonotonicMs = (atMs: number): number => clock.monotonicMs() - Math.max(0, clock.nowMs() - atMs);
+      window = new RateWindow(state.taskStarts.of(key).map(toMonotonicMs));
+      this.#rateWindows.set(key, window);
+    }
+    return window;
+  }
+}
