@@ -150,10 +150,12 @@ export function stateOf(state: State, timerIndex: number, blockedReason: Blocked
   if (isExhausted(state, timerIndex))
     return outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED" ? "missed" : "completed";
   if (blockedReason === "orphaned") return "orphaned";
-  const delayed = timers.liveRuns.get(timerIndex) > waiting ? state.runs.ofTimer(timerIndex) : [];
-  if (delayed.some(isBackingOff)) return "retrying";
-  const isDue = waiting > 0 || blockedReason === "unclaimed" || delayed.some((run) => run.retryAtMs <= state.atMs);
-  return isDue ? "waiting" : "scheduled";
+  const runs = timers.liveRuns.get(timerIndex) > waiting ? state.runs.ofTimer(timerIndex) : [];
+  if (runs.some(isBackingOff)) return "retrying";
+  // Any run that's waiting is behind this snoozed or moved one.
+  const current = runs.find((run) => run.state === "retrying");
+  const isDue = current === undefined ? waiting > 0 : current.retryAtMs <= state.atMs;
+  return isDue || blockedReason === "unclaimed" ? "waiting" : "scheduled";
 }
 
 /** Whether the schedule has no more due times, and no remaining run could set one. */
