@@ -21,6 +21,8 @@ export type {
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";
+export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/queue-handle.ts";
+export type { QueueChangeResult, QueueClearResult, QueueCounts, QueueView } from "./api/contract/queue-schemas.ts";
 export type { ServerEvent } from "./api/contract/results.ts";
 export type { SearchQuery } from "./api/contract/search-query.ts";
 export type { WorkerInfo } from "./api/contract/work-api.ts";
@@ -38,6 +40,8 @@ export type { StandardSchema } from "./core/model/payload.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";
+export type { QueueChanges, QueueLimitOptions } from "./core/options/queue-options.ts";
+export type { QueuePause } from "./core/policy/queue.ts";
 export type {
   HistoryEntry,
   LogLine,

@@ -24,6 +24,8 @@ export type {
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";
+export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/queue-handle.ts";
+export type { QueueChangeResult, QueueClearResult, QueueCounts, QueueView } from "./api/contract/queue-schemas.ts";
 export type { PausedTimer, PauseResult, RuntimeView } from "./api/contract/results.ts";
 export type { SearchQuery } from "./api/contract/search-query.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
@@ -58,7 +60,9 @@ export type {
   ScheduleOptions,
   TimerOptions,
 } from "./core/options/options.ts";
+export type { QueueChanges, QueueLimitOptions, QueueOptions } from "./core/options/queue-options.ts";
 export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
+export type { QueuePause } from "./core/policy/queue.ts";
 export type { Pause } from "./core/state/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";

@@ -35,6 +35,8 @@ import {
   type TimersFilter,
   toPlainOptions,
 } from "./api/contract/params.ts";
+import { createQueueHandle, type Queue, type QueueCaller } from "./api/contract/queue-handle.ts";
+import type { QueueView } from "./api/contract/queue-schemas.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
@@ -44,6 +46,7 @@ import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/pay
 import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
 import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
+import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
 import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands/commands.ts";
@@ -69,7 +72,7 @@ import {
 } from "./runtime/call-arguments.ts";
 import { Lifecycle } from "./runtime/lifecycle.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./runtime/modes/outbox.ts";
-import type { Runtime } from "./runtime/runtime.ts";
+import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
 import { FailureLog, ScheduleWarnings } from "./runtime/warnings.ts";
 import { runInRootContext } from "./system/async-context.ts";
@@ -97,6 +100,7 @@ type OtherMethod =
   | "pauseAll"
   | "resumeAll"
   | "pauses"
+  | "queues"
   | "cancelRun"
   | "retryRun"
   | "changeSelection";
@@ -104,6 +108,9 @@ type OtherMethod =
 /** The subset of `Kron`'s methods that `kron.tenant()` returns, scoped to one tenant. */
 export type TenantTimers = {
   readonly [Name in keyof Kron & ((typeof timerMethods)[number] | OtherMethod)]: Kron[Name];
+} & {
+  /** Like `kron.queue(name)`, for this tenant's jobs only. Other tenants' jobs aren't counted, paused, or cleared. */
+  queue(name: string): Queue;
 };
 
 const loadMetrics = lazily(() => import("./api/telemetry/metrics.ts"));
@@ -312,6 +319,41 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
+   * Returns a handle for inspecting and operating a queue. With `options`, it also defines the queue: the limits that its tasks share, and
+   * their defaults. Define it once, before those tasks, every time your app starts. A task that doesn't name a queue has one of its own, with
+   * the same name. See [Queues, priorities, and fairness](docs/guide/queues.md).
+   *
+   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`
+   * @example
+   * ```ts
+   * const media = kron.queue("media", { concurrency: 4, groupConcurrency: 2 });
+   * kron.task("thumbnail", { queue: "media" }, ({ payload }) => console.log(payload));
+   * await kron.start();
+   * await media.pause({ for: "1h", reason: "Storage maintenance" });
+   * ```
+   */
+  queue(name: string, options?: QueueOptions): Queue {
+    return this.#queueFor(undefined, this.#tasks.addQueue(name, options, this.#lifecycle.runtime));
+  }
+
+  #queueFor(tenant: string | undefined, queue: string): Queue {
+    const call: QueueCaller = (name, request) => {
+      const input = { ...request, tenant, isDeclared: this.#tasks.queues.has(queue) };
+      const execute = (runtime: TimerCalls) => runtime.execute(name, input);
+      const response =
+        name === "queue.get" ? this.#lifecycle.read(name, input) : this.#lifecycle.change(execute, { kind: "many" });
+      // The compiler can't resolve an operation's types while its name is generic.
+      return response as Promise<never>;
+    };
+    return createQueueHandle(queue, call);
+  }
+
+  /** Lists every queue, sorted by name, with its job counts, limits, and pause. The counts include tenants' jobs. */
+  async queues(): Promise<readonly QueueView[]> {
+    return this.#lifecycle.read("queue.list", {});
+  }
+
+  /**
    * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is durable, not when it
    * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled or has been pruned from
    * the history. Pass `after` or `at` to run the job later.
@@ -386,7 +428,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       async (id: unknown, ...rest: unknown[]) =>
         withUnscopedIds(await Reflect.apply(this[method], this, [idOf(id), ...rest])),
     ]);
-    const others: Record<OtherMethod, unknown> = {
+    const others: Record<OtherMethod | "queue", unknown> = {
       schedule: async (id: string, options: object, callback?: Callback) =>
         withoutTenant(await this.#scheduleFor(tenant, id, options, callback)),
       enqueue: async (first: string, ...rest: unknown[]) =>
@@ -400,6 +442,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
       pauses: () => this.#lifecycle.read("pause.list", { tenant }),
+      queue: (queue: string) => this.#queueFor(tenant, parseQueueName(queue)),
+      queues: () => this.#lifecycle.read("queue.list", { tenant }),
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
     };

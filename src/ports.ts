@@ -7,7 +7,6 @@
 import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
 import type { AttemptOutcome, Termination } from "./core/model/outcome.ts";
 import type { Entry, LoggedError } from "./core/model/record.ts";
-import type { TaskLimit } from "./core/policy/task-limit.ts";
 import type { KronError } from "./primitives/errors.ts";
 
 export type { Termination } from "./core/model/outcome.ts";
@@ -352,10 +351,6 @@ export interface Runner {
   canRun(timerIndex: number): boolean;
   /** The tasks it can currently execute, if any. Notify the engine (`onTasksChanged`) when one is added. */
   readonly tasks?: readonly string[];
-  /** Returns its tasks' limits. Notify the engine (`onTasksChanged`) when they change. */
-  taskLimits?(): readonly TaskLimit[];
-  /** Returns how many more of a task's runs it can take, or Infinity if there's no limit. */
-  capacityFor?(task: string): number;
   /**
    * Executes an attempt whose start is already committed. Must call `done` exactly once, synchronously or later. That includes an attempt
    * that can't start because its process or thread is gone, whose result is `lost`.

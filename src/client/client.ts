@@ -31,6 +31,8 @@ import {
   parseTimerChange,
   toPlainOptions,
 } from "../api/contract/params.ts";
+import { createQueueHandle, type Queue } from "../api/contract/queue-handle.ts";
+import type { QueueView } from "../api/contract/queue-schemas.ts";
 import type { ApiEventType, PauseResult, ServerEvent } from "../api/contract/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/contract/routes.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
@@ -45,6 +47,7 @@ import {
   validateOptions,
 } from "../core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
+import { parseQueueName } from "../core/options/queue-options.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views/views.ts";
@@ -242,6 +245,21 @@ export class Client implements Disposable {
   /** Undoes `pauseAll()`. Misfire policies apply to the occurrences that passed during the pause. */
   async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
     return this.#call("all.resume", parsePauseOptions("all.resume", options));
+  }
+
+  /** Returns a handle for inspecting and operating a queue. If the client has a tenant, it only affects that tenant's jobs. */
+  queue(name: string): Queue {
+    // The compiler can't resolve an operation's types while its name is generic. A repeated `clear` would also cancel newer jobs.
+    return createQueueHandle(
+      parseQueueName(name),
+      (operation, input) =>
+        this.#call(operation, input as never, { isRepeatable: operation !== "queue.clear" }) as Promise<never>,
+    );
+  }
+
+  /** Lists every queue, sorted by name, with its job counts, limits, and pause. */
+  async queues(): Promise<readonly QueueView[]> {
+    return this.#call("queue.list", {});
   }
 
   /** Lists the active pauses, or only those that affect the client's tenant. */

@@ -10,7 +10,7 @@ import { buildRequest, type HttpName, type RouteInput, type RouteOutput, routes 
 import { claims as claimsSchema } from "../api/contract/run-schemas.ts";
 import { event } from "../api/contract/server-schemas.ts";
 import type { Claim, HeartbeatResponse, ProgressReport, Report, ReportResult } from "../api/contract/work-api.ts";
-import { formatRate, type TaskLimit } from "../core/policy/task-limit.ts";
+import { formatQueueLimits } from "../core/options/queue-options.ts";
 import type { Clock, Random } from "../ports.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { isJsonValue } from "../primitives/exact-json.ts";
@@ -195,11 +195,13 @@ export class HttpWorkerTransport implements WorkerTransport {
     this.#calls = calls;
   }
 
-  async register({ id, tasks, leaseMs, limits = [], tags = [], process }: WorkerRegistrationInfo): Promise<void> {
+  async register({ id, tasks, leaseMs, queues = [], tags = [], process }: WorkerRegistrationInfo): Promise<void> {
     const responseTimeoutMs = Math.min(maxResponseTimeoutMs, Math.ceil(leaseMs / responseTimeoutsPerLease));
     this.#timeouts = { deadlineMs, responseTimeoutMs };
     const more = {
-      ...(limits.length > 0 && { limits: limits.map(toLimitBody) }),
+      ...(queues.length > 0 && {
+        queues: queues.map(([name, own, ...limits]) => ({ name, tasks: own, ...formatQueueLimits(limits) })),
+      }),
       ...(tags.length > 0 && { tags: tags.map(([task, ...taskTags]) => ({ task, tags: taskTags })) }),
     };
     await this.#calls.call("worker.register", { workerId: id, tasks, leaseMs, process, ...more }, this.#timeouts);
@@ -238,8 +240,4 @@ export class HttpWorkerTransport implements WorkerTransport {
   async close(): Promise<void> {
     this.#calls.close();
   }
-}
-
-function toLimitBody([task, concurrency, count, withinMs]: TaskLimit) {
-  return { task, ...(concurrency > 0 && { concurrency }), ...(count > 0 && { rate: formatRate(count, withinMs) }) };
 }

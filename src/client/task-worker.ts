@@ -19,7 +19,7 @@ import { toLoggedError } from "../core/model/logged-error.ts";
 import { toStoredResult } from "../core/model/payload.ts";
 import { appendLog, type RunMetadata, type StoredLine, viewLine } from "../core/model/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
-import type { TaskLimit } from "../core/policy/task-limit.ts";
+import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ProcessName } from "../core/views/views.ts";
 import type { AttemptHandle, AttemptResult, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
@@ -36,7 +36,7 @@ export interface WorkerRegistrationInfo {
   readonly id: string;
   readonly tasks: readonly string[];
   readonly leaseMs: number;
-  readonly limits?: readonly TaskLimit[];
+  readonly queues?: readonly QueueDeclaration[];
   readonly tags?: readonly TaskTags[];
   readonly process?: ProcessName | undefined;
 }

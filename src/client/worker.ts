@@ -17,7 +17,12 @@ import {
   parseWorkerLease,
   validateOptions,
 } from "../core/options/option-parser.ts";
-import type { TaskLimit } from "../core/policy/task-limit.ts";
+import {
+  parseQueueName,
+  parseQueueOptions,
+  QueueDefinitions,
+  type QueueLimitOptions,
+} from "../core/options/queue-options.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { parseTraceparent, startAttemptSpan } from "../engine/execution/tracing.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, Logger } from "../ports.ts";
@@ -90,7 +95,8 @@ export class Worker implements AsyncDisposable {
   readonly #clock: Clock;
   readonly #middleware: readonly Middleware[];
   readonly #logger: Logger;
-  readonly #tasks = new Map<string, { readonly callback: Callback; readonly limit: TaskLimit | undefined }>();
+  readonly #tasks = new Map<string, Callback>();
+  readonly #queues = new QueueDefinitions();
   readonly #tags: TaskTags[] = [];
   #worker: TaskWorker | undefined;
   #opening: Promise<TaskWorker> | undefined;
@@ -121,6 +127,19 @@ export class Worker implements AsyncDisposable {
     return this.#id;
   }
 
+  /**
+   * Defines a queue's limits, for tasks that name it in their `queue` option. Call this before registering those tasks. To pause or inspect
+   * a queue, use `Client.queue`.
+   */
+  queue(name: string, options: QueueLimitOptions = {}): this {
+    const queue = parseQueueName(name);
+    if (this.#opening !== undefined) {
+      throw new KronError("KRON_ALREADY_STARTED", `Cannot add queue "${queue}" after the worker has started`);
+    }
+    this.#queues.define(queue, parseQueueOptions(options, true));
+    return this;
+  }
+
   /** Registers the handler for the task `name`. Call this before `run()`. */
   task<Schema extends StandardSchema>(
     name: string,
@@ -135,7 +154,7 @@ export class Worker implements AsyncDisposable {
       throw new KronError("KRON_ALREADY_STARTED", `Cannot add task "${task}" after the worker has started`);
     }
     if (this.#tasks.size === maxTasks) throw optionError("task", `Too many tasks (limit: ${maxTasks})`);
-    const { schema, limit, attempts } = parseTaskOptions(task, options, true);
+    const { schema, placement, attempts } = parseTaskOptions(options, true);
     const handler = withMiddleware(this.#middleware, task, callback as Callback);
     const { options: remainingOptions, callback: handlerWithRetryWhen } = extractRetryWhen(attempts, handler);
     if (
@@ -146,8 +165,9 @@ export class Worker implements AsyncDisposable {
       throw optionError("retry", `Task "${task}" can only set retry.when on a worker`, hint);
     }
     const tags = parseTags(remainingOptions.tags);
+    this.#queues.addTask(task, placement);
     if (tags.length > 0) this.#tags.push([task, ...tags]);
-    this.#tasks.set(task, { callback: withSchema(schema, task, handlerWithRetryWhen), limit });
+    this.#tasks.set(task, withSchema(schema, task, handlerWithRetryWhen));
     return this;
   }
 
@@ -246,7 +266,7 @@ export class Worker implements AsyncDisposable {
     ]);
     const transport = new HttpWorkerTransport(new ServerCalls(this.#connection, this.#clock));
     this.#worker = new TaskWorker({
-      limits: [...this.#tasks.values()].flatMap(({ limit }) => (limit === undefined ? [] : [limit])),
+      queues: this.#queues.declarations,
       tags: this.#tags,
       id: this.#id,
       process: processName(),
@@ -291,7 +311,7 @@ export class Worker implements AsyncDisposable {
       if (span !== undefined) endSpan(span, result, context.signal);
       done(result);
     };
-    executeCallback(this.#tasks.get(task)?.callback, context, onFinished, span);
+    executeCallback(this.#tasks.get(task), context, onFinished, span);
     return context;
   }
 

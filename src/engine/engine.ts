@@ -90,13 +90,13 @@ export class Engine implements LogWriterListener {
   readonly logWriter: LogWriter;
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
-  readonly queues: QueueRegistry;
   /** Notifies the worker API of events. */
   readonly signals = new TaskSignals();
   /** Each returns the newest format that some group of the log's readers supports, or 0 while that's unknown. */
   readonly readerFormats: (() => number)[] = [];
   readonly recurrences: Recurrences;
   readonly taskDefaults: TaskDefaults;
+  readonly queues: QueueRegistry;
   /** Builds the records for attempt results. */
   readonly results: ResultRecorder;
   readonly output: RunOutput;
@@ -158,7 +158,12 @@ export class Engine implements LogWriterListener {
       onTasksChanged: () => this.onTasksChanged(),
       onCapacityAvailable: () => this.wakeSoon(),
     });
-    this.queues = new QueueRegistry(options.state, options.runner, this.apps);
+    this.queues = new QueueRegistry({
+      logWriter: this.logWriter,
+      runner: options.runner,
+      apps: this.apps,
+      onChanged: () => this.onTasksChanged(),
+    });
     this.dispatcher = new Dispatcher({
       ...options,
       logWriter: this.logWriter,
@@ -440,6 +445,7 @@ export class Engine implements LogWriterListener {
     for (let i = 0; i < applied.outcomes.length; i++) {
       const record = entry[i + 1] as LogRecord;
       const outcome = applied.outcomes[i];
+      if (outcome?.kind === "accepted") this.queues.applied(record);
       if (!isFollowing) this.scheduler.onSettled(record, outcome);
       if (outcome === undefined) continue;
       if (record[0] === Kind.WORKER_REGISTERED || record[0] === Kind.WORKER_LOST) this.taskDefaults.onWorkersChanged();
@@ -547,8 +553,9 @@ export class Engine implements LogWriterListener {
     this.#options.events.emit("error", error);
   }
 
-  /** Call when the runner gains or loses a task, or when its limits change. */
+  /** Call when the runner gains or loses a task, or when anything about a queue changes. */
   onTasksChanged(): void {
+    this.queues.invalidate();
     this.scheduler.onQueuesChanged();
     this.wakeSoon();
   }
@@ -594,6 +601,7 @@ export class Engine implements LogWriterListener {
       this.#stallWarnings.ignoreWaitsBefore(this.clock.nowMs());
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
+    if (this.isInService) this.queues.pump(nowMs);
     this.scheduler.pump(nowMs);
     this.rearm();
   }
@@ -612,7 +620,8 @@ export class Engine implements LogWriterListener {
     }
     if (!this.isInService && this.#state !== "draining") return;
     const alertMs = this.#activeAlerts?.nextWakeMs() ?? Number.POSITIVE_INFINITY;
-    const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs) - this.clock.nowMs();
+    const resumeMs = this.isInService ? this.queues.nextWakeMs() : Number.POSITIVE_INFINITY;
+    const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs, resumeMs) - this.clock.nowMs();
     const expiryMs = Math.min(
       this.workerRegistry.nextDeadlineMs(),
       this.clockMonitor.nextDeadlineMs,

@@ -1,53 +1,204 @@
-/** Answers which queue a task is in, and what its limits are right now. */
+/**
+ * Answers which queue a task is in, and what its limits and pause are right now. See `core/policy/queue.ts`.
+ *
+ * The declarations of live processes take effect immediately, without waiting for the log. The leader then logs a merged copy, which covers
+ * the tasks and queues that no live process knows about. That's how followers and offline commands see queues, too.
+ */
 
 import { type Tenant, tenantOf } from "../core/model/ids.ts";
-import type { Queue } from "../core/policy/queue.ts";
-import { rateLimitKey, type TaskLimit } from "../core/policy/task-limit.ts";
+import { Kind, type LogRecord } from "../core/model/record.ts";
+import {
+  DeclaredQueues,
+  maxQueues,
+  type Queue,
+  type QueueDeclaration,
+  queueKey,
+  resolveQueue,
+} from "../core/policy/queue.ts";
 import type { State } from "../core/state/state.ts";
 import type { Runner } from "../ports.ts";
 import type { Apps } from "./execution/apps.ts";
+import type { LogWriter } from "./log-writer.ts";
 
-/** Derives queues from the limits that live processes declare for their tasks. */
+/** The dependencies of `QueueRegistry`. */
+export interface QueueRegistryDeps {
+  readonly logWriter: LogWriter;
+  readonly runner: Pick<Runner, "tasks">;
+  readonly apps: Pick<Apps, "connected">;
+  /** Must call `invalidate`, and make the scheduler reread every queue. */
+  readonly onChanged: () => void;
+}
+
+/** A live process that may execute tasks. */
+export interface TaskProcess {
+  /** Its worker number, or 0 for this process. */
+  readonly worker: number;
+  /** Null unless it's a tenant's worker. */
+  readonly tenant: Tenant;
+  readonly tasks: readonly string[];
+  readonly queues: readonly QueueDeclaration[];
+}
+
+const maxCachedQueues = 10_000;
+
+/** Tracks an engine's queues. */
 export class QueueRegistry {
+  readonly #deps: QueueRegistryDeps;
   readonly #state: State;
-  readonly #runner: Runner;
-  readonly #apps: Apps;
+  /** This process's declarations, by queue name. */
+  readonly #local = new Map<string, QueueDeclaration>();
+  /** By the declaring tenant. Reset to undefined on a change, and rebuilt lazily. */
+  #declared: ReadonlyMap<Tenant, DeclaredQueues> | undefined;
+  /** Keyed by tenant and task. */
+  readonly #resolved = new Map<string, Queue>();
+  #isLogStale = true;
+  /** The earliest end of a pause, or undefined if it needs recomputing. */
+  #nextResumeAtMs: number | undefined;
+  #pendingRecordCount = 0;
 
-  constructor(state: State, runner: Runner, apps: Apps) {
-    this.#state = state;
-    this.#runner = runner;
-    this.#apps = apps;
+  constructor(deps: QueueRegistryDeps) {
+    this.#deps = deps;
+    this.#state = deps.logWriter.state;
   }
 
-  /** Returns the queue that a tenant's jobs for `task` wait in. If processes disagree about its rate, the slowest wins. */
+  /** Adds or replaces one of this process's queues. Call it before registering the queue's tasks. */
+  declare(declaration: QueueDeclaration): void {
+    this.#local.set(declaration[0], declaration);
+    this.#deps.onChanged();
+  }
+
+  /** Returns the queue that a tenant's jobs for `task` wait in. */
   of(task: string, tenant: Tenant): Queue {
-    const workers = [...this.#state.workers.withTask(task, tenant)];
-    const limitsOf = (numbers: readonly number[]) =>
-      numbers.map((n) => this.#limitOf(task, n)).filter((l) => l !== undefined);
-    const sharedWorkers = workers.filter(({ id }) => tenantOf(id) === null).map(({ number }) => number);
-    const shared = limitsOf([0, ...this.#apps.ready.map(({ worker }) => worker), ...sharedWorkers]);
-    const limits = shared.length > 0 ? shared : limitsOf(workers.map(({ number }) => number));
-    const owner =
-      shared.length > 0 || limits.length === 0 ? undefined : workers.find(({ id }) => tenantOf(id) !== null);
-    const rates = limits.filter(({ 2: count }) => count > 0).map(({ 2: count, 3: withinMs }) => ({ count, withinMs }));
-    const [rate] = rates.sort((a, b) => a.count / a.withinMs - b.count / b.withinMs);
-    return {
-      name: task,
-      key: rateLimitKey(task, owner),
-      globalConcurrency: 0,
-      groupConcurrency: 0,
-      rate,
-      pause: undefined,
-    };
+    const cacheKey = queueKey(tenant, task);
+    let queue = this.#resolved.get(cacheKey);
+    if (queue === undefined) {
+      queue = resolveQueue(this.#state.queues, (owner) => this.declared.get(owner), task, tenant);
+      if (this.#resolved.size >= maxCachedQueues) this.#resolved.clear();
+      this.#resolved.set(cacheKey, queue);
+    }
+    return queue;
   }
 
   /** Returns how many slots a worker, an app, or this process (0) has for the queue, or 0 if the queue uses its shared slots. */
-  concurrencyOf({ name }: Queue, worker: number): number {
-    return this.#limitOf(name, worker)?.[1] ?? 0;
+  concurrencyOf({ key, name }: Pick<Queue, "key" | "name">, worker: number): number {
+    const override = this.#state.queues.overrideOf(key)?.limits[0];
+    if (override) return override;
+    if (worker === 0) return this.#local.get(name)?.[2] ?? 0;
+    const { workers } = this.#state;
+    const declaration = workers.isApp(worker)
+      ? this.#deps.apps.connected.find((app) => app.worker === worker)?.declarations.get(name)
+      : workers.get(worker)?.queues?.find((queue) => queue[0] === name);
+    return declaration?.[2] ?? 0;
   }
 
-  #limitOf(task: string, worker: number): TaskLimit | undefined {
-    const limits = worker === 0 ? this.#runner.taskLimits?.() : this.#state.workers.get(worker)?.limits;
-    return this.#apps.byWorker(worker)?.tasks.get(task) ?? limits?.find(([name]) => name === task);
+  /** The declarations in effect, by the declaring tenant. Null has the shared queues. */
+  get declared(): ReadonlyMap<Tenant, DeclaredQueues> {
+    this.#declared ??= this.#merge();
+    return this.#declared;
   }
+
+  /** Yields this process, then the connected apps, then the live workers. */
+  *processes(): Generator<TaskProcess> {
+    const { runner, apps } = this.#deps;
+    yield { worker: 0, tenant: null, tasks: runner.tasks ?? [], queues: [...this.#local.values()] };
+    for (const { worker, tasks, declarations } of apps.connected) {
+      yield { worker, tenant: null, tasks: [...tasks], queues: [...declarations.values()] };
+    }
+    const { workers } = this.#state;
+    for (const { number, id, isLost, tasks, queues = [] } of workers.values()) {
+      if (!isLost && !workers.isApp(number)) yield { worker: number, tenant: tenantOf(id), tasks, queues };
+    }
+  }
+
+  /** Call when a process connects, disconnects, or changes its tasks. */
+  invalidate(): void {
+    this.#declared = undefined;
+    this.#resolved.clear();
+    this.#isLogStale = true;
+    this.#nextResumeAtMs = undefined;
+  }
+
+  /** Call with each accepted record, before the scheduler sees it. */
+  applied(record: LogRecord): void {
+    switch (record[0]) {
+      case Kind.WORKER_REGISTERED:
+      case Kind.WORKER_LOST:
+        // Most deployments declare no queues, and thousands of workers may register at once.
+        if (record[4]?.length || this.declared.size > 0) this.#deps.onChanged();
+        break;
+      case Kind.QUEUES_DECLARED:
+      case Kind.QUEUE_PAUSED:
+      case Kind.QUEUE_RESUMED:
+      case Kind.QUEUE_UPDATED:
+        this.#deps.onChanged();
+        break;
+      default:
+    }
+  }
+
+  /** Returns the wall-clock time at which `pump` next has a pause to end, or Infinity. */
+  nextWakeMs(): number {
+    if (this.#pendingRecordCount > 0 || !this.#deps.logWriter.isWritable) return Number.POSITIVE_INFINITY;
+    this.#nextResumeAtMs ??= [...this.#state.queues.pauses.values()].reduce(
+      (firstMs, { untilMs = firstMs }) => Math.min(firstMs, untilMs),
+      Number.POSITIVE_INFINITY,
+    );
+    return this.#nextResumeAtMs;
+  }
+
+  /** Ends expired pauses, and logs the declarations if they've changed. Only call it on a leader that's in service. */
+  pump(nowMs: number): void {
+    if (this.nextWakeMs() <= nowMs) {
+      for (const [key, { untilMs }] of this.#state.queues.pauses) {
+        if (untilMs !== undefined && untilMs <= nowMs) this.#propose([Kind.QUEUE_RESUMED, key, untilMs]);
+      }
+    }
+    if (!this.#isLogStale || this.#pendingRecordCount > 0 || !this.#deps.logWriter.isWritable) return;
+    this.#isLogStale = false;
+    for (const [tenant, queues] of this.declared) {
+      const declarations = queues.list();
+      const json = JSON.stringify(declarations);
+      if (json === JSON.stringify(this.#state.queues.declarations.get(tenant) ?? [])) continue;
+      this.#propose([Kind.QUEUES_DECLARED, tenant ?? "", declarations], 3 * json.length);
+    }
+  }
+
+  #propose(record: LogRecord, weight?: number): void {
+    this.#pendingRecordCount += 1;
+    const settle = (outcome: unknown): void => {
+      this.#pendingRecordCount -= 1;
+      this.#isLogStale ||= outcome === undefined;
+    };
+    this.#deps.logWriter.propose(record, settle, weight);
+  }
+
+  #merge(): Map<Tenant, DeclaredQueues> {
+    const logged = this.#state.queues.declarations;
+    const processes = new Map<Tenant, TaskProcess[]>([...logged.keys()].map((tenant) => [tenant, []]));
+    for (const process of this.processes()) {
+      const { tenant } = process;
+      if (!processes.has(tenant)) processes.set(tenant, []);
+      processes.get(tenant)?.push(process);
+    }
+    const merged = new Map<Tenant, DeclaredQueues>();
+    for (const [tenant, own] of processes) {
+      const live = own.flatMap(({ queues }) => queues);
+      if (live.length === 0 && !logged.has(tenant)) continue;
+      merged.set(tenant, new DeclaredQueues([...withoutSuperseded(logged.get(tenant) ?? [], own), ...live]));
+    }
+    return merged;
+  }
+}
+
+/** Returns the parts of the logged declarations that no live process has anything to say about. */
+function withoutSuperseded(logged: readonly QueueDeclaration[], processes: readonly TaskProcess[]): QueueDeclaration[] {
+  const liveTasks = new Set(processes.flatMap(({ tasks }) => tasks));
+  const liveQueues = new Set(processes.flatMap(({ queues }) => queues.map(([name]) => name)));
+  const retained: QueueDeclaration[] = [];
+  for (const [name, tasks, ...limits] of logged) {
+    const remaining = tasks.filter((task) => !liveTasks.has(task));
+    if (remaining.length === 0) continue;
+    retained.push(liveQueues.has(name) ? [name, remaining, 0, 0, 0, 0, 0] : [name, remaining, ...limits]);
+  }
+  return retained.slice(0, maxQueues);
 }

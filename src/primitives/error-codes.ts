@@ -323,6 +323,11 @@ export const ERROR_CODES = {
    */
   KRON_QUEUE_FULL: "too many runs are waiting",
   /**
+   * - **When**: You inspect or change a queue that no process has defined, and that isn't the name of a task with a handler or with jobs.
+   * - **What to do**: Check the spelling. `kron.queues()` and `kron queue list` show every queue.
+   */
+  KRON_QUEUE_NOT_FOUND: "no queue has this name",
+  /**
    * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron run cancel` has finished or never existed. Calls that also accept a
    *   finished run, such as `finished()`, report this if the run isn't in the history.
    * - **What to do**: `kron.runs()` and `kron run list` show unfinished runs, and `history(id)` shows finished ones.

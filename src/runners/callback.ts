@@ -5,7 +5,6 @@
 
 import { parsePayload, type StandardSchema } from "../core/model/payload.ts";
 import { NonRetriableError } from "../core/model/retry.ts";
-import type { TaskLimit } from "../core/policy/task-limit.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Runner } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
@@ -22,9 +21,6 @@ export class CallbackRunner implements Runner {
   readonly #references = floatColumn();
   readonly #tasks = new Map<string, Callback>();
   #taskNames: readonly string[] = [];
-  readonly #limits = new Map<string, TaskLimit>();
-  /** Running handlers per task, for tasks with a limit. A handler that outlives its timeout counts until it actually returns. */
-  readonly #executing = new Map<string, number>();
   readonly #watched = new WeakMap<AttemptHandle, () => boolean>();
   readonly #referenceOf: (timerIndex: number) => number;
   readonly #clock: Clock;
@@ -54,25 +50,14 @@ export class CallbackRunner implements Runner {
     }
   }
 
-  /** Registers the handler for every timer and job that uses this task, subject to `limit`. */
-  registerTask(name: string, callback: Callback, limit?: TaskLimit): void {
+  /** Registers the handler for every timer and job that uses this task. */
+  registerTask(name: string, callback: Callback): void {
     this.#tasks.set(name, callback);
-    if (limit === undefined) this.#limits.delete(name);
-    else this.#limits.set(name, limit);
     this.#taskNames = [...this.#tasks.keys()];
   }
 
   get tasks(): readonly string[] {
     return this.#taskNames;
-  }
-
-  taskLimits(): readonly TaskLimit[] {
-    return [...this.#limits.values()];
-  }
-
-  capacityFor(task: string): number {
-    const concurrency = this.#limits.get(task)?.[1] ?? 0;
-    return concurrency === 0 ? Number.POSITIVE_INFINITY : concurrency - (this.#executing.get(task) ?? 0);
   }
 
   canRun(timerIndex: number): boolean {
@@ -83,15 +68,12 @@ export class CallbackRunner implements Runner {
 
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const context = new CallbackContext(spec, this.#clock, this.#output);
-    const { target } = spec;
-    const onDone =
-      target.kind === "task" && this.#limits.has(target.task) ? this.#trackConcurrency(target.task, done) : done;
     const callback = this.#callbackOf(spec);
-    if (this.#clock.watch === undefined) executeCallback(callback, context, onDone, spec.span);
+    if (this.#clock.watch === undefined) executeCallback(callback, context, done, spec.span);
     else
       this.#watched.set(
         context,
-        this.#clock.watch(() => executeCallback(callback, context, onDone, spec.span)),
+        this.#clock.watch(() => executeCallback(callback, context, done, spec.span)),
       );
     return context;
   }
@@ -99,15 +81,6 @@ export class CallbackRunner implements Runner {
   /** Under a virtual clock, whether this attempt's handler is waiting for something that takes real time. */
   hasRealWork(handle: AttemptHandle | undefined): boolean {
     return handle !== undefined && this.#watched.get(handle)?.() === true;
-  }
-
-  /** Counts an attempt against the task's limit until the returned wrapper around `done` is called. */
-  #trackConcurrency(task: string, done: (result: AttemptResult) => void): (result: AttemptResult) => void {
-    this.#executing.set(task, (this.#executing.get(task) ?? 0) + 1);
-    return (result) => {
-      this.#executing.set(task, (this.#executing.get(task) ?? 1) - 1);
-      done(result);
-    };
   }
 
   #callbackOf({ timerIndex, target }: AttemptSpec): Callback | undefined {

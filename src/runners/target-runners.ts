@@ -1,7 +1,6 @@
 /** Routes each attempt to the runner for its kind of target. The module, command and HTTP runners are loaded on first use. */
 
 import { isHandlerTarget, type TargetSpec } from "../core/model/definition.ts";
-import type { TaskLimit } from "../core/policy/task-limit.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type {
   AttemptHandle,
@@ -331,14 +330,6 @@ export class RunnerSet implements Runner {
 
   get tasks(): readonly string[] {
     return this.#isRetired ? [] : (this.#functions.tasks ?? []);
-  }
-
-  taskLimits(): readonly TaskLimit[] {
-    return this.#functions.taskLimits?.() ?? [];
-  }
-
-  capacityFor(task: string): number {
-    return this.#functions.capacityFor?.(task) ?? Number.POSITIVE_INFINITY;
   }
 
   /** Always true for a task, whose runs wait until some process can execute them. */

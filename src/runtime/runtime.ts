@@ -5,7 +5,7 @@ import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
 import type { RawOptions } from "../core/options/option-parser.ts";
-import type { TaskLimit } from "../core/policy/task-limit.ts";
+import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
@@ -16,8 +16,6 @@ export type RuntimeStats = Omit<RuntimeView, "state" | "dataDir">;
 /** A task's handler and options. */
 export interface TaskHandler {
   readonly callback: Callback;
-  /** Undefined if the task has no limits. */
-  readonly limit: TaskLimit | undefined;
   /** Validated default options, for timers and jobs that don't set their own. */
   readonly attempts: RawOptions;
 }
@@ -37,6 +35,8 @@ export interface Runtime {
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
   /** Executes an operation from `src/api/handlers/handlers.ts`. IDs are tenant-scoped. */
   execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>>;
+  /** Adds or replaces one of this process's queues. Call it before registering a task that's in the queue. */
+  queue(declaration: QueueDeclaration): void;
   /** Registers a task's handler in this process. */
   task(name: string, task: TaskHandler): void;
   /**

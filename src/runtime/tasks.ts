@@ -1,4 +1,4 @@
-/** Tasks and their jobs: the implementation behind `kron.task` and `kron.enqueue`. */
+/** Queues, tasks, and their jobs: the implementation behind `kron.queue`, `kron.task`, and `kron.enqueue`. */
 
 import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { KronSettings } from "../config/kron-options.ts";
@@ -11,6 +11,7 @@ import {
   type TaskSettings,
 } from "../core/options/job-options.ts";
 import { type PlainData, parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
+import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/options/queue-options.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import { parseJobRegistration } from "../engine/commands/jobs.ts";
 import type { Registration } from "../engine/commands/registration.ts";
@@ -50,8 +51,11 @@ export type TaskTimerOptions<Payload> = ScheduleOptions<Payload> & {
   readonly [Other in "module" | "command" | "http"]?: undefined;
 } & (undefined extends Payload ? unknown : { readonly payload: Payload });
 
-/** An app's task registry. */
+type TaskRuntime = Pick<Runtime, "queue" | "task">;
+
+/** An app's queues and tasks. */
 export class Tasks {
+  readonly queues = new QueueDefinitions();
   readonly #tasks = new Map<string, TaskHandler & TaskSettings>();
   readonly #settings: Pick<KronSettings, "clock" | "random" | "middleware">;
   readonly #recurrences: Recurrences;
@@ -61,16 +65,35 @@ export class Tasks {
     this.#recurrences = recurrences;
   }
 
-  /** Registers all tasks with a runtime. */
-  registerWith(runtime: Pick<Runtime, "task">): void {
+  /** Registers all queues and tasks with a runtime. */
+  registerWith(runtime: TaskRuntime): void {
+    for (const declaration of this.queues.declarations) runtime.queue(declaration);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
+  }
+
+  /**
+   * Returns a queue's validated name. With `options`, also defines the queue, and declares it to `runtime` if there is one. Throws as `add`
+   * does.
+   */
+  addQueue(name: unknown, options: unknown, runtime: TaskRuntime | undefined): string {
+    const queue = parseQueueName(name);
+    if (options === undefined) {
+      this.queues.mention(queue);
+      return queue;
+    }
+    const settings = parseQueueOptions(options);
+    const { options: defaults } = extractRetryWhen(settings.defaults, () => undefined);
+    parseScheduleOptions("queue", { ...defaults, task: queue, after: 0 }, () => undefined);
+    const declaration = this.queues.define(queue, settings);
+    runtime?.queue(declaration);
+    return queue;
   }
 
   /**
    * Adds a task from `[callback]` or `[options, callback]`, registers it with `runtime` if there is one, and returns its name. Throws
    * `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
    */
-  add(name: unknown, args: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
+  add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): string {
     try {
       return this.#add(name, args, runtime);
     } catch (error) {
@@ -78,15 +101,18 @@ export class Tasks {
     }
   }
 
-  #add(name: unknown, args: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
+  #add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): string {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
-    const settings = parseTaskOptions(task, options);
+    const settings = parseTaskOptions(options);
+    const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
     const handler = withMiddleware(this.#settings.middleware, task, callback as Callback);
-    const { options: attempts, callback: withRetry } = extractRetryWhen(settings.attempts, handler);
+    const { options: attempts, callback: withRetry } = extractRetryWhen(withDefaults, handler);
     // Validate them as timer options now, so that errors point at this call.
     parseScheduleOptions("task", { ...attempts, task, after: 0 }, () => undefined);
     const entry = { ...settings, attempts, callback: withSchema(settings.schema, task, withRetry) };
+    const declaration = this.queues.addTask(task, settings.placement);
     this.#tasks.set(task, entry);
+    if (declaration !== undefined) runtime?.queue(declaration);
     runtime?.task(task, entry);
     return task;
   }

@@ -200,7 +200,7 @@ export class RandomRecords {
         return this.#occurrence(draw, kind, timer);
       case Kind.WORKER_REGISTERED:
         return draw.below(3) === 0
-          ? [kind, `w${draw.below(4)}`, ["mail"], 1_000, [["mail", draw.below(3), 5, 100]]]
+          ? [kind, `w${draw.below(4)}`, ["mail"], 1_000, [["mail", ["mail"], draw.below(3), 0, 0, 5, 100]]]
           : [kind, `w${draw.below(4)}`, draw.below(2) === 0 ? ["mail"] : [], 1_000];
       case Kind.WORKER_HEARTBEAT:
       case Kind.WORKER_LOST:
@@ -221,6 +221,14 @@ export class RandomRecords {
       case Kind.NODE_RECOVERED:
       case Kind.NODE_REMOVED:
         return [kind, `n${draw.below(2)}`];
+      case Kind.QUEUES_DECLARED:
+        return [kind, draw.of(["", "acme"]) ?? "", draw.below(3) === 0 ? [] : [["q0", ["mail"], 1, 2, 3, 5, 100]]];
+      case Kind.QUEUE_PAUSED:
+        return [kind, `q${draw.below(2)}`, draw.below(2) * this.atMs, draw.of(["", "outage"]) ?? "", "ada"];
+      case Kind.QUEUE_RESUMED:
+        return [kind, `q${draw.below(2)}`, draw.below(2) * this.atMs];
+      case Kind.QUEUE_UPDATED:
+        return [kind, `q${draw.below(2)}`, draw.of(["", "ada"]) ?? "", draw.below(3) - 1, 0, -1, -1, -1];
       case Kind.REQUEST_RECORDED:
         return [kind, `r${draw.below(3)}`, draw.below(3)];
       default:
@@ -353,8 +361,8 @@ export class RandomRecords {
           return draw.of([[], [["__proto__", "", "", ""]], [["", "", "f00d", "f00d"]]]);
         case "lines":
           return draw.of([[], [[0, 1, "info", "", "{"]]]);
-        case "limits":
-          return draw.of([[], [["mail", 0, 1, 1]]]);
+        case "queues":
+          return draw.of([[], [["mail", ["mail"], 0, 0, 0, 1, 1]]]);
         case "tags":
           return draw.of([[], [[]], [["mail"]], [["mail", "a", ""]]]);
         case "note":

@@ -3,7 +3,8 @@
 import { forwardOutput } from "../../src/api/workers/app-requests.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import { parseTaskLimit, type TaskLimit } from "../../src/core/policy/task-limit.ts";
+import { parseQueueLimits } from "../../src/core/options/queue-options.ts";
+import type { QueueDeclaration } from "../../src/core/policy/queue.ts";
 import { FromApp, type Message } from "../../src/engine/execution/app-protocol.ts";
 import type { App, ProcessCondition } from "../../src/engine/execution/apps.ts";
 import type { Link } from "../../src/ports.ts";
@@ -35,7 +36,7 @@ export class RigApp {
   queuedBytes = 0;
   readonly #rig: EngineRig;
   readonly #options: RigAppOptions;
-  readonly #tasks = new Map<string, { readonly callback: Callback; readonly limit: TaskLimit | undefined }>();
+  readonly #tasks = new Map<string, { readonly callback: Callback; readonly limit: QueueDeclaration | undefined }>();
   #condition: ProcessCondition = "sleeping";
   /** Steps deferred until the app resumes. Undefined unless it's halted. */
   #pending: (() => void)[] | undefined;
@@ -110,7 +111,11 @@ export class RigApp {
   }
 
   task(name: string, callback: Callback, limits: WorkerTaskOptions = {}): void {
-    this.#addTask(name, callback, parseTaskLimit(name, { ...limits }));
+    this.#addTask(
+      name,
+      callback,
+      Object.keys(limits).length === 0 ? undefined : [name, [name], ...parseQueueLimits({ ...limits })],
+    );
   }
 
   /** Stops the app from reading or sending messages. */
@@ -152,7 +157,7 @@ export class RigApp {
     this.#link?.send(message);
   }
 
-  #addTask(name: string, callback: Callback, limit: TaskLimit | undefined): void {
+  #addTask(name: string, callback: Callback, limit: QueueDeclaration | undefined): void {
     this.#tasks.set(name, { callback, limit });
     this.#rig.engine.apps.addTasks(this.app, [name], limit === undefined ? [] : [limit]);
   }

@@ -1,6 +1,5 @@
 /** Simulates callbacks that live in processes that can exit and come back. */
 
-import type { TaskLimit } from "../../src/core/policy/task-limit.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Runner } from "../../src/ports.ts";
 
 const lost: AttemptResult = { kind: "lost", error: new Error("The process with the callback is gone") };
@@ -19,14 +18,6 @@ export class RigCallbacks implements Runner {
 
   get tasks(): readonly string[] {
     return this.#inner.tasks ?? [];
-  }
-
-  taskLimits(): readonly TaskLimit[] {
-    return this.#inner.taskLimits?.() ?? [];
-  }
-
-  capacityFor(task: string): number {
-    return this.#inner.capacityFor?.(task) ?? Number.POSITIVE_INFINITY;
   }
 
   canRun(timerIndex: number): boolean {

@@ -10,8 +10,10 @@ import {
 } from "../../../src/admin/doctor/next-start.ts";
 import { findLockHolder, hasEndpoint, type RuntimePresence } from "../../../src/admin/presence.ts";
 import type { TaskView } from "../../../src/api/contract/results.ts";
+import { splitScopedId } from "../../../src/core/model/ids.ts";
 import { formatRunId, type Run } from "../../../src/core/model/run.ts";
 import type { DueOccurrences, Pending } from "../../../src/core/plan/pending.ts";
+import { DeclaredQueues, formatQueuePause, resolveQueue } from "../../../src/core/policy/queue.ts";
 import { formatPause } from "../../../src/core/state/pauses.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { type ClusterHealth, clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
@@ -78,6 +80,10 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
   if (probeStatus !== undefined) line("status", probeStatus);
   const time = (ms: number): string => formatTimeInline(ms, diagnosis.zone, nowMs());
   for (const pause of state.pauses.all) line("paused", printable(formatPause(pause, time)));
+  for (const [key, pause] of state.queues.pauses) {
+    const { tenant, name } = splitScopedId(key);
+    line("paused", printable(`${formatQueuePause(name, pause, time, tenant)} (since ${time(pause.sinceMs)})`));
+  }
   const segments = store === undefined ? `${pluralize(reading.segments, "segment")}, ` : "";
   line(
     "journal",
@@ -484,7 +490,18 @@ function explainDue(due: DueOccurrences, pendingContext: PendingContext): string
 
 function explainPause({ state, zone }: PendingContext, timerIndex: number): string | undefined {
   const pause = state.pauses.ofTimer(state.timers, timerIndex);
-  return pause && formatPause(pause, (ms) => formatLocalTime(ms, zone));
+  const formatTime = (ms: number): string => formatLocalTime(ms, zone);
+  if (pause !== undefined) return formatPause(pause, formatTime);
+  const { queues, timers } = state;
+  const { target } = state.definitionOf(timerIndex);
+  if (target.kind !== "task" || queues.pauses.size === 0) return undefined;
+  const queue = resolveQueue(
+    queues,
+    (owner) => new DeclaredQueues(queues.declarations.get(owner)),
+    target.task,
+    timers.tenantOf(timerIndex),
+  );
+  return queue.pause && formatQueuePause(queue.name, queue.pause, formatTime);
 }
 
 function explainDelay(pendingContext: PendingContext, timerIndex: number): string {

@@ -1,6 +1,7 @@
 /** Defines the commands for timers, jobs, runs and tasks. */
 
 import { selectionActions, timerChanges } from "../../../src/api/contract/operations.ts";
+import { clearableStates } from "../../../src/api/contract/queue-schemas.ts";
 import { cronOnlyNames, jobOptions, policies } from "../../../src/core/options/option-table.ts";
 import { scheduleChoices } from "../../../src/core/options/options.ts";
 import { targetOptionNames } from "../../../src/core/options/target-options.ts";
@@ -27,6 +28,7 @@ export function addTimerCommands(program: KronCommand): void {
   addSearch(program);
   addRunCommands(program);
   addPauseCommands(program);
+  addQueueCommands(program);
   addOptionFlags(program.command("explain <cron>"), cronOnlyNames)
     .description("Explain a cron expression and preview its schedule")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
@@ -224,6 +226,43 @@ function addEnqueue(program: KronCommand): void {
     .handler(() => import("./enqueue.ts"), "enqueue");
   const names = Object.keys(jobOptions).filter((name) => name !== "payload");
   addOptionFlags(enqueue.optionsGroup("Job options:"), names);
+}
+
+function addQueueCommands(program: KronCommand): void {
+  const loadQueues = () => import("./queues.ts");
+  const queue = program.command("queue").description("List, pause, resume, update, and clear queues");
+  const add = (usage: string, description: string): KronCommand =>
+    queue.command(usage).description(description).option("--tenant <name>", "Apply only to this tenant's jobs");
+  add("list", "List queues with their job counts and limits")
+    .example("kron queue list", "See how much work each queue has")
+    .handler(loadQueues, "queueList");
+  add("pause <queue>", "Stop a queue from starting jobs (active runs continue)")
+    .option("--for <duration>", "Resume automatically after this long (default: stay paused until resumed)")
+    .option("--until <instant>", "Resume automatically at this time, such as 2026-11-24T08:00+01:00")
+    .option("--reason <text>", "Reason to display wherever the pause is shown")
+    .example('kron queue pause media --for 1h --reason "storage outage"', "Pause for an hour")
+    .handler(loadQueues, "queuePause");
+  add("resume <queue>", "Resume a paused queue")
+    .example("kron queue resume media", "Let its jobs start again")
+    .handler(loadQueues, "queueResume");
+  add("update <queue>", "Override a queue's limits")
+    .option("--concurrency <count>", "Maximum concurrent attempts in each process")
+    .option("--global-concurrency <count>", "Maximum concurrent attempts across all processes")
+    .option("--group-concurrency <count>", "Maximum concurrent attempts for each group")
+    .option("--rate <rate>", "Maximum starts in any window, such as 10/1m")
+    .note(
+      "An override survives restarts and deploys. Pass `default` as the value to go back to the limit in your code.",
+    )
+    .example("kron queue update media --concurrency 8", "Run more jobs at once")
+    .example("kron queue update media --concurrency default", "Remove the override")
+    .handler(loadQueues, "queueUpdate");
+  add("clear <queue>", "Cancel a queue's pending jobs, or remove its dead ones")
+    .choice("--state <state>", "Only jobs in this state (default: all pending jobs)", clearableStates)
+    .option("--dry-run", "Count the jobs without changing anything")
+    .note("Running jobs and recurring timers aren't affected.")
+    .example("kron queue clear media --dry-run", "Count the jobs that would be cancelled")
+    .example("kron queue clear media --state dead", "Remove the dead jobs")
+    .handler(loadQueues, "queueClear");
 }
 
 function addPauseCommands(program: KronCommand): void {

@@ -28,6 +28,7 @@ import type {
   TimelineView,
   TimerTable,
 } from "../dashboard/responses.ts";
+import { clearableStates, queueChangeResult, queueChanges, queueView } from "./queue-schemas.ts";
 import type {
   DirectorySizes,
   FeedItem,
@@ -188,6 +189,13 @@ const pauseResult = object({
     "The 20 timers that miss the most occurrences",
   ),
 }) as Schema<PauseResult>;
+const queueInput = {
+  queue: string("The queue's name", { min: 1, max: 200 }),
+  tenant: optional(string("Apply only to this tenant's jobs. Defaults to all jobs", { min: 1, max: 200 })),
+  isDeclared: optional(boolean("The caller defines this queue, so accept it even if no process has declared it yet")),
+};
+const changedBy = optional(string("Who made the change. Shown with the queue", { min: 1, max: 100 }));
+
 /** The maximum number of timers in one bulk change, which has to fit in a single log entry. */
 export const maxSelectionSize = 10_000;
 
@@ -562,6 +570,60 @@ export const operations = {
     input: object({ tenant: optional(string("Only pauses that affect this tenant")) }),
     output: array(pause, "pauses") as Schema<readonly Pause[]>,
     http: "GET /v1/pauses",
+  },
+  "queue.list": {
+    ...read,
+    summary: "List queues, with their job counts, limits and pauses",
+    input: object({ tenant: queueInput.tenant }),
+    output: array(queueView, "queues, sorted by name"),
+    http: "GET /v1/queues",
+  },
+  "queue.get": {
+    ...read,
+    summary: "Get a queue's job counts, limits and pause",
+    input: object(queueInput),
+    output: queueView,
+    http: "GET /v1/queues/:queue",
+  },
+  "queue.pause": {
+    ...change,
+    summary: "Pause a queue. Running attempts continue, while retries and new jobs wait",
+    input: object({
+      ...queueInput,
+      for: optional(duration("How long to pause, such as `2h`. Defaults to pausing until resumed")),
+      until: timeParam("When to resume automatically. An alternative to `for`"),
+      reason: optional(string("A note to display with the pause", { max: 200 })),
+      by: changedBy,
+      dryRun: pauseDryRun,
+    }),
+    output: queueChangeResult,
+    http: "POST /v1/queues/:queue/pause",
+  },
+  "queue.resume": {
+    ...change,
+    summary: "Resume a paused queue",
+    input: object({ ...queueInput, dryRun: pauseDryRun }),
+    output: queueChangeResult,
+    http: "POST /v1/queues/:queue/resume",
+  },
+  "queue.update": {
+    ...change,
+    summary: "Override a queue's limits until they're set to null, which restores the ones in code",
+    input: object({ ...queueInput, limits: queueChanges, by: changedBy, dryRun: pauseDryRun }),
+    output: queueChangeResult,
+    http: "PATCH /v1/queues/:queue",
+  },
+  "queue.clear": {
+    ...change,
+    summary:
+      "Cancel a queue's pending jobs, or remove its dead ones. Running jobs and recurring timers aren't affected",
+    input: object({
+      ...queueInput,
+      state: optional(array(oneOf(clearableStates), "Defaults to every state except `dead`", 10)),
+      dryRun: pauseDryRun,
+    }),
+    output: object({ changedCount: integer("Jobs that were cancelled or removed, or would be"), isDryRun: boolean() }),
+    http: "POST /v1/queues/:queue/clear",
   },
   "task.list": {
     ...read,

@@ -69,7 +69,7 @@ type ParamsOf<Path extends string> = Path extends `${string}:${infer Name}/${inf
   : Path extends `${string}:${infer Name}`
     ? { readonly [Key in ParamName<Name>]: string }
     : object;
-type ParamName<Name extends string> = Name extends "run_id" ? "runId" : "id";
+type ParamName<Name extends string> = Name extends "run_id" ? "runId" : Name;
 type Part<F, Key extends string> = F extends { readonly [K in Key]: infer S } ? ValueOf<S> : object;
 
 /** A route's input type, combining its path, query and body parameters. */
@@ -99,8 +99,9 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     const schemas: RouteSchemas = routeSchemas[name as keyof typeof routeSchemas] ?? {};
     const defaults = { ...operation, method, path, id, action: name };
     if (schemas.response !== undefined) return [[name, { ...defaults, ...schemas }]];
-    // These come from the path or the token.
-    const requestSchema = input === undefined ? undefined : without(input, "id", "runId", "tenant", "targets");
+    // These come from the path or the token, or are only for apps.
+    const requestSchema =
+      input === undefined ? undefined : without(input, "id", "runId", "queue", "tenant", "targets", "isDeclared");
     const hasProperties = requestSchema !== undefined && Object.keys(requestSchema.json.properties).length > 0;
     const inputSchemas =
       hasProperties && (method === "DELETE" || method === "GET" ? { query: requestSchema } : { body: requestSchema });
@@ -109,8 +110,8 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
 ) as { [Name in HttpName]: Route };
 
 /** Maps a path parameter to its input property. */
-export function paramName(name: string): "id" | "runId" {
-  return name === "run_id" ? "runId" : "id";
+export function paramName(name: string): string {
+  return name === "run_id" ? "runId" : name;
 }
 
 /** An HTTP request, ready to send. */

@@ -1,9 +1,10 @@
 /** HTTP request and response schemas for runs and workers. Field names match Kron for Python wherever it has an equivalent. */
 
 import { runOutcomes } from "../../core/model/outcome.ts";
-import { maxTaskLimit } from "../../core/policy/task-limit.ts";
+import { maxQueues } from "../../core/policy/queue.ts";
 import { runStates, searchStates } from "../../core/views/views.ts";
 import { operations } from "./operations.ts";
+import { queueLimits } from "./queue-schemas.ts";
 import {
   anything,
   array,
@@ -122,12 +123,10 @@ const singleClaim = object({ ...claim.fields, timer: string("Kron for Python com
 /** The response to a poll with `max`. */
 export const claims = object({ runs: array(claim) });
 
-const taskLimit = object({
-  task: string(),
-  concurrency: optional(
-    integer("The maximum number of this task's runs that the worker executes concurrently", 1, maxTaskLimit),
-  ),
-  rate: optional(string("The task's rate limit across all workers, such as `10/1m`")),
+const queueDeclaration = object({
+  name: string(),
+  tasks: optional(array(string(), "Defaults to the task with the same name", 1_000)),
+  ...queueLimits.fields,
 });
 
 const taskTags = object({ task: string(), tags: array(string()) });
@@ -219,7 +218,7 @@ export const runRouteSchemas = {
       leaseSeconds: optional(
         nullable(number("Kron for Python compatibility: an alternative to `lease_ms`, where 30 counts as omitted")),
       ),
-      limits: optional(array(taskLimit, "Per-task limits", 1_000)),
+      queues: optional(array(queueDeclaration, "The queues that its tasks are in, and their limits", maxQueues)),
       tags: optional(array(taskTags, "Per-task tags, which apply to each task's timers and jobs", 1_000)),
       process: optional(processName),
       tenantId,

@@ -9,7 +9,7 @@
 
 import type { Tenant } from "../../core/model/ids.ts";
 import type { TaskTags } from "../../core/model/tags.ts";
-import type { TaskLimit } from "../../core/policy/task-limit.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { RouteInput, RouteOutput } from "./routes.ts";
 import type { claim } from "./run-schemas.ts";
 import type { ValueOf } from "./schema.ts";
@@ -23,7 +23,7 @@ export interface WorkerRegistration {
   readonly tasks: readonly string[];
   /** The lease duration, from 1 second to 1 day. If it's omitted, the server's default applies. */
   readonly leaseMs?: number | undefined;
-  readonly limits?: readonly TaskLimit[] | undefined;
+  readonly queues?: readonly QueueDeclaration[] | undefined;
   /** Omits tasks that have no tags. */
   readonly tags?: readonly TaskTags[] | undefined;
   /** See `formatProcess`. */

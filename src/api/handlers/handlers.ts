@@ -79,6 +79,12 @@ export const handlers = {
   "all.pause": pauseAll,
   "all.resume": resumeAll,
   "pause.list": listPauses,
+  "queue.list": async (context, input) => (await loadQueues()).listQueues(context, input),
+  "queue.get": async (context, input) => (await loadQueues()).getQueue(context, input),
+  "queue.pause": async (context, input) => (await loadQueues()).pauseQueue(context, input),
+  "queue.resume": async (context, input) => (await loadQueues()).resumeQueue(context, input),
+  "queue.clear": async (context, input) => (await loadClearQueue()).clearQueue(context, input),
+  "queue.update": async (context, input) => (await loadQueues()).updateQueue(context, input),
   search: async (context, input, signal) => (await loadSearch()).search(context, input, signal),
   "run.status": getRun,
   "run.cancel": (context, input) => changeTenantRun(context, input, (runs) => runs.cancel(input.runId)),
@@ -131,6 +137,8 @@ export function executeOperation<Name extends HandlerName>(
 }
 
 const loadSelection = lazily(() => import("./selection.ts"));
+const loadQueues = lazily(() => import("../queues/queue-handlers.ts"));
+const loadClearQueue = lazily(() => import("../queues/clear-queue.ts"));
 const loadSearch = lazily(() => import("./search.ts"));
 const loadMetricsModule = lazily(() => import("../telemetry/metrics.ts"));
 const loadDashboardQueries = lazily(() => import("../dashboard/queries.ts"));

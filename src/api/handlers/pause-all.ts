@@ -37,7 +37,7 @@ export async function pauseAll({ engine }: QueryContext, input: InputOf<"all.pau
   const nowMs = engine.clock.nowMs();
   const before = pauses.get(tenant);
   const untilMs = parseUntilMs(input, nowMs);
-  const reason = parseReason(input.reason ?? before?.reason ?? "");
+  const reason = parseNote(input.reason ?? before?.reason ?? "", "reason");
   let pause = pauseOf(tenant ?? "", before?.sinceMs ?? nowMs, untilMs, reason);
   const changed = !isSamePause(before, pause);
   if (before === undefined && tenant !== null && pauses.all.length >= maxPauses) {
@@ -90,8 +90,11 @@ function parseTenant(tenant: string | undefined): Tenant {
   return tenant === undefined ? null : parseTimerId(tenant);
 }
 
-/** Returns 0 for an indefinite pause. */
-function parseUntilMs({ for: length, until }: InputOf<"all.pause">, nowMs: number): number {
+/** Returns when a pause ends, or 0 if it's indefinite. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function parseUntilMs(
+  { for: length, until }: Pick<InputOf<"all.pause">, "for" | "until">,
+  nowMs: number,
+): number {
   if (length !== undefined && until !== undefined) {
     throw optionError("until", "Pass either `for` or `until`, not both");
   }
@@ -107,9 +110,10 @@ function parseUntilMs({ for: length, until }: InputOf<"all.pause">, nowMs: numbe
   throw optionError("until", `Expected until to be in the future, got ${formatInstant(untilMs)}`, hint);
 }
 
-function parseReason(reason: string): string {
-  if (unsafeCharacterAt(reason) < 0) return reason.toWellFormed();
-  throw optionError("reason", `Expected reason to be one line without control characters, got ${describe(reason)}`);
+/** Validates text that's displayed with a pause. Throws `KRON_OPTION_INVALID`. */
+export function parseNote(text: string, label: string): string {
+  if (unsafeCharacterAt(text) < 0) return text.toWellFormed();
+  throw optionError(label, `Expected ${label} to be one line without control characters, got ${describe(text)}`);
 }
 
 type Effect = Omit<PauseResult, "changed" | "pause">;

@@ -18,6 +18,7 @@ import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts"
 import type { Metric, Sample } from "../contract/results.ts";
 import { type QueryContext, scanTimers } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
+import { queueMetrics } from "./queue-metrics.ts";
 import { type ApiMetrics, type Histogram, type Stats, statsOf } from "./server-stats.ts";
 
 /** Timers with this tag get series before any others. */
@@ -50,6 +51,7 @@ export async function collectMetrics(
       "Recurring timers that have no series because of the cardinality limit.",
       series.omittedCount,
     ),
+    ...(await queueMetrics(context, tenant)),
     ...(await taskMetrics(series.tasks, tenant, stats, lastRuns)),
     ...(await timerMetrics(engine, series.timers, failing, lastRuns)),
   ];

@@ -11,7 +11,7 @@ import { lineLevels, maxNameChars } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
-import { isTaskLimit, type TaskLimit } from "../../core/policy/task-limit.ts";
+import { isQueueDeclaration, type QueueDeclaration } from "../../core/policy/queue.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import {
@@ -169,11 +169,11 @@ export function parseNames(params: unknown, property: "ids" | "tasks"): readonly
   return names as readonly string[];
 }
 
-/** Parses task limits. Throws `KRON_IPC_PROTOCOL`. */
-export function parseTaskLimits(params: unknown): readonly TaskLimit[] {
-  const limits = isPlainObject(params) ? params.limits : undefined;
-  if (!Array.isArray(limits) || !limits.every(isTaskLimit)) throw malformedRequest();
-  return limits;
+/** Parses queue declarations. Throws `KRON_IPC_PROTOCOL`. */
+export function parseQueueDeclarations(params: unknown): readonly QueueDeclaration[] {
+  const queues = isPlainObject(params) ? params.queues : undefined;
+  if (!Array.isArray(queues) || !queues.every(isQueueDeclaration)) throw malformedRequest();
+  return queues;
 }
 
 /** Parses the options for each of `tasks`, in order. Throws `KRON_IPC_PROTOCOL`, or any timer option error. */

@@ -35,7 +35,7 @@ import {
   parseAttachRequest,
   parseNames,
   parseNotifyRules,
-  parseTaskLimits,
+  parseQueueDeclarations,
   parseTaskOptionsList,
   unpackJobs,
   unpackRegistration,
@@ -112,7 +112,7 @@ export class AppService {
         const { engine } = this.#options;
         const tasks = parseNames(params, "tasks");
         for (const [task, options] of parseTaskOptionsList(tasks, params)) engine.taskDefaults.set(task, options);
-        engine.apps.addTasks(connection.app, tasks, parseTaskLimits(params));
+        engine.apps.addTasks(connection.app, tasks, parseQueueDeclarations(params));
         return null;
       }),
       unary("app.notify", (params) => {

@@ -385,29 +385,29 @@ class KnownWorkers {
       tenant,
       tasks,
       leaseMs: known?.leaseMs,
-      limits: known?.limits,
+      queues: known?.queues,
       tags: known?.tags,
       process: known?.process,
     });
   }
 
   /** Only writes to the log if something changed, because some clients register before every request. */
-  async register({ id, tenant, tasks, leaseMs, limits = [], tags = [], process }: WorkerRegistration): Promise<Worker> {
+  async register({ id, tenant, tasks, leaseMs, queues = [], tags = [], process }: WorkerRegistration): Promise<Worker> {
     const name = scopedId(tenant, id);
     const lease = leaseMs === undefined ? this.#leaseMs : parseInteger(leaseMs, "leaseMs", minLeaseMs, maxLeaseMs);
     const taskNames = parseTaskNames(tasks);
     const existing = this.find(id, tenant);
-    const fingerprint = JSON.stringify([lease, taskNames, limits, tags, process]);
+    const fingerprint = JSON.stringify([lease, taskNames, queues, tags, process]);
     const fingerprintOf = (worker: Worker): string =>
-      JSON.stringify([worker.leaseMs, worker.tasks, worker.limits ?? [], worker.tags ?? [], worker.process]);
+      JSON.stringify([worker.leaseMs, worker.tasks, worker.queues ?? [], worker.tags ?? [], worker.process]);
     if (existing !== undefined && fingerprintOf(existing) === fingerprint) {
       this.#engine.workerRegistry.heartbeat(existing.number);
       return existing;
     }
     const record = [Kind.WORKER_REGISTERED, name, taskNames, lease] as const;
     this.#engine.requireOpen();
-    const isBare = limits.length + tags.length === 0 && process === undefined;
-    const described = [...record, limits, process ?? null] as const;
+    const isBare = queues.length + tags.length === 0 && process === undefined;
+    const described = [...record, queues, process ?? null] as const;
     const outcome = await this.#engine.logWriter.submit(
       isBare ? record : tags.length === 0 ? described : [...described, tags],
       64 + 3 * fingerprint.length,

@@ -40,6 +40,7 @@ import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, trackProvisional } from "./apply-clock.ts";
 import { evictTimers, removeTimer } from "./apply-eviction.ts";
 import { applyNode } from "./apply-nodes.ts";
+import { applyQueue } from "./apply-queue.ts";
 import { applyRun, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
 import { applyTimer, checkEnqueues } from "./apply-timer.ts";
 import { applyToken } from "./apply-tokens.ts";
@@ -241,6 +242,11 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return pauseAll(state, atMs, record);
     case Kind.ALL_RESUMED:
       return resumeAll(state, record);
+    case Kind.QUEUES_DECLARED:
+    case Kind.QUEUE_PAUSED:
+    case Kind.QUEUE_RESUMED:
+    case Kind.QUEUE_UPDATED:
+      return applyQueue(state.queues, atMs, record);
     case Kind.RULES_DECLARED: {
       const [, source, rules] = record;
       state.alerts.declare(source, rules);
@@ -352,9 +358,9 @@ function applyWorker(
 }
 
 function register(state: State, atMs: number, record: WorkerRegistered): Accepted | Rejection {
-  const [, id, tasks, leaseMs, declaredLimits, processName, tags] = record;
+  const [, id, tasks, leaseMs, declaredQueues, processName, tags] = record;
   const process = processName ?? undefined;
-  const limits = declaredLimits?.length === 0 ? undefined : declaredLimits;
+  const queues = declaredQueues?.length === 0 ? undefined : declaredQueues;
   if (!isStorableId(id)) return rejected("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
   if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.recordApplication(id, process ?? "", atMs);
   const number = state.recordCount;
@@ -362,7 +368,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Accepte
     number,
     id,
     tasks,
-    limits,
+    queues,
     process,
     tags,
     leaseMs,

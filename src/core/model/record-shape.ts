@@ -6,7 +6,7 @@
 import { describe } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
-import { isTaskLimit } from "../policy/task-limit.ts";
+import { isQueueDeclaration } from "../policy/queue.ts";
 import { roles } from "../state/tokens.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { decodeDefinition } from "./definition-codec.ts";
@@ -66,7 +66,7 @@ const fieldTypes = {
     (value) => value === null || isKnownTermination(value),
   ),
   lines: rule("log lines, each [atMs, attempt, level, message] with optional fields", listOf(isStoredLine)),
-  limits: rule("task limits, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
+  queues: rule("queue declarations, each [name, tasks] and five limits", listOf(isQueueDeclaration)),
   tags: rule("task tags, each [task, tag, …]", listOf(listOf(isWellFormedString))),
   token: rule("[name, digest, role, tenant, notBeforeMs, expiresAtMs]", isLoggedToken),
   tokens: rule("an array of tokens", listOf(isLoggedToken)),
@@ -196,10 +196,22 @@ const format1Shapes = parseShapes({
   RUN_LEASE_EXPIRED: failure,
   RUN_RETRY_ADVANCED: ["run: count", "retryAtMs?: time"],
   RUN_LOGGED: ["run: count", "lines: lines", "droppedCount: count", "progress?: value"],
-  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits", "process?: note", "tags?: tags"],
+  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "queues?: queues", "process?: note", "tags?: tags"],
   WORKER_HEARTBEAT: ["worker: count"],
   WORKER_LOST: ["worker: count"],
   REQUEST_RECORDED: ["id: text", "count: count"],
+  QUEUES_DECLARED: ["tenant: text", "queues: queues"],
+  QUEUE_PAUSED: ["queue: text", "untilMs: time", "reason: text", "by: text"],
+  QUEUE_RESUMED: ["queue: text", "untilMs: time"],
+  QUEUE_UPDATED: [
+    "queue: text",
+    "by: text",
+    "concurrency: delta",
+    "globalConcurrency: delta",
+    "groupConcurrency: delta",
+    "rateCount: delta",
+    "rateWithinMs: delta",
+  ],
   RULES_DECLARED: ["source: text", "rules: rules"],
   DEADLINES_PASSED: ["timers: counts", "runs: counts"],
   TOKEN_CREATED: ["token: token", "keepOldMs?: count"],

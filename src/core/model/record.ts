@@ -11,7 +11,7 @@
  * CONTRIBUTING.md lists the steps for adding a kind.
  */
 
-import type { TaskLimit } from "../policy/task-limit.ts";
+import type { QueueDeclaration, QueueLimits } from "../policy/queue.ts";
 import type { LoggedMark } from "../state/sync-marks.ts";
 import type { LoggedToken } from "../state/tokens.ts";
 import type { Termination } from "./outcome.ts";
@@ -88,6 +88,10 @@ export const Kind = {
   TIMER_DECLARED: 46,
   TIMER_OPTIONS_INHERITED: 47,
   REQUEST_RECORDED: 50,
+  QUEUES_DECLARED: 60,
+  QUEUE_PAUSED: 61,
+  QUEUE_RESUMED: 62,
+  QUEUE_UPDATED: 63,
   RULES_DECLARED: 70,
   DEADLINES_PASSED: 71,
   TOKEN_CREATED: 80,
@@ -420,14 +424,14 @@ export type RunLogged = readonly [
 ];
 /**
  * A worker registered or changed its tasks. `id` includes the tenant (see `ids.ts`). Other records refer to the worker by the number of the
- * record that first registered it. `limits` and `tags` apply to its tasks.
+ * record that first registered it. `queues` and `tags` apply to its tasks.
  */
 export type WorkerRegistered = readonly [
   kind: typeof Kind.WORKER_REGISTERED,
   id: string,
   tasks: readonly string[],
   leaseMs: number,
-  limits?: readonly TaskLimit[],
+  queues?: readonly QueueDeclaration[],
   process?: string | null,
   tags?: readonly TaskTags[],
 ];
@@ -440,6 +444,29 @@ export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number
  * retry a request whose response was lost. See also `atomicBatch`.
  */
 export type RequestRecorded = readonly [kind: typeof Kind.REQUEST_RECORDED, id: string, count: number];
+/** Replaces the logged copy of a tenant's queue declarations, or of the shared ones if `tenant` is empty. */
+export type QueuesDeclared = readonly [
+  kind: typeof Kind.QUEUES_DECLARED,
+  tenant: string,
+  queues: readonly QueueDeclaration[],
+];
+/** Stops a queue from starting attempts, or replaces the details of its pause. `queue` is a `queueKey`, and `by` may be empty. */
+export type QueuePaused = readonly [
+  kind: typeof Kind.QUEUE_PAUSED,
+  queue: string,
+  untilMs: number,
+  reason: string,
+  by: string,
+];
+/** Like `AllResumed`, for a queue. */
+export type QueueResumed = readonly [kind: typeof Kind.QUEUE_RESUMED, queue: string, untilMs: number];
+/** Overrides a queue's limits. For each one, -1 keeps the current override, and 0 removes it. */
+export type QueueUpdated = readonly [
+  kind: typeof Kind.QUEUE_UPDATED,
+  queue: string,
+  by: string,
+  ...limits: QueueLimits,
+];
 /** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
 /** These timers may now be late, these runs may be slow, and recoveries may be due. `apply` rechecks each one. See `apply-alerts.ts`. */
@@ -509,6 +536,10 @@ export type LogRecord =
   | WorkerHeartbeat
   | WorkerLost
   | RequestRecorded
+  | QueuesDeclared
+  | QueuePaused
+  | QueueResumed
+  | QueueUpdated
   | RulesDeclared
   | TokenCreated
   | TokenRevoked

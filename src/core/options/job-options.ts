@@ -3,24 +3,27 @@
 import { describe } from "../../primitives/describe.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
 import { parseSchemaOption, type StandardSchema } from "../model/payload.ts";
-import { parseTaskLimit, type TaskLimit } from "../policy/task-limit.ts";
+
 import type { DurationInput } from "../time/duration.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobOptions } from "./option-table.ts";
 import type { AttemptOptions, InstantInput, PlainData, RetryOptions, TimerOptions } from "./options.ts";
+
+import { parseQueueLimits, parseQueueName, type TaskPlacement } from "./queue-options.ts";
+
 import { parseTaskName } from "./target-options.ts";
 
 /** A task's options. They apply to all of its runs, unless a timer or job overrides them. */
 export interface TaskOptions extends AttemptOptions {
   /** Tags added to each of the task's timers and jobs. Existing ones pick them up when their next attempt starts. */
   readonly tags?: readonly string[] | undefined;
-  /**
-   * How many of the task's runs this process executes concurrently, from 1 to 10,000. By default, only the process's overall limit applies.
-   */
+  /** The queue whose limits and defaults the task shares. Define it first. By default, a task has a queue of its own, with the same name. */
+  readonly queue?: string | undefined;
+  /** Short for the `concurrency` of the task's own queue: how many of its runs this process executes concurrently, from 1 to 10,000. */
   readonly concurrency?: number | undefined;
   /**
-   * A rate limit across all processes and workers. `"10/1m"` allows at most 10 starts in any one-minute window. The count can be up to
-   * 10,000, and includes retries.
+   * Short for the `rate` of the task's own queue. `"10/1m"` allows at most 10 starts in any one-minute window, across all processes and
+   * workers. The count can be up to 10,000, and includes retries.
    */
   readonly rate?: string | undefined;
   /**
@@ -31,7 +34,7 @@ export interface TaskOptions extends AttemptOptions {
 }
 
 /** A task's options on a worker. The server controls timeouts and retries, though `retry.when` can override its retry decisions. */
-export type WorkerTaskOptions = Pick<TaskOptions, "payload" | "tags" | "concurrency" | "rate"> & {
+export type WorkerTaskOptions = Pick<TaskOptions, "payload" | "tags" | "queue" | "concurrency" | "rate"> & {
   readonly retry?: Pick<RetryOptions, "when"> | undefined;
 };
 
@@ -71,7 +74,7 @@ interface RandomBytes {
   bytes(count: number): Uint8Array;
 }
 
-const workerTaskNames: ReadonlySet<string> = new Set(["payload", "tags", "concurrency", "rate", "retry"]);
+const workerTaskNames: ReadonlySet<string> = new Set(["payload", "tags", "queue", "concurrency", "rate", "retry"]);
 const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inheritedPolicies.map(({ name }) => name)]);
 const jobNames: ReadonlySet<string> = new Set(["task", "id", ...Object.keys(jobOptions)]);
 /** For a single job, the task and payload are separate arguments. */
@@ -94,18 +97,21 @@ const idCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345
 /** A task's parsed options. `attempts` holds the options for its runs, whose values haven't been validated yet. */
 export interface TaskSettings {
   readonly schema: StandardSchema | undefined;
-  readonly limit: TaskLimit | undefined;
+  readonly placement: TaskPlacement;
   readonly attempts: RawOptions;
 }
 
 /** Parses a task's options, or a `Worker` task's if `isForWorker`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function parseTaskOptions(task: string, options: unknown, isForWorker = false): TaskSettings {
+export function parseTaskOptions(options: unknown, isForWorker = false): TaskSettings {
   const names = isForWorker ? workerTaskNames : taskNames;
   const raw = validateOptions(options, "the task options", "", names);
-  const { payload, concurrency, rate, ...attempts } = raw;
+  const { payload, queue, concurrency, rate, ...attempts } = raw;
   return {
     schema: payload === undefined ? undefined : parseSchemaOption(payload),
-    limit: parseTaskLimit(task, raw),
+    placement: {
+      queue: queue === undefined ? undefined : parseQueueName(queue, "queue"),
+      limits: concurrency === undefined && rate === undefined ? undefined : parseQueueLimits(raw),
+    },
     attempts,
   };
 }

@@ -34,9 +34,13 @@ export class Changes {
   #capture: CapturePage | undefined;
   #captureRun: CaptureRun | undefined;
 
+  /** Called before each change to a timer, so that data derived from it can be refreshed later. It must not read the state. */
+  observer: ((timerIndex: number) => void) | undefined;
+
   /** Call before changing anything that belongs to the timer. Pass `run` if one of its live runs is changing. */
   touch(timerIndex: number, run?: Run): void {
     this.#touchPage(timerIndex);
+    this.observer?.(timerIndex);
     if (run !== undefined) this.#captureRun?.(run);
   }
 

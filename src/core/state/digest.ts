@@ -25,6 +25,8 @@ export function digest(state: State): string {
   hashRuns(hasher, state);
   hashWorkersAndRequests(hasher, state);
   hasher.value(state.alerts.lists());
+  const queues = state.queues.lists();
+  if (queues !== undefined) hasher.value(queues);
   // This order determines which timer is evicted next and which index is reused next, so it's part of the state.
   hasher.value([...state.evictable.keys()]);
   hasher.value(state.tombstones.head);
@@ -75,7 +77,7 @@ function hashRuns(hasher: Hasher, state: State): void {
 
 function hashWorkersAndRequests(hasher: Hasher, { workers, requests, taskStarts, pauses }: State): void {
   for (const pause of pauses.all) hasher.value(pause);
-  for (const { limits, process, tags, ...worker } of workers.values()) hasher.value([worker, limits, process, tags]);
+  for (const { queues, process, tags, ...worker } of workers.values()) hasher.value([worker, queues, process, tags]);
   for (const [id, request] of requests.entries()) hasher.value([id, request.atMs, request.runs]);
   for (const [task, { withinMs, timesMs }] of taskStarts.entries()) hasher.value([task, withinMs, timesMs]);
 }

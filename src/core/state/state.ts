@@ -5,13 +5,14 @@ import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts"
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
-import { maxTaskLimit } from "../policy/task-limit.ts";
+import { maxQueueLimit } from "../policy/queue.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
 import { ClockHistory, type UntrustedClock } from "./clock-history.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { type Pause, Pauses } from "./pauses.ts";
+import { QueueTable } from "./queue-table.ts";
 import { Restarts } from "./restarts.ts";
 import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
@@ -43,6 +44,7 @@ export class State {
   untrustedClock: UntrustedClock | undefined;
   readonly restarts = new Restarts();
   readonly pauses = new Pauses();
+  readonly queues = new QueueTable();
   readonly alerts = new Alerts();
   /** The access tokens. Undefined until the first one is created, which is when a server stops accepting the cluster token. */
   tokens: readonly Token[] | undefined;
@@ -335,7 +337,7 @@ export class TaskStarts {
     for (let i = timesMs.length - 1; i >= 0 && (timesMs[i] as number) > atMs; i--) timesMs[i] = atMs;
     timesMs.push(atMs);
     const expiredCount = timesMs.findIndex((timeMs) => timeMs > atMs - withinMs);
-    timesMs.splice(0, Math.max(expiredCount, timesMs.length - maxTaskLimit));
+    timesMs.splice(0, Math.max(expiredCount, timesMs.length - maxQueueLimit));
     this.restore(task, { withinMs, timesMs });
     for (const [oldest, starts] of this.#byTask) {
       if ((starts.timesMs.at(-1) as number) > atMs - starts.withinMs) return;

@@ -6,7 +6,7 @@
 import { type Tenant, tenantOf, tenantSeparator } from "../model/ids.ts";
 import type { TaskTags } from "../model/tags.ts";
 import { isWithinQuota } from "../policy/fair-share.ts";
-import type { TaskLimit } from "../policy/task-limit.ts";
+import type { QueueDeclaration } from "../policy/queue.ts";
 
 /** The ID prefix for attached apps. It can't clash with a real worker, since tenant names are never empty. */
 export const appIdPrefix = tenantSeparator;
@@ -26,8 +26,8 @@ export interface Worker {
   /** Includes the tenant. See `ids.ts`. */
   readonly id: string;
   tasks: readonly string[];
-  /** The limits it declared for its tasks, if any. */
-  limits?: readonly TaskLimit[] | undefined;
+  /** The queues it declared, if any. */
+  queues?: readonly QueueDeclaration[] | undefined;
   /** The tags it declared for its tasks, if any. */
   tags?: readonly TaskTags[] | undefined;
   /** In the format of `formatProcess`, or undefined if it wasn't reported. */
@@ -125,7 +125,7 @@ export class WorkerTable {
     if (isNew && !isAppId(worker.id) && !this.#hasRoomFor(tenantOf(worker.id))) return undefined;
     if (existing === undefined) return this.#insert({ ...worker, isLost: false, runningCount: 0 });
     existing.tasks = worker.tasks;
-    existing.limits = worker.limits;
+    existing.queues = worker.queues;
     existing.tags = worker.tags;
     existing.process = worker.process;
     existing.leaseMs = worker.leaseMs;

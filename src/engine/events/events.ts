@@ -323,7 +323,7 @@ function timerIdOf({ timers }: State, outcome: Outcome): string {
 
 /** Records that emit no event. Clock corrections, which rewind timers, are reported separately. */
 type WithoutEvent =
-  | RecordsOf<"RUNTIME_" | "TOKEN" | "SYNC_">
+  | RecordsOf<"RUNTIME_" | "QUEUE" | "TOKEN" | "SYNC_">
   | RecordOf<
       | "FORMAT_RAISED"
       | "CLOCK_DISTRUSTED"

@@ -20,7 +20,7 @@
 import { outlivesRuntime } from "../../core/apply/apply.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
-import type { TaskLimit } from "../../core/policy/task-limit.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";
 import type { CancelWait, Clock, Link } from "../../ports.ts";
@@ -127,8 +127,9 @@ export class App {
   concurrency = 0;
   /** Whether queues with a `concurrency` count toward them too. */
   isConcurrencyCeiling = false;
-  /** The app's tasks and their limits. */
-  readonly tasks = new Map<string, TaskLimit | undefined>();
+  readonly tasks = new Set<string>();
+  /** The app's queue declarations, by name. */
+  readonly declarations = new Map<string, QueueDeclaration>();
   /** The routes that it takes work from: its tasks and its callback groups. */
   routes: readonly string[] = [];
   /** Its running attempts, according to the log. */
@@ -198,6 +199,11 @@ export class Apps {
   /** The apps that are accepting runs. */
   get ready(): readonly App[] {
     return this.#ready;
+  }
+
+  /** The apps that have a connection, including those that are starting or draining. */
+  get connected(): readonly App[] {
+    return [...this.#byId.values()].filter(({ session }) => session !== undefined);
   }
 
   /** Whether any app has handlers and is accepting runs. Cached because it's checked for every run, and most runtimes have no apps. */
@@ -380,14 +386,10 @@ export class Apps {
     }
   }
 
-  /** Records that the app can execute these tasks, subject to `limits`. */
-  addTasks(app: App, tasks: readonly string[], limits: readonly TaskLimit[]): void {
-    for (const task of tasks) {
-      app.tasks.set(
-        task,
-        limits.find(([name]) => name === task),
-      );
-    }
+  /** Records that the app can execute these tasks, and adds or replaces these queue declarations. */
+  addTasks(app: App, tasks: readonly string[], queues: readonly QueueDeclaration[]): void {
+    for (const task of tasks) app.tasks.add(task);
+    for (const declaration of queues) app.declarations.set(declaration[0], declaration);
     this.#rebuildRoutes();
     this.#deps.onTasksChanged();
   }
@@ -689,6 +691,7 @@ export class Apps {
     if (session === undefined) return undefined;
     app.session = undefined;
     app.tasks.clear();
+    app.declarations.clear();
     this.#setState(app, "absent");
     this.#groups.drop(app);
     for (const listener of session.pings) listener();

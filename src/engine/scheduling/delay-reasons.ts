@@ -1,6 +1,6 @@
 /** Explains why due work is waiting, by asking the same gates that hold it up. */
 
-import { formatRate } from "../../core/policy/task-limit.ts";
+import { formatRate } from "../../core/options/queue-options.ts";
 import { formatPause, type Pause } from "../../core/state/pauses.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { quote } from "../../primitives/describe.ts";

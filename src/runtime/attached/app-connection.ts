@@ -10,6 +10,7 @@ import type { KronSettings } from "../../config/kron-options.ts";
 import { maxFormat } from "../../core/model/format.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { type Registration, withCurrentClock } from "../../engine/commands/registration.ts";
 import type { StoppableSpec } from "../../engine/execution/attempt.ts";
@@ -51,6 +52,7 @@ export class AppHandlers {
   /** Keyed by timer ID. `isScheduling` is true while the `schedule` call is in flight. */
   readonly callbacks = new ChurnMap<string, { readonly callback: Callback; isScheduling: boolean }>();
   readonly tasks = new Map<string, TaskHandler>();
+  readonly queues = new Map<string, QueueDeclaration>();
 
   /** Returns the handler for an attempt. */
   handlerFor({ timerId, target }: StoppableSpec): Callback | undefined {
@@ -173,12 +175,14 @@ export class AppConnection implements AppCalls {
     return unknownIds;
   }
 
-  /** Registers this process as an executor for `tasks`, which defaults to all of its tasks. */
-  async registerTasks(tasks = [...this.#options.handlers.tasks]): Promise<void> {
-    if (tasks.length === 0) return;
-    const limits = tasks.flatMap(([, { limit }]) => (limit === undefined ? [] : [limit]));
+  /** Registers this process as an executor for `tasks`, and declares `queues`. They default to all of its tasks and queues. */
+  async registerTasks(
+    tasks = [...this.#options.handlers.tasks],
+    queues = [...this.#options.handlers.queues.values()],
+  ): Promise<void> {
+    if (tasks.length + queues.length === 0) return;
     const options = tasks.map(([, { attempts }]) => attempts);
-    await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), limits, options });
+    await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), queues, options });
   }
 
   /** Sends this process's `notify` option to the leader, if it's set. */

@@ -13,6 +13,7 @@ import { type InputOf, operations, type ResponseOf, takesRequestId } from "../..
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import { mayRequestRun } from "../../core/plan/schedule-plan.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
@@ -190,13 +191,23 @@ export class RemoteRuntime implements Runtime {
     await this.#requireConnection().register([...byTimer.keys()]);
   }
 
+  queue(declaration: QueueDeclaration): void {
+    this.#handlers.queues.set(declaration[0], declaration);
+    this.#registerTasks([], [declaration]);
+  }
+
   task(name: string, task: TaskHandler): void {
     this.#handlers.tasks.set(name, task);
+    this.#registerTasks([[name, task]], []);
+  }
+
+  #registerTasks(tasks: [string, TaskHandler][], queues: QueueDeclaration[]): void {
     // During startup and after a reconnect, all tasks are registered together.
     if (this.#phase === "starting") return;
-    this.#connection?.registerTasks([[name, task]]).catch((err: unknown) => {
-      const message = "Failed to register a task with the leader. It will be registered on the next connection";
-      this.#deps.settings.logger.warn({ err, task: name }, message);
+    this.#connection?.registerTasks(tasks, queues).catch((err: unknown) => {
+      const message =
+        "Failed to register a task or queue with the leader. It will be registered on the next connection";
+      this.#deps.settings.logger.warn({ err, task: tasks[0]?.[0], queue: queues[0]?.[0] }, message);
     });
   }
 

@@ -6,6 +6,7 @@
 
 import { type InputOf, operations, type ResponseOf, takesRequestId } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Clock } from "../../ports.ts";
@@ -41,6 +42,7 @@ export class ElectedRuntime implements Runtime {
   readonly #deps: ElectedRuntimeDeps;
   readonly #election: Election;
   readonly #clock: Clock = systemClock();
+  readonly #queues = new Map<string, QueueDeclaration>();
   readonly #tasks = new Map<string, TaskHandler>();
   readonly #attempts: AppAttempts;
   #current: LocalRuntime | RemoteRuntime | undefined;
@@ -117,6 +119,11 @@ export class ElectedRuntime implements Runtime {
       (runtime) => runtime.execute(name, request),
       operations[name].kind === "change" ? change : "read",
     );
+  }
+
+  queue(declaration: QueueDeclaration): void {
+    this.#queues.set(declaration[0], declaration);
+    this.#current?.queue(declaration);
   }
 
   task(name: string, task: TaskHandler): void {
@@ -329,6 +336,7 @@ export class ElectedRuntime implements Runtime {
     if (runtime instanceof LocalRuntime)
       logger.warn({}, `This process is now the leader of ${this.#election.location}`);
     await runtime.register(callbacks);
+    for (const declaration of this.#queues.values()) runtime.queue(declaration);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     this.#use(runtime);
     // The caller of `drain` is already waiting for the runs, which predate this runtime.

@@ -288,9 +288,9 @@ export class EngineHost {
   }
 
   /** Registers a task's handler in this process. */
-  task(name: string, { callback, limit, attempts }: TaskHandler): void {
+  task(name: string, { callback, attempts }: TaskHandler): void {
     this.engine.taskDefaults.set(name, attempts);
-    this.#opened.callbacks.registerTask(name, callback, limit);
+    this.#opened.callbacks.registerTask(name, callback);
     this.engine.onTasksChanged();
   }
 

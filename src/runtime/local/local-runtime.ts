@@ -7,6 +7,7 @@ import { executeOperation, type HandlerName } from "../../api/handlers/handlers.
 import type { QueryContext } from "../../api/handlers/reads.ts";
 import { engineStats, type RuntimePhase, type ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
@@ -117,6 +118,10 @@ export class LocalRuntime implements Runtime {
 
   enqueue(jobs: readonly Registration[], areIdsNew?: boolean): Promise<readonly ScheduleResult[]> {
     return this.#jobs.enqueue(jobs, areIdsNew);
+  }
+
+  queue(declaration: QueueDeclaration): void {
+    this.#host.engine.queues.declare(declaration);
   }
 
   task(name: string, task: TaskHandler): void {

@@ -14,6 +14,7 @@ const labels = {
   runId: "run",
   workerId: "worker",
   nodeId: "node",
+  queue: "queue",
   prefix: "prefix",
   task: "task",
   tasks: "task",

@@ -199,7 +199,8 @@ export class ServedRoute {
       ...pathInput(request),
     };
     this.#inputs.set(request, input);
-    const nulls = Object.entries(body).flatMap(([name, value]) => (value === null ? [name] : []));
+    const { limits } = body as { readonly limits?: object };
+    const nulls = [...nullFields(body), ...nullFields(limits ?? {}).map((name) => `limits.${name}`)];
     const isPython = isFromPython(request.raw);
     return { identity, tenant: resolveTenant(identity, requestedTenant), input, nulls, isPython, caller };
   }
@@ -253,6 +254,10 @@ function send(reply: FastifyReply, status: number, payload: unknown, mediaType =
     .headers({ "cache-control": "no-store", "x-content-type-options": "nosniff" })
     .type(mediaType)
     .send(payload);
+}
+
+function nullFields(object: object): string[] {
+  return Object.entries(object).flatMap(([name, value]) => (value === null ? [name] : []));
 }
 
 function pathInput({ params }: FastifyRequest): object {

@@ -90,6 +90,14 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       });
       return result.map(withoutTenant) as RouteOutput<"job.enqueue">;
     },
+    // The JSON codec drops nulls, which here mean "remove the override".
+    "queue.update": ({ identity, tenant, input, nulls }) => {
+      const removed = nulls.flatMap((path) =>
+        path.startsWith("limits.") ? [[toCamelCase(path.slice("limits.".length)), null]] : [],
+      );
+      const limits = { ...input.limits, ...Object.fromEntries(removed) };
+      return api.call("queue.update", { ...input, ...startedBy(identity, input), limits, tenant: tenant ?? undefined });
+    },
     "selection.change": ({ identity, tenant, input }) =>
       api.call("selection.change", { ...input, ...startedBy(identity, input), tenant: tenant ?? "" }),
     async "timer.get"({ tenant, input, isPython }) {
@@ -186,7 +194,7 @@ async function* streamPages<Item>(first: Page<Item>, rest: AsyncIterable<Page<It
   for await (const { items } of rest) yield items;
 }
 
-/** Attributes a manual run to the token. A name in the request is appended, but can't replace it. */
+/** Attributes a manual run or a queue change to the token. A name in the request is appended, but can't replace it. */
 function startedBy({ actor }: Identity, input: object): { readonly by: string } {
   const { by } = input as { readonly by?: string };
   return { by: by === undefined ? `token ${actor}` : `token ${actor} for ${by}` };

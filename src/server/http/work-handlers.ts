@@ -9,8 +9,8 @@ import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
+import { parseQueueLimits, parseQueueName } from "../../core/options/queue-options.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
-import { parseTaskLimit } from "../../core/policy/task-limit.ts";
 import { type Handlers, type OpenSession, rejectedReportError } from "./call.ts";
 
 /** Kron for Python workers time out after 20 seconds and treat that as an error. */
@@ -33,16 +33,19 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   return {
     "worker.list": ({ tenant }) => api.workers(tenant),
     async "worker.register"({ tenant = null, input }) {
-      const { workerId: id, tasks, leaseSeconds, limits = [], tags = [], process } = input;
+      const { workerId: id, tasks, leaseSeconds, queues = [], tags = [], process } = input;
       const { leaseMs = parseLeaseSeconds(leaseSeconds) } = input;
-      const parsedLimits = limits.map(({ task, ...limit }) => parseTaskLimit(task, limit));
       await api.registerWorker({
         id,
         tenant,
         tasks,
         leaseMs,
         process: process && formatProcess(process),
-        limits: parsedLimits.filter((limit) => limit !== undefined),
+        queues: queues.map(({ name, tasks: own = [name], ...limits }) => [
+          parseQueueName(name),
+          own.map((task) => parseTaskName(task, "task")),
+          ...parseQueueLimits(limits),
+        ]),
         tags: tags.map((entry) => [parseTaskName(entry.task, "task"), ...parseTags(entry.tags)]),
       });
       return { registered: true };

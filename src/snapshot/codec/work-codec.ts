@@ -1,7 +1,7 @@
 /**
  * Encodes the state other than timers and runs, as a single msgpack value:
  *
- *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), limits or null?, process or null?, tags?]
+ *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), queues or null?, process or null?, tags?]
  *     [request, …]  [id, atMs, [run, token, …]]
  *     [span, …]     [fromMs, toMs], the wall-clock ranges during which the log was written
  *     [starts, …]   [task, withinMs, [atMs, …]], recent start times of rate-limited tasks
@@ -9,17 +9,19 @@
  *     alerts        the result of `Alerts.lists`, or null
  *     [stoppedAtMs, restart, …]   see `Restarts`
  *     untrustedClock?  see `UntrustedClockFields`, or null
- *     admin?        see `AdminLists`
+ *     admin?        see `AdminLists`, or null
+ *     queues?       the result of `QueueTable.lists`
  *
  * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
 
 import type { TaskTags } from "../../core/model/tags.ts";
-import type { TaskLimit } from "../../core/policy/task-limit.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import { type AdminLists, adminListsOf, restoreAdminLists } from "../../core/state/admin-lists.ts";
 import type { AlertLists } from "../../core/state/alerts.ts";
 import { type Span, type UntrustedClockFields, untrustedClockFields } from "../../core/state/clock-history.ts";
 import { type Pause, pauseOf } from "../../core/state/pauses.ts";
+import type { QueueLists } from "../../core/state/queue-table.ts";
 import type { Restart } from "../../core/state/restarts.ts";
 import type { AppliedRequest, Starts, State } from "../../core/state/state.ts";
 import {
@@ -47,6 +49,7 @@ export interface FrozenWork {
   readonly restarts: readonly [stoppedAtMs: number, ...all: Restart[]];
   readonly untrustedClock: UntrustedClockFields | undefined;
   readonly admin: AdminLists | undefined;
+  readonly queueLists: QueueLists | undefined;
 }
 
 /** Copies that state, so it can be encoded later while the engine keeps running. */
@@ -57,6 +60,7 @@ export function freezeWork(state: State): FrozenWork {
     requests: [...requests.entries()],
     spans: [...clockHistory.spans],
     pauses: pauses.all,
+    queueLists: state.queues.lists(),
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
     untrustedClock: untrustedClock && untrustedClockFields(untrustedClock),
@@ -78,16 +82,16 @@ export function encodeWork({
   restarts,
   untrustedClock,
   admin,
+  queueLists,
 }: FrozenWork): Uint8Array | undefined {
   const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
-  if (listedCount === 0 && alerts === undefined && untrustedClock === undefined && admin === undefined)
-    return undefined;
+  if (listedCount === 0 && (alerts ?? untrustedClock ?? admin ?? queueLists) === undefined) return undefined;
   return packCopy([
-    workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags }) => {
+    workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, queues, process, tags }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
-      if (tags !== undefined) return [...fields, limits ?? null, process ?? null, tags];
-      if (process !== undefined) return [...fields, limits ?? null, process];
-      return limits === undefined ? fields : [...fields, limits];
+      if (tags !== undefined) return [...fields, queues ?? null, process ?? null, tags];
+      if (process !== undefined) return [...fields, queues ?? null, process];
+      return queues === undefined ? fields : [...fields, queues];
     }),
     requests.map(([id, { atMs, runs }]) => [id, atMs, runs]),
     spans.map(({ fromMs, toMs }) => [fromMs, toMs]),
@@ -95,8 +99,9 @@ export function encodeWork({
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
     alerts ?? null,
     restarts,
-    ...(untrustedClock === undefined && admin === undefined ? [] : [untrustedClock ?? null]),
-    ...(admin === undefined ? [] : [admin]),
+    ...((untrustedClock ?? admin ?? queueLists) === undefined ? [] : [untrustedClock ?? null]),
+    ...((admin ?? queueLists) === undefined ? [] : [admin ?? null]),
+    ...(queueLists === undefined ? [] : [queueLists]),
   ]);
 }
 
@@ -108,7 +113,7 @@ type WorkerFields = [
   number,
   number,
   0 | 1,
-  (readonly TaskLimit[] | null)?,
+  (readonly QueueDeclaration[] | null)?,
   (string | null)?,
   (readonly TaskTags[])?,
 ];
@@ -117,9 +122,18 @@ type RequestFields = [string, number, readonly number[]];
 /** The inverse of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if the counts don't match `meta`. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum matched, so we can trust the value's shape.
-  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], untrustedClock, admin] = (
-    bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
-  ) as [
+  const [
+    workers,
+    requests,
+    spans = [],
+    starts = [],
+    pauses = [],
+    alerts,
+    restarts = [0],
+    untrustedClock,
+    admin,
+    queueLists,
+  ] = (bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)) as [
     WorkerFields[],
     RequestFields[],
     [number, number][]?,
@@ -128,17 +142,18 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     (AlertLists | null)?,
     [number, ...Restart[]]?,
     (UntrustedClockFields | null)?,
-    AdminLists?,
+    (AdminLists | null)?,
+    QueueLists?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
     throw incompleteSnapshotError("some workers or requests");
   state.workers.restore(
-    workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags]) => {
+    workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, queues, process, tags]) => {
       return {
         number,
         id,
         tasks,
-        limits: limits ?? undefined,
+        queues: queues ?? undefined,
         process: process ?? undefined,
         tags,
         leaseMs,
@@ -156,6 +171,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;
   state.clockHistory.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
   if (admin) restoreAdminLists(state, admin);
+  if (queueLists) state.queues.restore(queueLists);
   if (!untrustedClock) return;
   const [untilMs, shiftMs, timers, runs] = untrustedClock;
   state.untrustedClock = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };

@@ -51,12 +51,12 @@ test("rejects unsupported options and malformed jobs instead of ignoring them", 
   assertRejects(() => parseJobs([5], random), /a job to be a plain object, got 5/);
   assertRejects(() => parseJobs("mail", random), /an array of jobs, got "mail"/);
   assertRejects(() => parseJobs(Array(1_001), random), /at most 1000 jobs in one call, got 1001/);
-  assertRejects(() => parseTaskOptions("mail", { id: "a" }), /Unknown option: "id"/);
+  assertRejects(() => parseTaskOptions({ id: "a" }), /Unknown option: "id"/);
 });
 
 test("treats a task's payload option as its schema, including for workers", () => {
   const payload = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } };
-  for (const isWorker of [false, true]) is(parseTaskOptions("mail", { payload }, isWorker).schema, payload);
+  for (const isWorker of [false, true]) is(parseTaskOptions({ payload }, isWorker).schema, payload);
 });
 
 test.run();

@@ -115,7 +115,12 @@ test("workers share a task's rate limit with the local process, but each has its
   const rig = new EngineRig();
   const workers = new WorkerRig(rig);
   await rig.settle(
-    workers.api.registerWorker({ id: "one", tenant: null, tasks: ["mail"], limits: [["mail", 2, 5, 60_000]] }),
+    workers.api.registerWorker({
+      id: "one",
+      tenant: null,
+      tasks: ["mail"],
+      queues: [["mail", ["mail"], 2, 0, 0, 5, 60_000]],
+    }),
   );
   await enqueue(rig, "mail", 9);
   const first = await workers.claim("one", { max: 10 });
@@ -143,8 +148,8 @@ test("workers share a task's rate limit with the local process, but each has its
 test("a lost worker that requests work again keeps its declared limits", async () => {
   const rig = new EngineRig();
   const workers = new WorkerRig(rig);
-  const limits = [["mail", 1, 0, 0]] as const;
-  await rig.settle(workers.api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], leaseMs: 5_000, limits }));
+  const queues = [["mail", ["mail"], 1, 0, 0, 0, 0]] as const;
+  await rig.settle(workers.api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], leaseMs: 5_000, queues }));
   await rig.clock.advance("1m");
   await enqueue(rig, "mail", 3);
   assert.is((await workers.claim("w", { max: 10 })).length, 1);
@@ -155,8 +160,8 @@ test("a lost worker that requests work again keeps its declared limits", async (
 test("a tenant's workers neither run nor limit other tenants' jobs", async () => {
   const rig = new EngineRig();
   const workers = new WorkerRig(rig);
-  const limits = [["mail", 0, 1, 3_600_000]] as const;
-  await rig.settle(workers.api.registerWorker({ id: "w", tenant: "acme", tasks: ["mail"], limits }));
+  const queues = [["mail", ["mail"], 0, 0, 0, 1, 3_600_000]] as const;
+  await rig.settle(workers.api.registerWorker({ id: "w", tenant: "acme", tasks: ["mail"], queues }));
   const { recurrences } = rig.engine;
   for (const name of ["a", "b"]) {
     const registration = parseRegistration(name, { task: "mail", after: 0 }, recurrences, rig.clock.nowMs());

@@ -153,7 +153,7 @@ const entries: Entry[] = [
       "worker",
       ["send-mail"],
       30_000,
-      [["send-mail", 2, 10, 60_000]],
+      [["send-mail", ["send-mail"], 2, 0, 0, 10, 60_000]],
       null,
       [["send-mail", "mail"]],
     ],
@@ -232,6 +232,13 @@ const entries: Entry[] = [
     [Kind.TIMER_CREATED, "provisional", [every, [0], ...policies, ...unset], 100, 1_100, null],
   ],
   [4_100, [Kind.CLOCK_TRUSTED, 4_000]],
+  [
+    4_200,
+    [Kind.QUEUES_DECLARED, "", [["media", ["thumbnail", "transcode"], 4, 8, 2, 100, 60_000]]],
+    [Kind.QUEUE_PAUSED, "media", 9_000, "outage", "ada"],
+    [Kind.QUEUE_UPDATED, "media", "ada", 8, 0, -1, 10, 1_000],
+    [Kind.QUEUE_RESUMED, "media", 9_000],
+  ],
   [
     4_200,
     [Kind.TOKENS_IMPORTED, [["ci", "a".repeat(64), "operator", "shop", 1_000, 9_000]]],

@@ -1,0 +1,149 @@
+/** `kron queue`: lists, pauses, resumes, updates, and clears queues. Works whether or not a runtime is running. */
+
+import type { clearableStates, QueueChangeResult, QueueView } from "../../../src/api/contract/queue-schemas.ts";
+import {
+  parseQueueChanges,
+  type QueueChanges,
+  type QueueLimitOptions,
+  queueLimitNames,
+} from "../../../src/core/options/queue-options.ts";
+import { formatQueuePause } from "../../../src/core/policy/queue.ts";
+import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
+import { parseInstant } from "../../../src/core/time/instant.ts";
+import { quote } from "../../../src/primitives/describe.ts";
+import { userName } from "../../../src/system/process/process-name.ts";
+import { pluralize } from "../../../src/text/format.ts";
+import { describeSource, withConnection } from "../../connect/connect.ts";
+import type { CommandContext, Options } from "../../context.ts";
+import { printList, printResult } from "../../format/print-result.ts";
+import { printable } from "../../format/printable.ts";
+import type { Cell, Column } from "../../format/table.ts";
+import { displayZone, formatTimeInline } from "../../format/times.ts";
+
+type TenantOption = Options<"tenant">;
+
+const columns: readonly Column[] = [
+  { heading: "QUEUE", minWidth: 16, isId: true },
+  { heading: "STATE" },
+  { heading: "WAITING", align: "right" },
+  { heading: "RUNNING", align: "right" },
+  { heading: "SCHEDULED", align: "right", priority: 2 },
+  { heading: "RETRYING", align: "right", priority: 1 },
+  { heading: "DEAD", align: "right" },
+  { heading: "OLDEST", align: "right", priority: 3 },
+  { heading: "LIMITS", minWidth: 12, priority: 4 },
+];
+
+/** Prints the queues sorted by name. */
+export function queueList(context: CommandContext, { tenant }: TenantOption): Promise<void> {
+  return withConnection(context, "read", async (connection) => {
+    const queues = await connection.client.call("queue.list", { tenant });
+    printList(context, { runtime: describeSource(connection) }, ["queues", queues], "(no queues)", () => ({
+      columns,
+      rows: queues.map(rowOf),
+    }));
+  });
+}
+
+/** Pauses a queue. */
+export async function queuePause(
+  context: CommandContext,
+  queue: string,
+  options: TenantOption & Options<"for" | "until" | "reason">,
+): Promise<void> {
+  const { tenant, reason } = options;
+  const durationMs = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
+  const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
+  const input = { queue, tenant, reason, for: durationMs, until, by: currentUser() };
+  const result = await withConnection(context, "write", ({ client }) => client.call("queue.pause", input));
+  printPauseState(context, result, "");
+}
+
+/** Resumes a queue. */
+export async function queueResume(context: CommandContext, queue: string, { tenant }: TenantOption): Promise<void> {
+  const result = await withConnection(context, "write", ({ client }) => client.call("queue.resume", { queue, tenant }));
+  printPauseState(context, result, `queue ${quote(queue)} ${result.changed ? "resumed" : "was not paused"}`);
+}
+
+/** Overrides a queue's limits. The value `default` removes an override. */
+export async function queueUpdate(
+  context: CommandContext,
+  queue: string,
+  options: TenantOption & Options<keyof QueueLimitOptions>,
+): Promise<void> {
+  const given = queueLimitNames.filter((name) => options[name] !== undefined);
+  const limits: QueueChanges = Object.fromEntries(given.map((name) => [name, parseLimitFlag(options[name] as string)]));
+  parseQueueChanges(limits);
+  const input = { queue, tenant: options.tenant, limits, by: currentUser() };
+  const result = await withConnection(context, "write", ({ client }) => client.call("queue.update", input));
+  printResult(context, result, () => {
+    const verb = result.changed ? "updated" : "is unchanged";
+    context.output.line(`queue ${quote(queue)} ${verb}: ${formatLimits(result.queue) || "no limits"}`);
+  });
+}
+
+/** Cancels a queue's pending jobs, or removes its dead ones. */
+export async function queueClear(
+  context: CommandContext,
+  queue: string,
+  {
+    tenant,
+    state,
+    dryRun = false,
+  }: Options<"tenant", "dryRun"> & { readonly state?: (typeof clearableStates)[number] },
+): Promise<void> {
+  const input = { queue, tenant, dryRun, state: state && [state] };
+  const result = await withConnection(context, dryRun ? "read" : "write", ({ client }) =>
+    client.call("queue.clear", input, { deadlineMs: 0 }),
+  );
+  printResult(context, result, () => {
+    const [verb, past] = state === "dead" ? ["remove", "removed"] : ["cancel", "cancelled"];
+    const jobs = `${pluralize(result.changedCount, "job")} in queue ${quote(queue)}`;
+    context.output.line(dryRun ? `would ${verb} ${jobs} (dry run)` : `${past} ${jobs}`);
+  });
+}
+
+/** A tenant's queue may still be paused after it's resumed, if it's also paused for everyone. */
+function printPauseState(context: CommandContext, result: QueueChangeResult, unpausedText: string): void {
+  const { name, tenant, pause } = result.queue;
+  const formatTime = (ms: number): string => formatTimeInline(ms, displayZone(context), context.nowMs());
+  printResult(context, result, () =>
+    context.output.line(
+      pause === undefined ? unpausedText : printable(formatQueuePause(name, pause, formatTime, tenant)),
+    ),
+  );
+}
+
+/** Anything that isn't an integer stays a string, so that the parser reports it. */
+function parseLimitFlag(text: string): string | number | null {
+  if (text === "default") return null;
+  return /^-?\d{1,16}$/.test(text) ? Number(text) : text;
+}
+
+function currentUser(): string {
+  return userName().slice(0, 100);
+}
+
+function rowOf(queue: QueueView): Cell[] {
+  const { name, isPaused, waiting, running, scheduled, retrying, dead, oldestWaitingMs } = queue;
+  return [
+    name,
+    isPaused ? ["paused", "warn"] : "active",
+    ...[waiting, running, scheduled, retrying, dead].map(String),
+    waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
+    formatLimits(queue) || "-",
+  ];
+}
+
+function formatLimits({ limits, override }: QueueView): string {
+  const labels = {
+    concurrency: "concurrency",
+    globalConcurrency: "global",
+    groupConcurrency: "per group",
+    rate: "rate",
+  };
+  return queueLimitNames
+    .filter((name) => limits[name] !== undefined)
+    .map((name) => `${labels[name]} ${limits[name]}${override?.limits[name] === undefined ? "" : " (override)"}`)
+    .join(", ");
+}

@@ -1,0 +1,95 @@
+/**
+ * Implements `queue.clear`. Jobs are changed in batches of one log entry each, so a queue of any size can be cleared without holding up
+ * other work. It isn't atomic: after a crash, call it again.
+ */
+
+import type { Outcome } from "../../core/apply/applied.ts";
+import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { CancelMode, Kind, type LogRecord } from "../../core/model/record.ts";
+import { optionError } from "../../core/options/option-parser.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import type { InputOf } from "../contract/operations.ts";
+import type { QueueClearResult } from "../contract/queue-schemas.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import { type Phase, phaseOf } from "./job-counts.ts";
+import { getQueue } from "./queue-handlers.ts";
+
+const pendingPhases: readonly Phase[] = ["waiting", "scheduled", "retrying", "paused"];
+const batchSize = 1_000;
+
+/** Cancels a queue's pending jobs, or removes its dead ones. Running jobs, recurring timers, and jobs enqueued since the call are left alone. */
+export async function clearQueue(context: QueryContext, input: InputOf<"queue.clear">): Promise<QueueClearResult> {
+  const { engine, commands, history } = context;
+  const { data, clock, queues } = engine;
+  const { timers } = data;
+  const phases = input.state ?? pendingPhases;
+  if (phases.length === 0) throw optionError("state", "Expected at least one state, got an empty array");
+  const { name, tenant } = await getQueue(context, input);
+  await commands.settled();
+  const { recordCount, historyCount } = data;
+  const isInQueue = (task: string, owner: Tenant): boolean =>
+    (tenant === null || owner === tenant) && queues.of(task, owner).name === name;
+  const batch = new Batch(engine, input.dryRun === true);
+  const timeSlice = new TimeSlice(systemClock());
+  const nowMs = clock.nowMs();
+  // A dead job that's evicted during the scan below is found in the history afterward.
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    if (batch.isFull || (timerIndex % batchSize === 0 && timeSlice.isOver)) {
+      await batch.write();
+      await timeSlice.next();
+    }
+    if (!timers.has(timerIndex) || timers.rank.get(timerIndex) > recordCount) continue;
+    const definition = data.definitionOf(timerIndex);
+    const { target } = definition;
+    if (target.kind !== "task" || !isOneShot(definition) || !isInQueue(target.task, timers.tenantOf(timerIndex)))
+      continue;
+    const [phase] = phaseOf(data, timerIndex, nowMs);
+    if (!phases.includes(phase)) continue;
+    if (phase === "dead") batch.add([Kind.TIMER_REMOVED, timers.idOf(timerIndex) as string]);
+    else batch.add([Kind.TIMER_CANCELLED, timers.reference(timerIndex), CancelMode.UNLESS_RUNNING]);
+  }
+  await batch.write();
+  for await (const rows of lastRowsOf(data, history, phases.includes("dead") ? ["dead"] : [], {})) {
+    for (const [{ task, timerId, seq }] of rows) {
+      if (task === undefined || seq > historyCount || timers.indexOf(timerId) !== undefined) continue;
+      if (isInQueue(task, tenantOf(timerId))) batch.add([Kind.TIMER_REMOVED, timerId]);
+    }
+    await batch.write();
+  }
+  return { changedCount: batch.changedCount, isDryRun: input.dryRun === true };
+}
+
+/** Collects records, and counts those that take effect. `apply` rejects the record for a job that has started in the meantime. */
+class Batch {
+  changedCount = 0;
+  readonly #engine: Engine;
+  readonly #isDryRun: boolean;
+  readonly #records: LogRecord[] = [];
+
+  constructor(engine: Engine, isDryRun: boolean) {
+    this.#engine = engine;
+    this.#isDryRun = isDryRun;
+  }
+
+  get isFull(): boolean {
+    return this.#records.length >= batchSize;
+  }
+
+  add(record: LogRecord): void {
+    this.#records.push(record);
+  }
+
+  /** Resolves once the records are durable. */
+  async write(): Promise<void> {
+    const records = this.#records.splice(0);
+    if (this.#isDryRun) this.changedCount += records.length;
+    if (this.#isDryRun || records.length === 0) return;
+    this.#engine.requireOpen();
+    const outcomes: Outcome[] = await Promise.all(records.map((record) => this.#engine.logWriter.submit(record)));
+    this.changedCount += outcomes.filter(({ kind }) => kind !== "rejected").length;
+  }
+}

@@ -1,0 +1,220 @@
+/**
+ * Counts jobs by task, tenant, and state, so that reading a queue's counts doesn't depend on how many jobs it has.
+ *
+ * The counters are built on first use, so an app that never reads them pays nothing. From then on, only the timers that change are
+ * recounted. Pending jobs sit in heaps ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have come
+ * due since the last one.
+ */
+
+import type { HistorySource } from "../../core/model/history.ts";
+import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
+import { isBackingOff } from "../../core/model/run.ts";
+import { TimedSet } from "../../core/plan/due-queue.ts";
+import { jitterOf } from "../../core/plan/recurrence.ts";
+import { queueKey } from "../../core/policy/queue.ts";
+import { byteColumn, wordColumn } from "../../core/state/column.ts";
+import type { State } from "../../core/state/state.ts";
+import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+
+/** The states that a timer is counted in. `none` is for finished timers that aren't dead, and for timers without a task. */
+const phases = ["none", "waiting", "scheduled", "retrying", "running", "paused", "dead"] as const;
+
+/** One of `phases`. */
+export type Phase = (typeof phases)[number];
+
+/** The counters for one tenant's jobs of one task. */
+export class TaskCounts {
+  readonly task: string;
+  readonly tenant: Tenant;
+  /** Timer indexes by due time. */
+  readonly waiting = new TimedSet<number>();
+  readonly scheduled = new TimedSet<number>();
+  readonly retrying = new TimedSet<number>();
+  /** Attempts, not timers. */
+  running = 0;
+  /** Dead jobs that are still in the state, and those that have been evicted to the history. */
+  dead = 0;
+  evictedDead = 0;
+  /** The timers that are counted here, in any phase. */
+  timerCount = 0;
+
+  constructor(task: string, tenant: Tenant) {
+    this.task = task;
+    this.tenant = tenant;
+  }
+}
+
+/** Changed timers are recounted in batches of this size, which bounds the work that's left for a read. */
+const batchSize = 1_024;
+
+const instances = new WeakMap<State, JobCounts>();
+
+/** Returns a state's counters, creating them on the first call. */
+export function jobCountsOf(state: State): JobCounts {
+  const counts = instances.get(state) ?? new JobCounts(state);
+  instances.set(state, counts);
+  return counts;
+}
+
+/** A state's job counters. */
+export class JobCounts {
+  readonly #state: State;
+  /** Keyed by tenant and task. */
+  readonly #byTask = new Map<string, TaskCounts>();
+  /** These describe how each timer is currently counted, by timer index. */
+  readonly #counters: (TaskCounts | undefined)[] = [];
+  readonly #phases = byteColumn();
+  /** Its handle in the phase's `TimedSet`, or its number of attempts if it's running. */
+  readonly #details = wordColumn();
+  readonly #isStale = byteColumn();
+  #stale: number[] = [];
+  readonly #initialCount: Promise<void>;
+  /** The number of dead tombstones when `evictedDead` was last counted. */
+  #deadTombstoneCount = 0;
+  #evictedCount: Promise<void> = Promise.resolve();
+
+  constructor(state: State) {
+    this.#state = state;
+    state.changes.observer = (timerIndex) => this.#markStale(timerIndex);
+    this.#initialCount = this.#countAll();
+  }
+
+  /** Returns the counters as of `nowMs()`, for every task that has jobs. Read them before the next `await`. */
+  async read(history: HistorySource, nowMs: () => number): Promise<readonly TaskCounts[]> {
+    await this.#initialCount;
+    await this.#countEvicted(history);
+    this.#recountStale();
+    const atMs = nowMs();
+    for (const [key, counts] of this.#byTask) {
+      if (counts.timerCount + counts.evictedDead === 0) this.#byTask.delete(key);
+      this.#promote(counts, counts.scheduled, atMs);
+      this.#promote(counts, counts.retrying, atMs);
+    }
+    return [...this.#byTask.values()];
+  }
+
+  #markStale(timerIndex: number): void {
+    if (this.#isStale.get(timerIndex) === 1) return;
+    this.#isStale.set(timerIndex, 1);
+    // Deferred, because the entry is still being applied.
+    if (this.#stale.push(timerIndex) === batchSize) queueMicrotask(() => this.#recountStale());
+  }
+
+  #recountStale(): void {
+    for (const timerIndex of this.#stale) {
+      this.#isStale.set(timerIndex, 0);
+      this.#recount(timerIndex);
+    }
+    this.#stale = [];
+  }
+
+  async #countAll(): Promise<void> {
+    const timeSlice = new TimeSlice(systemClock());
+    for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) {
+      this.#recount(timerIndex);
+      if (timerIndex % batchSize === 0 && timeSlice.isOver) await timeSlice.next();
+    }
+  }
+
+  #recount(timerIndex: number): void {
+    this.#remove(timerIndex);
+    const state = this.#state;
+    const { timers } = state;
+    if (!timers.has(timerIndex)) return;
+    const { target } = state.definitionOf(timerIndex);
+    if (target.kind !== "task") return;
+    const [phase, dueMs] = phaseOf(state, timerIndex, state.atMs);
+    if (phase === "none") return;
+    const counts = this.#countsOf(target.task, timers.tenantOf(timerIndex));
+    // Fill the gaps, because V8 stores a sparse array as a hash table.
+    while (this.#counters.length < timerIndex) this.#counters.push(undefined);
+    this.#counters[timerIndex] = counts;
+    this.#phases.set(timerIndex, phases.indexOf(phase));
+    counts.timerCount += 1;
+    if (phase === "dead") counts.dead += 1;
+    else if (phase === "running") {
+      this.#details.set(timerIndex, timers.runningRuns.get(timerIndex));
+      counts.running += this.#details.get(timerIndex);
+    } else if (phase !== "paused") this.#details.set(timerIndex, counts[phase].add(timerIndex, dueMs));
+  }
+
+  #remove(timerIndex: number): void {
+    const counts = this.#counters[timerIndex];
+    if (counts === undefined) return;
+    const phase = phases[this.#phases.get(timerIndex)] as Exclude<Phase, "none">;
+    this.#counters[timerIndex] = undefined;
+    counts.timerCount -= 1;
+    if (phase === "dead") counts.dead -= 1;
+    else if (phase === "running") counts.running -= this.#details.get(timerIndex);
+    else if (phase !== "paused") counts[phase].remove(this.#details.get(timerIndex));
+  }
+
+  /** Moves the jobs that have come due from `pending` to `waiting`. */
+  #promote({ waiting }: TaskCounts, pending: TimedSet<number>, nowMs: number): void {
+    for (let dueMs = pending.peekDueMs(); dueMs <= nowMs; dueMs = pending.peekDueMs()) {
+      const timerIndex = pending.takeDue(nowMs) as number;
+      this.#phases.set(timerIndex, phases.indexOf("waiting"));
+      this.#details.set(timerIndex, waiting.add(timerIndex, dueMs));
+    }
+  }
+
+  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. Only those beyond the newest 10,000 are evicted. */
+  #countEvicted(history: HistorySource): Promise<void> {
+    const count = async (): Promise<void> => {
+      const { tombstones, timers } = this.#state;
+      const tombstoneCount = tombstones.counts.dead;
+      if (tombstoneCount === this.#deadTombstoneCount) return;
+      const found = new Map<string, { readonly task: string; readonly tenant: Tenant; count: number }>();
+      for await (const rows of lastRowsOf(this.#state, history, ["dead"], {})) {
+        for (const [{ task, timerId }] of rows) {
+          if (task === undefined || timers.indexOf(timerId) !== undefined) continue;
+          const tenant = tenantOf(timerId);
+          const entry = found.get(queueKey(tenant, task)) ?? { task, tenant, count: 0 };
+          entry.count += 1;
+          found.set(queueKey(tenant, task), entry);
+        }
+      }
+      for (const counts of this.#byTask.values()) counts.evictedDead = 0;
+      for (const entry of found.values()) this.#countsOf(entry.task, entry.tenant).evictedDead = entry.count;
+      this.#deadTombstoneCount = tombstoneCount;
+    };
+    this.#evictedCount = this.#evictedCount.then(count, count);
+    return this.#evictedCount;
+  }
+
+  #countsOf(task: string, tenant: Tenant): TaskCounts {
+    const key = queueKey(tenant, task);
+    let counts = this.#byTask.get(key);
+    if (counts === undefined) {
+      counts = new TaskCounts(task, tenant);
+      this.#byTask.set(key, counts);
+    }
+    return counts;
+  }
+}
+
+/** Returns the state that a timer is counted in at `nowMs`, and when its next attempt is due if it's pending. */
+export function phaseOf(state: State, timerIndex: number, nowMs: number): readonly [phase: Phase, dueMs: number] {
+  const { timers } = state;
+  if (timers.runningRuns.get(timerIndex) > 0) return ["running", 0];
+  const status = timers.status.get(timerIndex);
+  if (status === Status.PAUSED) return ["paused", 0];
+  if (timers.liveRuns.get(timerIndex) > 0) {
+    let dueMs = Number.POSITIVE_INFINITY;
+    const runs = state.runs.ofTimer(timerIndex);
+    for (const run of runs) {
+      dueMs = Math.min(dueMs, run.state === "retrying" ? run.retryAtMs : Math.min(run.scheduledAtMs, run.dueAtMs));
+    }
+    return [dueMs <= nowMs ? "waiting" : runs.some(isBackingOff) ? "retrying" : "scheduled", dueMs];
+  }
+  const nextAtMs = timers.nextAtMs.get(timerIndex);
+  if (nextAtMs !== 0) {
+    const dueMs = nextAtMs + jitterOf(state, timerIndex, nextAtMs);
+    return [dueMs <= nowMs ? "waiting" : "scheduled", dueMs];
+  }
+  const isDead = isFinishedStatus(status) && finishedStateOf(status) === "dead";
+  return [isDead ? "dead" : "none", 0];
+}

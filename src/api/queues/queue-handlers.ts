@@ -1,0 +1,191 @@
+/** Handlers for the operations that inspect, pause, and update queues. Without a tenant, they apply to every tenant's jobs. */
+
+import { parseTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { Kind, type RecordsOf } from "../../core/model/record.ts";
+import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
+import { noLimits, pauseFor, queueKey, withOverride } from "../../core/policy/queue.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { InputOf } from "../contract/operations.ts";
+import type { QueueChangeResult, QueueView } from "../contract/queue-schemas.ts";
+import { parseNote, parseUntilMs } from "../handlers/pause-all.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import { jobCountsOf, type TaskCounts } from "./job-counts.ts";
+
+/** What's known about a queue, before it's summarized. */
+interface Members {
+  readonly tasks: Set<string>;
+  readonly counts: TaskCounts[];
+  /** The worker numbers of the live processes that handle its tasks. */
+  readonly workers: Set<number>;
+}
+
+/** The most pauses, and the most overrides. They're in every snapshot. */
+const maxControls = 10_000;
+
+/** Lists the queues that are declared, have a handler or jobs, or have been paused or updated. */
+export async function listQueues(context: QueryContext, input: InputOf<"queue.list">): Promise<readonly QueueView[]> {
+  const tenant = parseTenant(input.tenant);
+  const queues = await findQueues(context, tenant);
+  return [...queues.keys()].sort().map((name) => viewQueue(context.engine, name, tenant, queues.get(name)));
+}
+
+/** Rejects with `KRON_QUEUE_NOT_FOUND` unless the queue is listed, or the caller declares it. */
+export async function getQueue(context: QueryContext, input: InputOf<"queue.get">): Promise<QueueView> {
+  const name = parseQueueName(input.queue);
+  const tenant = parseTenant(input.tenant);
+  const members = (await findQueues(context, tenant)).get(name);
+  if (members !== undefined || input.isDeclared === true) return viewQueue(context.engine, name, tenant, members);
+  const { name: queue } = context.engine.queues.of(name, tenant);
+  const hint = queue === name ? "Run `kron queue list` to see every queue" : `That task is in queue ${quote(queue)}`;
+  throw new KronError("KRON_QUEUE_NOT_FOUND", `Queue ${quote(name)} doesn't exist`, { hint });
+}
+
+/** Pauses a queue, or replaces its pause's end time. The reason is kept unless there's a new one. */
+export function pauseQueue(context: QueryContext, input: InputOf<"queue.pause">): Promise<QueueChangeResult> {
+  const { data, clock } = context.engine;
+  return changeQueue(context, input, (key) => {
+    const before = data.queues.pauseOf(key);
+    const untilMs = parseUntilMs(input, clock.nowMs());
+    const reason = parseNote(input.reason ?? before?.reason ?? "", "reason");
+    if (before !== undefined && (before.untilMs ?? 0) === untilMs && (before.reason ?? "") === reason) return undefined;
+    if (before === undefined) requireRoom(data.queues.pauses.size, "paused");
+    return [Kind.QUEUE_PAUSED, key, untilMs, reason, parseNote(input.by ?? "", "by")];
+  });
+}
+
+/** Ends a queue's pause. A tenant can only end its own. */
+export function resumeQueue(context: QueryContext, input: InputOf<"queue.resume">): Promise<QueueChangeResult> {
+  const { queues } = context.engine.data;
+  return changeQueue(context, input, (key) => queues.pauseOf(key) && [Kind.QUEUE_RESUMED, key, 0]);
+}
+
+/** Overrides a queue's limits. Rejects with `KRON_FORBIDDEN` if a tenant tries to change a shared queue. */
+export async function updateQueue(context: QueryContext, input: InputOf<"queue.update">): Promise<QueueChangeResult> {
+  const { engine } = context;
+  const { queues } = engine.data;
+  const changes = parseQueueChanges(input.limits);
+  return changeQueue(context, input, (key, { name, tenant, tasks }) => {
+    const before = queues.overrideOf(key)?.limits;
+    if (changes.every((limit, at) => limit < 0 || limit === (before?.[at] ?? 0))) return undefined;
+    if (before === undefined && ownerOf(engine, name, tenant, tasks) !== tenant) {
+      throw new KronError("KRON_FORBIDDEN", `Queue ${quote(name)} is shared, so a tenant can't change its limits`, {
+        hint: "Update it without a tenant",
+      });
+    }
+    if (before === undefined) requireRoom(queues.overrides.size, "updated");
+    return [Kind.QUEUE_UPDATED, key, parseNote(input.by ?? "", "by"), ...changes];
+  });
+}
+
+/** Writes the record that `plan` returns, if any. A dry run returns the queue as it is now. */
+async function changeQueue(
+  context: QueryContext,
+  input: InputOf<"queue.resume">,
+  plan: (key: string, queue: QueueView) => RecordsOf<"QUEUE_"> | undefined,
+): Promise<QueueChangeResult> {
+  const { engine } = context;
+  const before = await getQueue(context, input);
+  // Plan against the effects of earlier calls, so that `pause()` followed by `resume()` works without an `await` in between.
+  await engine.logWriter.caughtUp();
+  const record = plan(queueKey(before.tenant, before.name), before);
+  if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
+  engine.requireOpen();
+  const { kind } = await engine.logWriter.submit(record);
+  return { changed: kind !== "rejected", queue: await getQueue(context, { ...input, isDeclared: true }) };
+}
+
+function requireRoom(count: number, adjective: string): void {
+  if (count < maxControls) return;
+  throw new KronError("KRON_QUEUE_FULL", `Too many ${adjective} queues (limit: ${maxControls})`);
+}
+
+function parseTenant(tenant: string | undefined): Tenant {
+  return tenant === undefined ? null : parseTimerId(tenant);
+}
+
+/** Finds the queues by name. A tenant sees the shared queues and its own, but nothing of other tenants'. */
+async function findQueues({ engine, history }: QueryContext, tenant: Tenant): Promise<Map<string, Members>> {
+  const { data, clock, queues } = engine;
+  const allCounts = await jobCountsOf(data).read(history, () => clock.nowMs());
+  const found = new Map<string, Members>();
+  const membersOf = (name: string): Members => {
+    const members = found.get(name) ?? { tasks: new Set(), counts: [], workers: new Set() };
+    found.set(name, members);
+    return members;
+  };
+  const addTask = (task: string, owner: Tenant): Members => {
+    const members = membersOf(queues.of(task, tenant ?? owner).name);
+    members.tasks.add(task);
+    return members;
+  };
+  const isVisible = (owner: Tenant): boolean => tenant === null || owner === null || owner === tenant;
+  for (const counts of allCounts) {
+    if (tenant === null || counts.tenant === tenant) addTask(counts.task, counts.tenant).counts.push(counts);
+  }
+  for (const [owner, declared] of queues.declared) {
+    if (!isVisible(owner)) continue;
+    for (const [name, tasks] of declared.list()) {
+      if (tasks.length === 0) membersOf(name);
+      for (const task of tasks) addTask(task, owner);
+    }
+  }
+  for (const process of queues.processes()) {
+    if (isVisible(process.tenant))
+      for (const task of process.tasks) addTask(task, process.tenant).workers.add(process.worker);
+  }
+  for (const key of [...data.queues.pauses.keys(), ...data.queues.overrides.keys()]) {
+    const { tenant: owner, name } = splitScopedId(key);
+    if (owner === null || owner === tenant) membersOf(name);
+  }
+  return found;
+}
+
+/** Returns `tenant` if the queue belongs to it, or null if the queue is shared. */
+function ownerOf({ queues }: Engine, name: string, tenant: Tenant, tasks: readonly string[]): Tenant {
+  return tasks.some((task) => queues.of(task, tenant).key !== name) ? tenant : null;
+}
+
+function viewQueue(engine: Engine, name: string, tenant: Tenant, members: Members | undefined): QueueView {
+  const { data, queues, clock } = engine;
+  const { counts = [], workers = new Set<number>() } = members ?? {};
+  const tasks = [...(members?.tasks ?? [])].sort();
+  const owner = ownerOf(engine, name, tenant, tasks);
+  const key = queueKey(owner, name);
+  const declared = queues.declared.get(owner)?.limitsOf(name) ?? noLimits;
+  const override = data.queues.overrideOf(key);
+  const limits = formatQueueLimits(withOverride(declared, override));
+  const pause = pauseFor(data.queues, name, tenant);
+  const sum = (countOf: (each: TaskCounts) => number): number =>
+    counts.reduce((total, each) => total + countOf(each), 0);
+  const nowMs = clock.nowMs();
+  const oldestDueMs = counts.reduce((oldestMs, { waiting }) => Math.min(oldestMs, waiting.peekDueMs()), nowMs);
+  let ownSlots = 0;
+  for (const worker of workers) ownSlots += queues.concurrencyOf({ key, name }, worker) || Number.POSITIVE_INFINITY;
+  const slots = Math.min(ownSlots, limits.globalConcurrency ?? Number.POSITIVE_INFINITY);
+  return {
+    name,
+    tenant,
+    tasks,
+    waiting: sum(({ waiting }) => waiting.size),
+    scheduled: sum(({ scheduled }) => scheduled.size),
+    running: sum(({ running }) => running),
+    retrying: sum(({ retrying }) => retrying.size),
+    dead: sum(({ dead, evictedDead }) => dead + evictedDead),
+    oldestWaitingMs: nowMs - oldestDueMs,
+    isPaused: pause !== undefined,
+    limits,
+    declared: formatQueueLimits(declared),
+    ...(override !== undefined && {
+      override: {
+        limits: formatQueueLimits(override.limits),
+        atMs: override.atMs,
+        ...(override.by !== undefined && { by: override.by }),
+      },
+    }),
+    ...(pause !== undefined && { pause: { ...pause } }),
+    processCount: workers.size,
+    ...(slots !== Number.POSITIVE_INFINITY && { slots }),
+  };
+}

@@ -1,0 +1,45 @@
+/** The part of `apply` that handles queues. These records change no timer or run: the scheduler enforces them. */
+
+import { unreachable } from "../../primitives/assert.ts";
+import { Kind, type RecordsOf } from "../model/record.ts";
+import { mapLimits } from "../policy/queue.ts";
+import { type QueueTable, queuePauseOf } from "../state/queue-table.ts";
+import { type Accepted, type Rejection, rejected } from "./applied.ts";
+
+/** Applies one queue record. A rejected record leaves the state unchanged. */
+export function applyQueue(queues: QueueTable, atMs: number, record: RecordsOf<"QUEUE">): Accepted | Rejection {
+  switch (record[0]) {
+    case Kind.QUEUES_DECLARED: {
+      const [, tenant, declarations] = record;
+      if (declarations.length === 0) queues.declarations.delete(tenant || null);
+      else queues.declarations.set(tenant || null, declarations);
+      break;
+    }
+    case Kind.QUEUE_PAUSED: {
+      const [, key, untilMs, reason, by] = record;
+      queues.pauses.set(key, queuePauseOf(queues.pauseOf(key)?.sinceMs ?? atMs, untilMs, reason, by));
+      break;
+    }
+    case Kind.QUEUE_RESUMED: {
+      const [, key, untilMs] = record;
+      const pause = queues.pauseOf(key);
+      if (pause === undefined || (untilMs !== 0 && untilMs !== pause.untilMs)) {
+        return rejected("KRON_CONFLICT", "the pause has already ended, or its end time has changed");
+      }
+      queues.pauses.delete(key);
+      break;
+    }
+    case Kind.QUEUE_UPDATED: {
+      const [, key, by, ...changes] = record;
+      const before = queues.overrideOf(key)?.limits;
+      const limits = mapLimits((at) => (changes[at] < 0 ? (before?.[at] ?? 0) : changes[at]));
+      if (limits.every((limit) => limit === 0)) queues.overrides.delete(key);
+      else queues.overrides.set(key, { limits, atMs, by: by || undefined });
+      break;
+    }
+    /* c8 ignore next 2 */
+    default:
+      return unreachable(record);
+  }
+  return { kind: "accepted" };
+}

@@ -1,0 +1,189 @@
+/** The public options of a queue, and the declarations that a process builds from its `queue()` and `task()` calls. */
+
+import { describe, quote } from "../../primitives/describe.ts";
+import { tenantSeparator } from "../model/ids.ts";
+import {
+  mapLimits,
+  maxQueueLimit,
+  maxQueues,
+  noLimits,
+  type QueueDeclaration,
+  type QueueLimits,
+} from "../policy/queue.ts";
+import { formatDuration, parseDuration } from "../time/duration.ts";
+import { isPlainObject, optionError, parseInteger, type RawOptions, validateOptions } from "./option-parser.ts";
+import type { AttemptOptions } from "./options.ts";
+import { parseTaskName } from "./target-options.ts";
+
+/** A queue's limits. Each count is from 1 to 10,000, and there are no limits by default. */
+export interface QueueLimitOptions {
+  /** The most attempts that each process executes concurrently. The queue gets these slots to itself, rather than sharing the process's. */
+  readonly concurrency?: number | undefined;
+  /** The most concurrent attempts across all processes and workers. */
+  readonly globalConcurrency?: number | undefined;
+  /** The most concurrent attempts for each `group`, across all processes and workers. */
+  readonly groupConcurrency?: number | undefined;
+  /** A rate limit across all processes and workers. `"10/1m"` allows at most 10 starts in any one-minute window, including retries. */
+  readonly rate?: string | undefined;
+}
+
+/** The options for `kron.queue`: its limits, and defaults for its tasks. */
+export interface QueueOptions extends QueueLimitOptions, Pick<AttemptOptions, "retry" | "timeout" | "onDead"> {}
+
+/** The limits to override. Omitted ones are left as they are, and null goes back to the value in your code. */
+export type QueueChanges = { readonly [Name in keyof QueueLimitOptions]?: QueueLimitOptions[Name] | null };
+
+/** The names of a queue's limits, in the order of `QueueLimits`. */
+export const queueLimitNames = ["concurrency", "globalConcurrency", "groupConcurrency", "rate"] as const;
+
+const limitNames: ReadonlySet<string> = new Set(queueLimitNames);
+const optionNames: ReadonlySet<string> = new Set([...queueLimitNames, "retry", "timeout", "onDead"]);
+
+/** Validates a queue's name, which follows the same rules as a task's. Throws `KRON_OPTION_INVALID`. */
+export function parseQueueName(value: unknown, label = "the queue name"): string {
+  const name = parseTaskName(value, label);
+  if (!name.includes(tenantSeparator)) return name;
+  throw optionError(label, `Expected ${label} not to contain the tenant separator, got ${describe(name)}`);
+}
+
+/** Parses the limits among `options`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function parseQueueLimits(options: RawOptions): QueueLimits {
+  const countOf = (name: string): number =>
+    options[name] === undefined ? 0 : parseInteger(options[name], name, 1, maxQueueLimit);
+  const rate = options.rate === undefined ? ([0, 0] as const) : parseRate(options.rate);
+  return [countOf("concurrency"), countOf("globalConcurrency"), countOf("groupConcurrency"), ...rate];
+}
+
+/** Parses `QueueChanges` into the fields of a `QUEUE_UPDATED` record. Throws as `parseQueueLimits` does. */
+export function parseQueueChanges(changes: unknown): QueueLimits {
+  const raw = validateOptions(changes, "the queue limits", "", limitNames);
+  if (queueLimitNames.every((name) => raw[name] === undefined)) {
+    throw optionError("limits", `Nothing to update: set ${queueLimitNames.join(", ")}, or several of them`);
+  }
+  const limits = parseQueueLimits(Object.fromEntries(queueLimitNames.map((name) => [name, raw[name] ?? undefined])));
+  return mapLimits((at) => (raw[queueLimitNames[at === 4 ? 3 : at]] === undefined ? -1 : limits[at]));
+}
+
+/** The inverse of `parseQueueLimits`. */
+export function formatQueueLimits(limits: QueueLimits): QueueLimitOptions {
+  const [concurrency, globalConcurrency, groupConcurrency, count, withinMs] = limits;
+  return {
+    ...(concurrency > 0 && { concurrency }),
+    ...(globalConcurrency > 0 && { globalConcurrency }),
+    ...(groupConcurrency > 0 && { groupConcurrency }),
+    ...(count > 0 && { rate: formatRate(count, withinMs) }),
+  };
+}
+
+/** Formats a rate the way users write it, such as `10/1m`. */
+export function formatRate(count: number, withinMs: number): string {
+  return `${count}/${formatDuration(withinMs).replaceAll(" ", "")}`;
+}
+
+function parseRate(rate: unknown): readonly [count: number, withinMs: number] {
+  const [, count, within] = (typeof rate === "string" && /^\s*(\d{1,9})\s*\/(.+)$/.exec(rate)) || [];
+  // Reject "10/60", since hardly anyone would mean 60 ms.
+  if (count === undefined || within === undefined || /^[\s\d]+$/.test(within)) {
+    throw optionError("rate", `Expected rate to be a string such as "10/1m", got ${describe(rate)}`);
+  }
+  // A bare unit means one of that unit, as in "10/m".
+  const span = /^\s*(?:ms|[smhdw])\s*$/.test(within) ? `1${within.trim()}` : within;
+  return [
+    parseInteger(Number(count), "the count in rate", 1, maxQueueLimit),
+    parseDuration(span, "rate", { minMs: 1 }),
+  ];
+}
+
+/** A queue's parsed options. `defaults` holds the options for its tasks, whose values haven't been validated yet. */
+export interface QueueSettings {
+  readonly limits: QueueLimits;
+  readonly defaults: RawOptions;
+}
+
+/** Parses a queue's options. A worker's queues only have limits. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function parseQueueOptions(options: unknown, isForWorker = false): QueueSettings {
+  const raw = validateOptions(options, "the queue options", "", isForWorker ? limitNames : optionNames);
+  const defaults = Object.fromEntries(Object.entries(raw).filter(([name]) => !limitNames.has(name)));
+  return { limits: parseQueueLimits(raw), defaults };
+}
+
+/** Where a task asks to be: in a named queue, or else in its own, which it may give limits. */
+export interface TaskPlacement {
+  readonly queue: string | undefined;
+  readonly limits: QueueLimits | undefined;
+}
+
+/** The queues that one process defines, and the tasks in each. */
+export class QueueDefinitions {
+  /** Includes the queues that tasks have to themselves. `settings` is undefined until the queue is given options. */
+  readonly #byName = new Map<string, { settings: QueueSettings | undefined; readonly tasks: string[] }>();
+
+  /** Lets tasks refer to a queue, without saying anything about it. */
+  mention(name: string): void {
+    if (!this.#byName.has(name)) this.#byName.set(name, { settings: undefined, tasks: [] });
+  }
+
+  /** Gives a queue its options. Throws `KRON_OPTION_INVALID` if it already has options or tasks. */
+  define(name: string, settings: QueueSettings): QueueDeclaration {
+    const existing = this.#byName.get(name);
+    if (existing?.settings !== undefined || (existing?.tasks.length ?? 0) > 0) {
+      const hint = "Define each queue once, before its tasks. To change its limits at runtime, call update()";
+      throw optionError("queue", `Queue ${quote(name)} is already defined`, hint);
+    }
+    if (this.#byName.size >= maxQueues && this.declarations.length >= maxQueues) {
+      throw optionError("queue", `Too many queues (limit: ${maxQueues})`, "To limit each customer, use groups instead");
+    }
+    this.#byName.set(name, { settings, tasks: [] });
+    return [name, [], ...settings.limits];
+  }
+
+  /** Returns a task's options on top of its queue's defaults. `retry` is merged property by property. */
+  withDefaults(task: string, { queue = task }: TaskPlacement, options: RawOptions): RawOptions {
+    const { retry, ...defaults } = this.#byName.get(queue)?.settings?.defaults ?? {};
+    const own = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+    if (!isPlainObject(retry) || own.retry === false) {
+      return { ...defaults, ...(retry !== undefined && own.maxAttempts === undefined && { retry }), ...own };
+    }
+    if (own.retry !== undefined && !isPlainObject(own.retry)) return own;
+    // `maxAttempts` is short for `retry.maxAttempts`, and setting both is an error.
+    const { maxAttempts, ...backoff } = retry;
+    return { ...defaults, ...own, retry: { ...(own.maxAttempts === undefined ? retry : backoff), ...own.retry } };
+  }
+
+  /** Adds a task to its queue, and returns the queue's declaration if it needs one. Throws `KRON_OPTION_INVALID`. */
+  addTask(task: string, { queue, limits }: TaskPlacement): QueueDeclaration | undefined {
+    const name = queue ?? task;
+    if (name !== task && !this.#byName.has(name)) {
+      const hint = `Define it first, as in queue(${quote(name)}, { concurrency: 4 })`;
+      throw optionError("queue", `Unknown queue ${quote(name)} for task ${quote(task)}`, hint);
+    }
+    if (limits !== undefined) {
+      const existing = this.#byName.get(name);
+      if (name !== task || existing?.settings !== undefined || (existing?.tasks.length ?? 0) > 0) {
+        const message = `Task ${quote(task)} is in queue ${quote(name)}, so it can't have its own concurrency or rate`;
+        throw optionError("queue", message, "Set the limits on the queue");
+      }
+      this.define(parseQueueName(name, "the name of a task with limits"), { limits, defaults: {} });
+    }
+    this.mention(name);
+    this.#byName.get(name)?.tasks.push(task);
+    return this.declarationOf(name);
+  }
+
+  /** Returns undefined if the queue is unknown, or is just a task's own queue with no limits. */
+  declarationOf(name: string): QueueDeclaration | undefined {
+    const { settings, tasks = [] } = this.#byName.get(name) ?? {};
+    if (settings === undefined && tasks.every((task) => task === name)) return undefined;
+    return [name, [...tasks], ...(settings?.limits ?? noLimits)];
+  }
+
+  /** Whether this process has options or a task for the queue. */
+  has(name: string): boolean {
+    const queue = this.#byName.get(name);
+    return queue !== undefined && (queue.settings !== undefined || queue.tasks.length > 0);
+  }
+
+  get declarations(): QueueDeclaration[] {
+    return [...this.#byName.keys()].map((name) => this.declarationOf(name)).filter((queue) => queue !== undefined);
+  }
+}
