@@ -106,7 +106,7 @@ export class IpcClient {
    * parameters can't be encoded.
    */
   call(method: string, params: unknown = null, options: CallOptions = {}): Promise<unknown> {
-    return new Promise((resolve, reject) => {
+    const response = new Promise((resolve, reject) => {
       const onResponse = (value: unknown): boolean => {
         resolve(value);
         return true;
@@ -114,6 +114,7 @@ export class IpcClient {
       const exchange = { channel: CHANNEL.call, ...this.#request(method, params, options), onResponse, failed: reject };
       this.#begin(exchange, options.signal);
     });
+    return options.deadlineMs === 0 ? response : this.#openSession.keepAliveFor(response);
   }
 
   /** Opens a stream. If it fails, the iterator rejects once with the error. Breaking out of a `for await` loop cancels the request. */
@@ -137,7 +138,7 @@ export class IpcClient {
 
   /** Opens a link, and resolves with the server's reply. Messages may start arriving immediately. Rejects like `call`. */
   link(method: string, params: unknown = null, options: CallOptions = {}): Promise<OpenedLink> {
-    return new Promise((resolve, reject) => {
+    const opened = new Promise<OpenedLink>((resolve, reject) => {
       const exchange: LinkExchange = {
         channel: CHANNEL.link,
         ...this.#request(method, params, options),
@@ -152,6 +153,7 @@ export class IpcClient {
       };
       this.#begin(exchange, options.signal);
     });
+    return this.#openSession.keepAliveFor(opened);
   }
 
   /** Calls `listener` once the connection has closed, with `undefined` if it closed normally. */
@@ -162,7 +164,7 @@ export class IpcClient {
   /** Closes the connection, failing pending requests with `KRON_DISCONNECTED`. Resolves once the socket is closed. */
   close(): Promise<void> {
     this.#session.close();
-    return this.#openSession.closed;
+    return this.#openSession.keepAliveFor(this.#openSession.closed);
   }
 
   #request(
@@ -411,7 +413,7 @@ export interface IpcClientOptions {
   readonly limits?: Partial<IpcLimits>;
   /** Receives errors that don't belong to a request, such as those thrown by listeners. By default, they're rethrown in a microtask. */
   readonly report?: (error: unknown, message: string) => void;
-  /** Whether the connection keeps the process alive. Default: true. */
+  /** Whether an idle connection keeps the process alive. A call with a deadline always does. Default: true. */
   readonly keepAlive?: boolean;
 }
 
@@ -421,6 +423,8 @@ export interface OpenSession {
   readonly session: ClientSession;
   /** Resolves once the socket is closed. */
   readonly closed: Promise<void>;
+  /** Keeps the process alive until `pending` settles, and returns it. */
+  readonly keepAliveFor: <Result>(pending: Promise<Result>) => Promise<Result>;
 }
 
 /** A session whose handshake is in progress. */
@@ -438,6 +442,18 @@ function openSession(socket: Socket, token: Uint8Array | undefined, port: number
   const { clock } = options;
   const limits = { ...defaultLimits, ...options.limits };
   if (options.keepAlive === false) socket.unref();
+  let pendingCount = 0;
+  const release = (): void => {
+    pendingCount -= 1;
+    if (pendingCount === 0) socket.unref();
+  };
+  const keepAliveFor = <Result>(pending: Promise<Result>): Promise<Result> => {
+    if (options.keepAlive !== false) return pending;
+    pendingCount += 1;
+    socket.ref();
+    pending.then(release, release);
+    return pending;
+  };
   let onClosed: () => void = () => undefined;
   const closed = new Promise<void>((resolve) => {
     onClosed = resolve;
@@ -449,7 +465,7 @@ function openSession(socket: Socket, token: Uint8Array | undefined, port: number
       report: options.report ?? throwLater,
       token,
       hello: { minProtocol, maxProtocol, pid: process.pid, port, nonce: new Uint8Array(randomBytes(nonceBytes)) },
-      onOpen: (server) => resolve({ server, session, closed }),
+      onOpen: (server) => resolve({ server, session, closed, keepAliveFor }),
       onEnd: (error) => reject(error ?? new KronError("KRON_DISCONNECTED", "The connection was closed")),
     });
     new Connection(socket, session, { clock, closeTimeoutMs: limits.closeTimeoutMs, onClosed });

@@ -1,7 +1,9 @@
 /** `new Kron({ cluster })`: forming a cluster, failing over, replacing a disk, and rejecting misconfigured nodes. */
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { rmSync } from "node:fs";
+import { promisify } from "node:util";
 import type { ClusterView } from "../../src/core/views/cluster-view.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
@@ -60,6 +62,17 @@ test("rejects invalid options", async () => {
   ];
   for (const options of invalid) assert.equal(await codeOf(() => createKron(options)), "KRON_OPTION_INVALID");
   assert.equal(await codeOf(() => createKron({ cluster }).start({ attach: true })), "KRON_OPTION_INVALID");
+});
+
+test("with keepAlive: false, the process exits once its calls have returned", async () => {
+  const cluster = { id: "solo", peers: await allocatePeers("solo"), secret };
+  const script = `
+    const { Kron } = await import(${JSON.stringify(new URL("../support/shipped.js", import.meta.url))});
+    const kron = new Kron(${JSON.stringify({ cluster, dataDir: freshDirectory(), keepAlive: false })});
+    await kron.start();
+    console.log((await kron.enqueue("later")).action);`;
+  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script]);
+  assert.equal(stdout, "created\n");
 });
 
 test("a new cluster waits for every node, and rejects one with the wrong secret or peers", async () => {
