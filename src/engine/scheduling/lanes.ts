@@ -285,7 +285,11 @@ export class Lanes {
       if (kept.size === 0) this.#routes.delete(route);
     }
     for (const queue of changed) this.#recheckGates(queue);
-    for (const [key, queue] of this.#queues) if (!inUse.has(queue) && queue.groups.size === 0) this.#queues.delete(key);
+    for (const [key, queue] of this.#queues) {
+      if (!inUse.has(queue) && queue.groups.size === 0) this.#queues.delete(key);
+      // Recounting the running attempts brings their tenants back, which must not trigger another sweep.
+      this.#sweepCountdown += queue.runningCount;
+    }
     if (moved.size > 0) this.#move(moved);
   }
 
