@@ -146,7 +146,11 @@ export class AppConnection implements AppCalls {
   }
 
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
-    return this.client.call("app.enqueue", { jobs: jobs.map((job) => this.#pack(job)) }) as Promise<ScheduleResult[]>;
+    // Read the clock once. Otherwise the jobs that are packed later would seem older, and start first.
+    const nowMs = this.#options.settings.clock.nowMs();
+    return this.client.call("app.enqueue", { jobs: jobs.map((job) => this.#pack(job, nowMs)) }) as Promise<
+      ScheduleResult[]
+    >;
   }
 
   async finished(id: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
@@ -206,9 +210,8 @@ export class AppConnection implements AppCalls {
     return this.client.close();
   }
 
-  #pack(registration: Registration): readonly unknown[] {
-    const { clock } = this.#options.settings;
-    return packRegistration(withCurrentClock(registration, clock), clock.nowMs());
+  #pack(registration: Registration, nowMs = this.#options.settings.clock.nowMs()): readonly unknown[] {
+    return packRegistration(withCurrentClock(registration, this.#options.settings.clock), nowMs);
   }
 }
 
