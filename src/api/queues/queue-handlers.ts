@@ -93,6 +93,8 @@ async function changeQueue(
   if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
   engine.requireOpen();
   const { kind } = await engine.logWriter.submit(record);
+  // Starts that were proposed under the old settings may follow the record. They must not appear after the caller has its answer.
+  await engine.logWriter.caughtUp();
   return { changed: kind !== "rejected", queue: await getQueue(context, { ...input, isDeclared: true }) };
 }
 
