@@ -47,6 +47,7 @@ import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/op
 import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
+import { checkCeiling } from "./core/policy/queue.ts";
 import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands/commands.ts";
@@ -60,6 +61,7 @@ import { Recurrences } from "./engine/scheduling/recurrences.ts";
 import type { Logger, ToDate } from "./ports.ts";
 import { describe } from "./primitives/describe.ts";
 import { isKronError } from "./primitives/errors.ts";
+import { lendSlotUntil } from "./runners/callback.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import {
   checkCallback,
@@ -625,7 +627,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /**
    * Waits for a run to finish in any process, and resolves immediately if it already has. It doesn't reject when the run fails, so check
    * `outcome`. `id` is a run ID or a timer ID. With a timer ID, it waits until a job has finished, or a recurring timer has no due or
-   * unfinished run, then returns the most recent result.
+   * unfinished run, then returns the most recent result. A handler that's waiting here doesn't count toward the process's `concurrency`,
+   * but it still counts toward its queue's limits.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_RUN_NOT_FOUND` if the history has no such run (it may have been pruned), or the signal's reason
    * if `signal` is aborted.
@@ -637,7 +640,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     // A shutdown doesn't wait for this call, because the run might not start until after a restart.
     const result = await this.#lifecycle.call(
-      (runtime) => runtime.finished(parseId(id), parseFinishedOptions(options)),
+      (runtime) => lendSlotUntil(id, runtime.finished(parseId(id), parseFinishedOptions(options))),
       null,
     );
     return result as RunResult<Result>;
@@ -856,6 +859,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async start(options: StartOptions = {}): Promise<void> {
     await this.#lifecycle.start(options);
+    const { concurrency, isConcurrencyCeiling, logger } = this.#settings;
+    const warning = isConcurrencyCeiling ? checkCeiling(this.#tasks.queues.declarations, concurrency) : undefined;
+    if (warning !== undefined) logger.warn(...warning);
   }
 
   /**

@@ -560,6 +560,12 @@ export class Engine implements LogWriterListener {
     this.wakeSoon();
   }
 
+  /** Call when a run's handler starts waiting in `finished()` for a timer or run ID or, with undefined, stops waiting. */
+  onAwaiting(run: Run, id: string | undefined): void {
+    this.scheduler.slots.setAwaiting(run, id);
+    if (id !== undefined) this.wakeSoon();
+  }
+
   /** Schedules an immediate wake-up, such as when a task drops back below its limit. */
   wakeSoon(): void {
     if (this.isInService) this.#wakeIn(0);

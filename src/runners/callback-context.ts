@@ -83,6 +83,8 @@ export interface OutputSink {
   readonly toDate: ToDate;
   line(spec: ContextSpec, level: LogLevel, message: string, fields: object | undefined, atMs: number): void;
   progress(spec: ContextSpec, fraction: number, note: string | undefined, atMs: number): void;
+  /** The handler has started waiting in `finished()` for this timer or run ID or, for undefined, is no longer waiting for any. */
+  awaiting?(spec: ContextSpec, id: string | undefined): void;
 }
 
 /** Marks a payload that hasn't been accessed yet. */
@@ -106,6 +108,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
   #log: RunLog | undefined;
   #progress: RunContext["progress"] | undefined;
   #payload: unknown = unread;
+  #awaitCount = 0;
 
   constructor(spec: ContextSpec, clock: Clock, output: OutputSink) {
     this.timerId = splitScopedId(spec.timerId).name;
@@ -208,6 +211,16 @@ export class CallbackContext implements RunContext, AttemptHandle {
       this.#output.progress(this.#spec, bounded, note, this.#clock.nowMs());
     };
     return this.#progress;
+  }
+
+  /** Reports the attempt as waiting for `id` until `result` settles. It's static to keep it off the context that handlers see. */
+  static async whileAwaiting<Result>(context: CallbackContext, id: string, result: Promise<Result>): Promise<Result> {
+    if (context.#awaitCount++ === 0) context.#output.awaiting?.(context.#spec, id);
+    try {
+      return await result;
+    } finally {
+      if (--context.#awaitCount === 0) context.#output.awaiting?.(context.#spec, undefined);
+    }
   }
 
   /** Makes `console.log(context)` show every property, including the lazy ones. */

@@ -3,6 +3,7 @@
  * outside, so cancellation is cooperative, through `signal`.
  */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { parsePayload, type StandardSchema } from "../core/model/payload.ts";
 import { NonRetriableError } from "../core/model/retry.ts";
 import { floatColumn } from "../core/state/column.ts";
@@ -89,6 +90,22 @@ export class CallbackRunner implements Runner {
   }
 }
 
+/** The attempt whose handler is calling, if any. */
+const currentAttempt = new AsyncLocalStorage<CallbackContext>();
+
+/**
+ * Call with the result of `finished(id)`. If a handler is the caller, its attempt gives back its shared slot until the result arrives, so
+ * that handlers can't take every slot while waiting for jobs that need one.
+ */
+export function lendSlotUntil<Result>(id: string, result: Promise<Result>): Promise<Result> {
+  const context = currentAttempt.getStore();
+  return context === undefined ? result : CallbackContext.whileAwaiting(context, id, result);
+}
+
+function callAsCurrent(callback: Callback, context: CallbackContext): unknown {
+  return currentAttempt.run(context, callback, forCallback(context));
+}
+
 /** Calls `callback` inside `span` and reports the result, possibly synchronously. The attempt fails if there is no callback. */
 export function executeCallback(
   callback: Callback | undefined,
@@ -112,7 +129,7 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
     if (callback === undefined) {
       throw new KronError("KRON_NOT_STARTED", `Timer "${context.timerId}" has no callback in this process`);
     }
-    const result = runInRootContext(callback, forCallback(context));
+    const result = runInRootContext(callAsCurrent, callback, context);
     // A foreign thenable may throw or settle twice. Wrapping it in a native promise guarantees a single result.
     return isThenable(result) ? Promise.resolve(result) : { kind: "succeeded", result };
   } catch (error) {

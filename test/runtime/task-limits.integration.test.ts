@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 import { equal, is, ok, throws } from "uvu/assert";
 import type { Callback } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
 import { createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -161,6 +162,17 @@ test("task() rejects invalid limits", () => {
   throws(define({ rate: 10 }), /rate to be a string such as "10\/1m", got 10/);
   throws(define({ rate: "10/soon" }), /rate/);
   throws(define({ rate: "0/1m" }), /the count in rate to be an integer from 1 to 10000, got 0/);
+});
+
+test("a handler that waits in finished() lends its slot to the job that it waits for", async () => {
+  const warnings: object[] = [];
+  const kron = createKron({ concurrency: 1, logger: { ...quiet, warn: (fields) => void warnings.push(fields) } });
+  kron.task("classify", { concurrency: 2 }, () => "invoice");
+  kron.task("upload", async () => (await (await kron.enqueue("classify")).finished()).result);
+  await kron.start();
+  is((await (await kron.enqueue("upload")).finished()).result, "invoice");
+  equal(warnings, [{ concurrency: 1, total: 2 }], "start() reports a queue that can't reach its concurrency");
+  await kron.shutdown();
 });
 
 test.run();

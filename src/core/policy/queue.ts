@@ -154,6 +154,17 @@ export function mapLimits(limitAt: (at: 0 | 1 | 2 | 3 | 4) => number): QueueLimi
   return [limitAt(0), limitAt(1), limitAt(2), limitAt(3), limitAt(4)];
 }
 
+/** Returns a warning to log if a process's own `concurrency` keeps its queues from all reaching theirs. */
+export function checkCeiling(
+  declarations: Iterable<QueueDeclaration>,
+  concurrency: number,
+): readonly [fields: object, message: string] | undefined {
+  const total = [...declarations].reduce((sum, declaration) => sum + declaration[2], 0);
+  if (total <= concurrency) return undefined;
+  const message = `The queues' concurrency adds up to ${total}, but this process runs at most ${concurrency} jobs at a time. Raise its concurrency option`;
+  return [{ concurrency, total }, message];
+}
+
 function strictest(a: QueueLimits, b: QueueLimits): QueueLimits {
   const [perMsA, perMsB] = [a, b].map(({ 3: count, 4: withinMs }) => count / withinMs || Number.POSITIVE_INFINITY);
   const slower = (perMsB as number) < (perMsA as number) ? b : a;

@@ -13,6 +13,7 @@
  * app → engine   [SUCCEEDED, run, token, tookUs, result?, note?]
  *                [FAILED, run, token, tookUs, error, reason, isLost, termination]     reason: why it was aborted, or null
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a slot
+ *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it no longer is
  *                [ABANDONED, token, isExecuting, timerId, task, group]     an abandoned handler is still running, or has returned
  *                [LINE, run, token, atMs, level, text, fields]
  *                [PROGRESS, run, token, atMs, fraction, note]
@@ -52,6 +53,7 @@ export const FromApp = {
   PONG: 7,
   CONFIRM: 8,
   LEAVE: 9,
+  AWAITING: 10,
 } as const;
 
 /** A message in either direction. */

@@ -534,8 +534,14 @@ export class Apps {
         const lease = this.#findLease(app, message);
         if (lease?.phase !== "executing") break;
         lease.phase = "overdue";
-        this.#deps.slots().of(lease.spec.run)?.setIdle(true);
+        this.#deps.slots().of(lease.spec.run)?.markOverdue();
         app.busyCount -= 1;
+        this.#deps.onCapacityAvailable();
+        break;
+      }
+      case FromApp.AWAITING: {
+        const lease = this.#findLease(app, message);
+        if (lease !== undefined) this.#deps.slots().setAwaiting(lease.spec.run, parseOptionalStringField(message[3]));
         this.#deps.onCapacityAvailable();
         break;
       }

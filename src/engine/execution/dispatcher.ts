@@ -50,7 +50,7 @@ export class Dispatcher {
     this.#timeouts = new AttemptTimeouts<RunAttemptSpec>({
       ...deps,
       onResult: (attempt, report) => this.#recordResult(attempt, report),
-      onOverdue: ({ spec }) => deps.slots().of(spec.run)?.setIdle(true),
+      onOverdue: ({ spec }) => deps.slots().of(spec.run)?.markOverdue(),
       onLateResult: (attempt) => {
         if (this.#abandoned.delete(attempt)) deps.onAbandonedChanged();
       },
@@ -164,6 +164,8 @@ export class Dispatcher {
   expire(monotonicMs: number): void {
     this.prefetch.expire(monotonicMs);
     this.#timeouts.expire(monotonicMs);
+    // An attempt that's overdue or waiting in `finished()` has given back its slot.
+    this.prefetch.dispatch();
   }
 
   /** Whether the timer's own `concurrency` allows another attempt. The log's count won't do, because it includes prefetched jobs. */

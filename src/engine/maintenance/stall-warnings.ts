@@ -13,8 +13,8 @@ import { KronError } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import type { EventSink } from "../events/events.ts";
 import type { Apps } from "../execution/apps.ts";
-import { oldestAwaitingSlot } from "../scheduling/delay-reasons.ts";
-import type { RouteLanes } from "../scheduling/lanes.ts";
+import { findDeadlocks, oldestAwaitingSlot } from "../scheduling/delay-reasons.ts";
+import type { QueueState, RouteLanes } from "../scheduling/lanes.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { isTaskRoute, type TaskRouter } from "../scheduling/task-router.ts";
 
@@ -44,6 +44,7 @@ export class StallWarnings {
   readonly #deps: StallWarningsDeps;
   #countedFromMs = Number.NEGATIVE_INFINITY;
   #hasWarnedAboutSlots = false;
+  #deadlocked: ReadonlySet<QueueState> = new Set();
   /** The scan over all timers that's in progress, and whether another must follow. */
   #scan: Generator<void> | undefined;
   #isScanWanted = false;
@@ -207,9 +208,22 @@ export class StallWarnings {
   /** Call at least once a minute, or at `nextReportMs`. */
   check(scheduler: Scheduler, nowMs: number): void {
     this.#checkTasks(scheduler, nowMs);
+    this.#checkDeadlocks(scheduler);
     const isStuck = this.#warnAtMs(this.#awaitingSlotSinceMs(scheduler), maxSlotWaitMs) <= nowMs;
     if (isStuck && !this.#hasWarnedAboutSlots) this.#warnAboutSlots(scheduler, nowMs);
     this.#hasWarnedAboutSlots = isStuck;
+  }
+
+  #checkDeadlocks(scheduler: Scheduler): void {
+    const reported = this.#deadlocked;
+    this.#deadlocked = findDeadlocks(scheduler, this.#deps.state);
+    for (const queue of this.#deadlocked) {
+      if (reported.has(queue)) continue;
+      const { name } = queue.config;
+      const message = `Queue "${name}" is deadlocked: its running jobs are waiting in finished() for jobs that need their slots`;
+      const hint = "Move the jobs that they wait for to another queue";
+      this.#warn(new KronError("KRON_SLOTS_EXHAUSTED", message, { hint, details: { queue: name } }));
+    }
   }
 
   /** Returns the due time of the oldest work that's only waiting for a shared slot, or Infinity if there's none. */

@@ -1,10 +1,12 @@
 /** Explains why due work is waiting, by asking the same gates that hold it up. */
 
+import { parseRunId } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
 import { formatPause, type Pause } from "../../core/state/pauses.ts";
+import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { quote } from "../../primitives/describe.ts";
-import { isGroupFull, type Lane, type Lanes, type QueueState, type RouteLanes } from "./lanes.ts";
+import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState, type RouteLanes } from "./lanes.ts";
 import type { Gate, Slots } from "./slots.ts";
 import { type Address, isTaskRoute, type TaskRouter } from "./task-router.ts";
 
@@ -70,4 +72,29 @@ export function oldestAwaitingSlot(
     if (isOlder && slots.closedGate(route.queue, worker) === "slots") oldest = route;
   }
   return oldest;
+}
+
+/** Returns the queues in which a limit is used up by handlers that are all waiting in `finished()` for jobs that need the same limit. */
+export function findDeadlocks({ tasks, lanes, slots }: Gates, { timers, runs }: State): Set<QueueState> {
+  const waitingCounts = new Map<QueueState | GroupState, number>();
+  const isUsedUp = (holder: QueueState | GroupState): boolean => {
+    waitingCounts.set(holder, (waitingCounts.get(holder) ?? 0) + 1);
+    return waitingCounts.get(holder) === holder.runningCount;
+  };
+  const deadlocked = new Set<QueueState>();
+  for (const { group, awaitedId = "" } of slots.awaiting) {
+    const timerIndex = timers.indexOf(awaitedId) ?? runs.get(parseRunId(awaitedId) ?? 0)?.timerIndex;
+    const lane =
+      timerIndex === undefined
+        ? undefined
+        : (lanes.laneOf(timerIndex) ?? lanes.laneOf(timerIndex, runs.ofTimer(timerIndex)[0]));
+    if (group === undefined || lane?.groupState.queue !== group.queue) continue;
+    const { queue } = group;
+    const isFull = (worker: number): boolean =>
+      slots.isClosed("globalConcurrency", queue, worker) || slots.isClosed("concurrency", queue, worker);
+    const isGroupStuck = lane.groupState === group && isUsedUp(group) && isGroupFull(group);
+    const workers = isUsedUp(queue) ? tasks.workersFor(lane) : [];
+    if (isGroupStuck || (workers.length > 0 && workers.every(isFull))) deadlocked.add(queue);
+  }
+  return deadlocked;
 }

@@ -13,7 +13,7 @@ import type { Run } from "../../core/model/run.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
-import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
+import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { Apps } from "../execution/apps.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
@@ -71,8 +71,10 @@ export class Slot {
   own: Pool | undefined;
   shared: Pool | undefined;
   isPrefetched = false;
-  /** Whether the attempt has given back its place in the shared pool. */
-  isIdle = false;
+  /** Whether the handler is still executing after its timeout and grace period, or the attempt is over and it was abandoned. */
+  isOverdue = false;
+  /** The timer or run that the handler is waiting for in `finished()`. */
+  awaitedId: string | undefined;
   /** For a prefetched job: its priority, and whether it must go back to its lane instead of executing. */
   priority = 0;
   isRecalled = false;
@@ -103,9 +105,14 @@ export class Slot {
     this.count(1);
   }
 
-  setIdle(isIdle: boolean): void {
+  /** Whether the attempt has given back its place in the shared pool. It still counts toward its queue's limits. */
+  get isIdle(): boolean {
+    return this.isOverdue || this.awaitedId !== undefined;
+  }
+
+  markOverdue(): void {
     this.count(-1);
-    this.isIdle = isIdle;
+    this.isOverdue = true;
     this.count(1);
   }
 
@@ -147,6 +154,7 @@ export class Slots {
   readonly #proposed = new ChurnMap<LogRecord, Slot>();
   readonly #byRunId = new SortedIntMap<Slot>();
   #abandoned: Slot[] = [];
+  readonly #awaiting = new ChurnSet<Slot>();
   readonly #proposedByTimer = wordColumn();
   #localProposedCount = 0;
   /** By queue, then by worker number. */
@@ -262,6 +270,7 @@ export class Slots {
     if (run.state !== "running") {
       this.free(slot);
       if (slot !== undefined) this.#byRunId.delete(run.id);
+      if (slot?.awaitedId !== undefined) this.#awaiting.delete(slot);
     } else if (slot === undefined || (slot.worker !== run.worker && slot.group !== undefined)) {
       slot ??= new Slot(this.#deps.router.addressOf(run.timerIndex), run.timerIndex, run.worker);
       slot.run = run;
@@ -269,6 +278,22 @@ export class Slots {
       this.#byRunId.set(run.id, slot);
       this.#place(slot, false);
     }
+  }
+
+  /** The slots of the handlers that are waiting in `finished()`. */
+  get awaiting(): Iterable<Slot> {
+    return this.#awaiting;
+  }
+
+  /** Sets `Slot.awaitedId`. A handler that stops waiting continues immediately, even if that overfills the shared pool for a while. */
+  setAwaiting(run: Run, id: string | undefined): void {
+    const slot = this.of(run);
+    if (slot === undefined) return;
+    slot.count(-1);
+    slot.awaitedId = id;
+    slot.count(1);
+    if (id === undefined) this.#awaiting.delete(slot);
+    else this.#awaiting.add(slot);
   }
 
   /** Frees a slot. This may precede the commit of its attempt's result, so that the next start can share an entry with it. */
@@ -303,7 +328,7 @@ export class Slots {
     const abandoned = this.#abandoned;
     this.#abandoned = Array.from(this.#deps.abandonedHandlers(), ([handler, worker]) => {
       const slot = new Slot(this.#deps.router.addressOfHandler(handler), -1, worker);
-      slot.isIdle = true;
+      slot.isOverdue = true;
       this.#place(slot, false);
       return slot;
     });

@@ -86,6 +86,8 @@ export class AppAttempts {
   readonly #results = new ChurnMap<number, Message>();
   /** Abandoned attempts that are still running. They count toward their tasks' limits. */
   readonly #abandoned = new Set<Attempt>();
+  /** What each handler that's in `finished()` is waiting for. A new engine has to be told again. */
+  readonly #awaitedIds = new Map<StoppableSpec, string>();
   /** For each earlier engine in this process, the function that closes its runners and the attempts that still need them. */
   readonly #retiredRunners = new Map<() => void, readonly Attempt[]>();
   #engineLink: EngineLink | undefined;
@@ -137,6 +139,7 @@ export class AppAttempts {
     for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, true);
     for (const result of this.#results.values()) sender.send(result);
     for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#reportOverdue(attempt);
+    for (const [spec, id] of this.#awaitedIds) this.#reportAwaiting(spec, id);
     link.onMessages((messages) => this.#onMessages(engineLink, messages));
     link.onClose(() => {
       if (this.#engineLink !== engineLink) return;
@@ -303,6 +306,10 @@ export class AppAttempts {
     this.#checkWaiters();
   }
 
+  #reportAwaiting({ runNumber, fencingToken }: StoppableSpec, id: string | undefined): void {
+    this.#engineLink?.sender.send([FromApp.AWAITING, runNumber, fencingToken, id ?? null]);
+  }
+
   #reportOverdue({ spec }: Attempt): void {
     this.#engineLink?.sender.send([FromApp.OVERDUE, spec.runNumber, spec.fencingToken]);
   }
@@ -354,6 +361,12 @@ export class AppAttempts {
       ) {
         this.#droppedLineCount += 1;
       }
+    },
+    awaiting: (spec, id) => {
+      if (!(spec instanceof ReceivedAttemptSpec)) return;
+      if (id === undefined) this.#awaitedIds.delete(spec);
+      else this.#awaitedIds.set(spec, id);
+      this.#reportAwaiting(spec, id);
     },
     progress: (spec, fraction, note, atMs) => {
       this.#sendOutput(FromApp.PROGRESS, spec, atMs, [fraction, note === undefined ? null : plainText(String(note))]);

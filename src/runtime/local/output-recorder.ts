@@ -21,6 +21,10 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine):
       }
       next.line(spec, level, message, fields, atMs);
     },
+    awaiting(spec, id) {
+      const run = runOf(spec);
+      if (run !== undefined) getEngine().onAwaiting(run, id);
+    },
     progress(spec, fraction, note, atMs) {
       const run = runOf(spec);
       if (run !== undefined) getEngine().output.setProgress(run, toStoredProgress(fraction, note));
