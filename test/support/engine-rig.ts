@@ -6,10 +6,9 @@
 import { definitionKey } from "../../src/core/model/definition-codec.ts";
 import { defaultRetention } from "../../src/core/model/history.ts";
 import { toLoggedPayload } from "../../src/core/model/payload.ts";
-import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
-import { parseQueueLimits } from "../../src/core/options/queue-options.ts";
+import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
@@ -265,7 +264,7 @@ export class EngineRig {
   }
 
   /** Defines a task in the current process. */
-  task(name: string, callback: Callback, limits: WorkerTaskOptions = {}): void {
+  task(name: string, callback: Callback, limits: QueueLimitOptions = {}): void {
     if (Object.keys(limits).length > 0) this.engine.queues.declare([name, [name], ...parseQueueLimits({ ...limits })]);
     this.runner.registerTask(name, callback);
     this.engine.onTasksChanged();

@@ -1,9 +1,8 @@
 /** An attached app for an `EngineRig`. It runs real attempts over a link that the test can suspend or cut. */
 
 import { forwardOutput } from "../../src/api/workers/app-requests.ts";
-import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import { parseQueueLimits } from "../../src/core/options/queue-options.ts";
+import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import type { QueueDeclaration } from "../../src/core/policy/queue.ts";
 import { FromApp, type Message } from "../../src/engine/execution/app-protocol.ts";
 import type { App, ProcessCondition } from "../../src/engine/execution/apps.ts";
@@ -110,7 +109,7 @@ export class RigApp {
     );
   }
 
-  task(name: string, callback: Callback, limits: WorkerTaskOptions = {}): void {
+  task(name: string, callback: Callback, limits: QueueLimitOptions = {}): void {
     this.#addTask(
       name,
       callback,

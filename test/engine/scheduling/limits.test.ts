@@ -241,7 +241,7 @@ test("after the grace period, a timer is orphaned and its occurrences are record
   assert.is(rig.view("once").missedCount, 0, "a one-time job waits for its handler");
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
-  await rig.add("once", { after: "10s" }, work.run);
+  await rig.declare("once", { after: "10s" }, work.run);
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "scheduled");
   assert.equal([rig.view("t").missedCount, work.startedAt.length], [11, 2]);

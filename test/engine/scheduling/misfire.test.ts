@@ -117,8 +117,8 @@ test("jobs that came due during downtime run at startup, but a newly declared at
   rig.clock.suspend("7h");
   rig.start();
   await rig.add("at", { at: "2026-01-01T06:00:00Z" }, work.run);
-  await rig.add("after", { after: "2h" }, work.run);
-  await rig.add("old", { at: "2025-12-30T00:00:00Z" }, work.run);
+  await rig.declare("after", { after: "2h" }, work.run);
+  await rig.declare("old", { at: "2025-12-30T00:00:00Z" }, work.run);
   await rig.add("past", { at: "2025-12-31T20:00:00Z" }, work.run);
   await rig.clock.advance("1s");
   assert.equal(rig.historySummary("at"), ["SUCCEEDED @21600"]);
@@ -163,7 +163,7 @@ test("jobs run however late, unless they have a misfire limit or were declared l
   }
 });
 
-test("logs missed runs, and a missed job stays missed until a manual run succeeds", async () => {
+test("logs missed runs, and a manual run then decides a missed job's state", async () => {
   const rig = new EngineRig();
   const timers = {
     once: { after: "1h", misfire: "skip", retry: false },
@@ -186,7 +186,7 @@ test("logs missed runs, and a missed job stays missed until a manual run succeed
   ]);
   assert.equal([rig.view("once").state, rig.view("new year").state], ["missed", "missed"]);
   for (const [payload, state] of [
-    ["fail", "missed"],
+    ["fail", "dead"],
     ["work", "completed"],
   ]) {
     await rig.settle(rig.commands.trigger("once", payload, 4));

@@ -227,18 +227,18 @@ test("a prefetched job that's cancelled never executes", async () => {
   assert.is(work.startedAt.length, 99);
 });
 
-test("a prefetched job that's cancelled while the disk is full never executes", async () => {
+test("a prefetched job still runs once if a full disk rejects its cancellation", async () => {
   const { rig, work } = await rigWithJobs(50);
   rig.log.isFull = true;
   rig.log.release();
   const run = [...rig.engine.data.runs.values()].at(5);
   const cancelled = new RunCommands(rig.engine, rig.commands, rig.source).cancel(formatRunId(run?.id ?? 0));
+  assert.is(await rig.settle(cancelled.catch(({ code }) => code)), "KRON_DISK_FULL");
   await rig.clock.advance("10s");
   rig.log.isFull = false;
   await rig.clock.advance("1m");
-  assert.is((await cancelled).state, "stopping");
-  assert.equal(rig.historySummary("job-5"), ["CANCELLED(requested) @1"]);
-  assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
+  assert.equal(rig.historySummary("job-5"), ["SUCCEEDED @1"]);
+  assert.is(work.contexts.filter(({ timerId }) => timerId === "job-5").length, 1);
 });
 
 test("shutdown releases prefetched jobs, so they don't count as interrupted", async () => {

@@ -1,0 +1,301 @@
+/** The order in which jobs start, and the limits on them, across this process, attached apps, and workers. */
+
+import { equal, is, ok } from "uvu/assert";
+import type { Claim } from "../../../src/api/contract/work-api.ts";
+import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { lendSlotUntil } from "../../../src/runners/callback.ts";
+import type { Callback } from "../../../src/runners/callback-context.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { fc } from "../../support/fast-check.ts";
+import { RigApp } from "../../support/rig-app.ts";
+import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("dispatch");
+
+interface JobSpec {
+  readonly id: string;
+  readonly task: string;
+  readonly priority?: number | undefined;
+  readonly group?: string | undefined;
+}
+
+interface Limits {
+  readonly concurrency?: number;
+  readonly globalConcurrency?: number;
+  readonly groupConcurrency?: number;
+}
+
+function enqueue(rig: EngineRig, ...jobs: readonly JobSpec[]): Promise<unknown> {
+  const { engine } = rig;
+  const parse = ({ id, ...options }: JobSpec) =>
+    parseJobRegistration(id, options, engine.recurrences, rig.clock.nowMs());
+  return rig.settle(new Jobs(engine).enqueue(jobs.map(parse)));
+}
+
+/** Builds jobs of the task `work` whose group is the first letter of their ID. */
+const grouped = (ids: string): JobSpec[] => ids.split(" ").map((id) => ({ id, task: "work", group: id.charAt(0) }));
+
+function declare({ engine }: EngineRig, name: string, tasks: string[], limits: Limits): void {
+  const { concurrency = 0, globalConcurrency = 0, groupConcurrency = 0 } = limits;
+  engine.queues.declare([name, tasks, concurrency, globalConcurrency, groupConcurrency, 0, 0]);
+}
+
+const startOrder = ({ contexts }: Work): string => contexts.map(({ timerId }) => timerId).join(" ");
+const delayOf = ({ engine }: EngineRig, id: string) => engine.scheduler.delayedBy(findTimer(engine.data, id));
+
+// The model: queue `a` has the tasks `a1` and `a2`, and is limited. Task `b` is alone in its queue.
+
+const executors = {
+  local: { tasks: ["a1", "b"], slots: 3 },
+  app: { tasks: ["a1", "a2"], slots: 2 },
+  worker: { tasks: ["a2", "b"], slots: Number.POSITIVE_INFINITY },
+};
+type ExecutorName = keyof typeof executors;
+
+const queueOf = ({ task }: JobSpec): string => task.charAt(0);
+const groupOf = (job: JobSpec): string => `${queueOf(job)} ${job.group}`;
+
+/** The rules, written as plainly as possible. */
+class Model {
+  limits: Limits = {};
+  /** In the order they were enqueued. */
+  waiting: JobSpec[] = [];
+  running: (JobSpec & { readonly executor: ExecutorName })[] = [];
+  /** Groups in the order of their turns. */
+  #round: string[] = [];
+
+  add(job: JobSpec): void {
+    if (![...this.waiting, ...this.running].some((other) => groupOf(other) === groupOf(job))) this.#toEndOfRound(job);
+    this.waiting.push(job);
+  }
+
+  start(job: JobSpec, executor: ExecutorName): void {
+    this.remove(job.id);
+    this.running.push({ ...job, executor });
+    this.#toEndOfRound(job);
+  }
+
+  remove(id: string): void {
+    this.waiting = this.waiting.filter((job) => job.id !== id);
+    this.running = this.running.filter((job) => job.id !== id);
+  }
+
+  /** Returns the jobs that no limit keeps from an executor, best first. */
+  openTo(executor: ExecutorName): JobSpec[] {
+    const turnOf = (job: JobSpec): number => this.#round.indexOf(groupOf(job));
+    const open = this.waiting.filter((job) => this.#isOpen(job, executor));
+    return open.sort((a, b) => (a.priority ?? 0) - (b.priority ?? 0) || turnOf(a) - turnOf(b));
+  }
+
+  #isOpen(job: JobSpec, executor: ExecutorName): boolean {
+    const isBelow = (limit: number | undefined, jobs: readonly JobSpec[]): boolean => !limit || jobs.length < limit;
+    const { tasks, slots } = executors[executor];
+    const here = this.running.filter((other) => other.executor === executor);
+    if (!tasks.includes(job.task) || !isBelow(slots, here)) return false;
+    if (queueOf(job) !== "a") return true;
+    const inQueue = this.running.filter((other) => queueOf(other) === "a");
+    const inGroup = inQueue.filter(({ group }) => group === job.group);
+    // Only this process declares the queue, so the others have no `concurrency` for it.
+    const inProcess = executor === "local" ? here.filter((other) => queueOf(other) === "a") : [];
+    const { concurrency, globalConcurrency, groupConcurrency } = this.limits;
+    return isBelow(concurrency, inProcess) && isBelow(globalConcurrency, inQueue) && isBelow(groupConcurrency, inGroup);
+  }
+
+  #toEndOfRound(job: JobSpec): void {
+    this.#round = [...this.#round.filter((group) => group !== groupOf(job)), groupOf(job)];
+  }
+}
+
+const jobOptions = fc.record({
+  task: fc.constantFrom("a1", "a2", "b"),
+  priority: fc.constantFrom(undefined, -1, 1),
+  group: fc.constantFrom(undefined, "x", "y", "z"),
+});
+const limits = fc.record({ concurrency: fc.nat(2), globalConcurrency: fc.nat(4), groupConcurrency: fc.nat(2) });
+const step = fc.oneof(
+  { weight: 3, arbitrary: fc.record({ enqueue: fc.array(jobOptions, { minLength: 1, maxLength: 8 }) }) },
+  { weight: 8, arbitrary: fc.record({ finish: fc.nat() }) },
+  { weight: 2, arbitrary: fc.record({ claim: fc.integer({ min: 1, max: 3 }) }) },
+  { weight: 1, arbitrary: fc.record({ cancel: fc.nat() }) },
+  { weight: 1, arbitrary: fc.record({ limits }) },
+);
+
+test("no executor starts a job while a better one is open to it, and every limit holds", async () => {
+  const property = fc.asyncProperty(limits, fc.array(step, { maxLength: 60, size: "max" }), async (initial, steps) => {
+    const rig = new EngineRig({ concurrency: executors.local.slots });
+    const app = await RigApp.start(rig, { concurrency: executors.app.slots });
+    const workers = new WorkerRig(rig);
+    const model = new Model();
+    const finishers = new Map<string, () => unknown>();
+    const hold: Callback = ({ timerId }) => new Promise<void>((resolve) => void finishers.set(timerId, resolve));
+    const setLimits = (next: Limits): void => {
+      model.limits = next;
+      declare(rig, "a", ["a1", "a2"], next);
+    };
+    const onClaim = (claim: Claim) => finishers.set(claim.timerId, () => workers.succeed("w", claim));
+    setLimits(initial);
+    for (const task of executors.local.tasks) rig.task(task, hold);
+    for (const task of executors.app.tasks) app.task(task, hold);
+
+    for (const [at, action] of steps.entries()) {
+      if ("enqueue" in action) {
+        const jobs = action.enqueue.map((options, n) => ({ id: `${at}.${n}`, ...options }));
+        for (const job of jobs) model.add(job);
+        await enqueue(rig, ...jobs);
+      } else if ("claim" in action) {
+        const hasWork = model.openTo("worker").length > 0;
+        const claims = await workers.claim("w", { tasks: executors.worker.tasks, max: action.claim });
+        is(claims.length > 0, hasWork);
+        claims.forEach(onClaim);
+      } else if ("limits" in action) setLimits(action.limits);
+      else {
+        const job = "finish" in action ? pick(model.running, action.finish) : pick(model.waiting, action.cancel);
+        if (job === undefined) continue;
+        model.remove(job.id);
+        await ("finish" in action ? finishers.get(job.id)?.() : rig.settle(rig.commands.cancel(job.id, false)));
+      }
+      await rig.clock.advance(1);
+      checkStarts(rig, model);
+    }
+  });
+  await fc.assert(property, { numRuns: 60 });
+});
+
+function pick<Item>(items: readonly Item[], number: number): Item | undefined {
+  return items[number % items.length];
+}
+
+/** Replays the new starts in log order, and checks that nothing else could have started. */
+function checkStarts({ engine }: EngineRig, model: Model): void {
+  const { runs, timers, workers } = engine.data;
+  for (const run of [...runs.values()].sort((a, b) => a.token - b.token)) {
+    const job = model.waiting.find(({ id }) => id === timers.idOf(run.timerIndex));
+    if (job === undefined) continue;
+    const executor = run.worker === 0 ? "local" : workers.isApp(run.worker) ? "app" : "worker";
+    is(job.id, model.openTo(executor).find((other) => queueOf(other) === queueOf(job))?.id);
+    model.start(job, executor);
+  }
+  equal([model.openTo("local"), model.openTo("app"), runs.size], [[], [], model.running.length]);
+  is(engine.scheduler.lanes.backlogOf("a").count, model.waiting.filter((job) => queueOf(job) === "a").length);
+}
+
+test("queues without a limit take turns, and a queue with a concurrency has its own slots", async () => {
+  const rig = new EngineRig();
+  const [shared, own] = [new Work(rig, 1_000), new Work(rig, 1_000)];
+  rig.task("bulk", shared.run);
+  rig.task("mail", shared.run);
+  rig.task("deliver", own.run, { concurrency: 128 });
+  for (const task of ["bulk", "deliver"])
+    await enqueue(rig, ...Array.from({ length: 200 }, (_, n) => ({ id: `${task}${n}`, task })));
+  await enqueue(rig, { id: "mail", task: "mail" });
+  await rig.clock.advance("1s");
+  equal([shared.peakExecuting, own.peakExecuting], [64, 128]);
+  ok(shared.contexts.slice(64, 66).some(({ timerId }) => timerId === "mail"));
+});
+
+test("an interrupted job keeps its place, and a failed one keeps only its priority", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  rig.task("work", () => rig.sleep(60_000));
+  await enqueue(rig, { id: "a", task: "work" }, { id: "b", task: "work" }, { id: "bulk", task: "work", priority: 1 });
+  await rig.clock.advance("1s");
+  rig.restart();
+  await rig.clock.advance("1m");
+  await rig.add("flaky", { task: "work", after: 0, retry: { base: 1 } });
+  await enqueue(rig, { id: "c", task: "work" });
+  const started: string[] = [];
+  rig.task("work", async ({ timerId, attempt }) => {
+    started.push(timerId);
+    await rig.sleep(1_000);
+    if (timerId === "flaky" && attempt === 1) throw new Error("boom");
+  });
+  await rig.clock.advance("1m");
+  equal(started, ["a", "b", "flaky", "c", "flaky", "bulk"]);
+});
+
+test("waiting jobs pick up their task's priority and queue when it's defined", async () => {
+  const rig = new EngineRig();
+  await enqueue(rig, { id: "rescan", task: "rescan" }, { id: "upload", task: "upload" });
+  const work = new Work(rig, 1_000);
+  declare(rig, "media", ["rescan", "upload"], { concurrency: 1 });
+  rig.engine.taskDefaults.set("rescan", { priority: 5 });
+  for (const task of ["rescan", "upload"]) rig.task(task, work.run);
+  await rig.clock.advance("5s");
+  equal([startOrder(work), work.peakExecuting], ["upload rescan", 1]);
+});
+
+test("a new leader counts the attempts that apps are still running", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  const work = new Work(rig, 5_000);
+  const options = { globalConcurrency: 2, groupConcurrency: 1 };
+  app.task("work", work.run, options);
+  await enqueue(rig, ...grouped("a1 a2 b1 c1"));
+  rig.restart();
+  rig.task("work", work.run, options);
+  await rig.clock.advance("1s");
+  await app.connect();
+  equal([startOrder(work), delayOf(rig, "a2")], ["a1 b1", "globalConcurrency: 2 of 2; group a: 1 of 1"]);
+  await rig.clock.advance("1m");
+  equal([work.contexts.length, work.peakExecuting], [4, 2]);
+});
+
+test("reports a queue's backlog and its busiest groups", async () => {
+  const rig = new EngineRig();
+  const dueMs = rig.clock.nowMs();
+  await enqueue(rig, { id: "old", task: "work", priority: 9 });
+  await rig.clock.advance("1s");
+  await enqueue(rig, ...grouped("a1 a2 b1 b2 b3"));
+  const { lanes } = rig.engine.scheduler;
+  equal(lanes.backlogOf("work"), { count: 6, oldestDueMs: dueMs });
+  equal(
+    lanes.busiestGroups("work", 2).map(({ group, waitingCount }) => `${group} ${waitingCount}`),
+    ["b 3", "a 2"],
+  );
+});
+
+for (const where of ["this process", "an app"]) {
+  const createProcess = async (rig: EngineRig) => (where === "an app" ? RigApp.start(rig, { concurrency: 2 }) : rig);
+
+  /** Returns a handler that waits for the job whose ID is its own plus `-child`, and a handler for those jobs. */
+  const createHandlers = (): { parent: Callback; child: Callback } => {
+    const resolvers = new Map<string, () => void>();
+    return {
+      parent: async ({ timerId }) => {
+        const id = `${timerId}-child`;
+        await lendSlotUntil(id, new Promise<void>((resolve) => void resolvers.set(id, resolve)));
+      },
+      child: ({ timerId }) => resolvers.get(timerId)?.(),
+    };
+  };
+
+  test(`a handler in ${where} gives back its shared slot while it waits for another job`, async () => {
+    const rig = new EngineRig({ concurrency: 2 });
+    const process = await createProcess(rig);
+    const { parent, child } = createHandlers();
+    process.task("parent", parent);
+    process.task("child", child);
+    const ids = ["a", "b", "c"];
+    await enqueue(rig, ...ids.map((id) => ({ id, task: "parent" })));
+    await rig.clock.advance(1);
+    await enqueue(rig, ...ids.map((id) => ({ id: `${id}-child`, task: "child" })));
+    await rig.clock.advance(1);
+    equal([rig.engine.data.runs.size, rig.view("c").state, rig.eventsOf("warning")], [0, "completed", []]);
+  });
+
+  for (const limit of ["concurrency", "groupConcurrency"]) {
+    test(`warns when handlers in ${where} use up ${limit} while waiting for their own queue`, async () => {
+      const rig = new EngineRig();
+      (await createProcess(rig)).task("work", createHandlers().parent, { [limit]: 1 });
+      await enqueue(rig, { id: "a", task: "work" }, { id: "a-child", task: "work" });
+      await rig.clock.advance("5m");
+      equal(
+        rig.eventsOf("warning").map(({ code, details }) => [code, details]),
+        [["KRON_SLOTS_EXHAUSTED", { queue: "work" }]],
+      );
+    });
+  }
+}
+
+test.run();
