@@ -9,6 +9,7 @@ const benches = [
   "runs",
   "schedule",
   "pool",
+  "queues",
   "due",
   "idle",
   "board",
@@ -37,7 +38,7 @@ const benches = [
 ];
 
 /** These call `gc()` in their own process. The other memory benchmarks pass `--expose-gc` to their child processes. */
-const needsGc = new Set(["cron", "tombstones"]);
+const needsGc = new Set(["cron", "queues", "tombstones"]);
 
 const model = cpus()[0]?.model ?? "unknown processor";
 const memoryGb = Math.round(totalmem() / 2 ** 30);
