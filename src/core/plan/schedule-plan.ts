@@ -156,7 +156,7 @@ export function declaredTimeOf({
   atMs,
   isDeclared,
   imported,
-}: TimerRequest): number | undefined {
+}: Pick<TimerRequest, "definition" | "atMs" | "isDeclared" | "imported">): number | undefined {
   if (isDeclared !== true || imported !== undefined) return undefined;
   return schedule.kind === "after" ? schedule.afterMs + 1 : atMs;
 }

@@ -10,6 +10,7 @@ import { finishedStateOf } from "../../core/model/outcome.ts";
 import { loggedBytes } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
+import { declaredTimeOf } from "../../core/plan/schedule-plan.ts";
 import { floatColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
@@ -110,13 +111,13 @@ export class FinishedTimers {
   syncWithHistory(): void {
     if (!this.#logWriter.isWritable) return;
     const { prunedAtMs, retention, droppedThrough } = this.#deps.history();
+    const { jobs, dead } = droppedThrough;
     if (prunedAtMs !== this.#expiredAtMs && this.#evicting === undefined && !this.#deps.isStarting()) {
-      const expired = this.#findExpired(prunedAtMs, retention.ageMs);
+      const expired = this.#findExpired(prunedAtMs, retention.ageMs, Math.min(jobs, dead));
       if (expired.length < maxExpiredPerEntry) this.#expiredAtMs = prunedAtMs;
       this.#proposeEviction(expired);
     }
     const { tombstones } = this.#state;
-    const { jobs, dead } = droppedThrough;
     if (tombstones.size === 0 || this.#dropping !== undefined || !tombstones.isBehind(jobs, dead)) return;
     this.#dropping = new Promise((resolve) => {
       this.#logWriter.propose([Kind.IDS_DROPPED, jobs, dead], () => {
@@ -133,8 +134,11 @@ export class FinishedTimers {
     while ((this.#evicting ?? this.#dropping) !== undefined) await (this.#evicting?.settled ?? this.#dropping);
   }
 
-  /** A declared job doesn't expire, because the next startup would run it again once its ID was free. */
-  #findExpired(nowMs: number, defaultAgeMs: number): number[] {
+  /**
+   * A declared job doesn't expire, because the next startup would run it again once its ID was free. An edited job waits until its last row
+   * has been pruned, so that it can't be restored without the edit.
+   */
+  #findExpired(nowMs: number, defaultAgeMs: number, prunedThroughRow: number): number[] {
     const { timers, evictable } = this.#state;
     const expired: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
@@ -143,15 +147,24 @@ export class FinishedTimers {
       const finishedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
       if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
       if (!isOneShot(definition) || timers.declaredTime.get(timerIndex) !== 0 || this.#isPinned(timerIndex)) continue;
+      if (this.#wouldLoseChange(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;
       if (expired.push(timerIndex) === maxExpiredPerEntry) break;
     }
     return expired;
   }
 
-  /** Whether a job was edited after it finished. The history doesn't have the edit, so evicting the job would lose it. */
-  #isEdited(timerIndex: number): boolean {
+  /**
+   * Whether evicting a job would lose something that the history doesn't have: an edit made after it finished, or the time that it was
+   * declared with before it was moved. Without that time, the next declaration would look like a new one and run the job again.
+   */
+  #wouldLoseChange(timerIndex: number): boolean {
     const { timers, evictable } = this.#state;
-    return timers.revision.get(timerIndex) > (evictable.get(timerIndex) ?? 0);
+    if (timers.revision.get(timerIndex) > (evictable.get(timerIndex) ?? 0)) return true;
+    const declaredTime = timers.declaredTime.get(timerIndex);
+    if (declaredTime === 0) return false;
+    const definition = this.#state.definitionOf(timerIndex);
+    const atMs = timers.anchorMs.get(timerIndex);
+    return isOneShot(definition) && declaredTime !== declaredTimeOf({ definition, atMs, isDeclared: true });
   }
 
   #isPinned(timerIndex: number): boolean {
@@ -235,7 +248,7 @@ export class FinishedTimers {
       .splice(-count)
       .filter(
         (timerIndex) =>
-          (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#isEdited(timerIndex),
+          (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#wouldLoseChange(timerIndex),
       );
     if (taken.length === count && this.#pinned.size === 0) return taken.reverse();
     this.#lastScan = { timerIndexes: this.#findSurplus(), untilRecord: recordCount };
@@ -253,7 +266,7 @@ export class FinishedTimers {
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
-      if (this.#isPinned(timerIndex) || this.#isEdited(timerIndex)) continue;
+      if (this.#isPinned(timerIndex) || this.#wouldLoseChange(timerIndex)) continue;
       const finalState = finishedStateOf(timers.status.get(timerIndex));
       const budget = finalState === "dead" ? dead : finalState === "cancelled" ? cancelled : others;
       budget.count -= 1;

@@ -53,6 +53,12 @@ class Shop {
     }
   }
 
+  /** Evicts the jobs that have expired a year from now. The history still has their rows. */
+  async expireJobs(): Promise<void> {
+    this.rig.source.prunedAtMs = this.rig.clock.nowMs() + 365 * 86_400_000;
+    await this.rig.settle(this.rig.engine.finishedTimers.catchUpWithHistory());
+  }
+
   isInState(id: string): boolean {
     return this.rig.engine.data.timers.indexOf(id) !== undefined;
   }
@@ -83,19 +89,74 @@ test("an evicted dead job is still listed, deduplicated, and retried with its pa
   assertLogVerifies(shop.rig.store.entries());
 });
 
-test("retrying a rescheduled job reruns the dead payload, and the new payload runs once", async () => {
+test("retry() skips a dead job that has been rescheduled, so only the new payload runs", async () => {
   const shop = new Shop();
-  for (const id of ["alone", "selected"]) {
-    await shop.enqueue("refund", id, { payload: `old ${id}` });
-    await shop.rig.clock.advance("1s");
-    await shop.call("timer.schedule", { id, options: { task: "refund", after: "1h", payload: `new ${id}` } });
-  }
+  await shop.enqueue("refund", "job", { payload: "old" });
+  await shop.call("timer.schedule", { id: "job", options: { task: "refund", after: "1h", payload: "new" } });
   shop.isBankDown = false;
-  await shop.call("timer.retry", { id: "alone" });
-  await shop.rig.clock.settle();
-  await shop.call("selection.change", { action: "retry", task: "refund" });
+  is(await codeOf(() => shop.call("timer.retry", { id: "job" })), "KRON_TIMER_STATE");
+  is((await shop.call("selection.change", { action: "retry", task: "refund" })).changedCount, 0);
   await shop.rig.clock.advance("2h");
-  equal(shop.refunded, ["old alone", "old selected", "new alone", "new selected"]);
+  equal(shop.refunded, ["new"]);
+});
+
+test("a job that's edited after it died isn't evicted, so retry() uses the edit", async () => {
+  const shop = new Shop();
+  for (const id of ["edited", "forgotten"]) {
+    await shop.enqueue("refund", id, { payload: "wrong" });
+    await shop.call("timer.update", { id, options: { payload: "right" } });
+  }
+  await shop.forceEviction();
+  await shop.expireJobs();
+  shop.isBankDown = false;
+  await shop.call("timer.retry", { id: "edited" });
+  equal(shop.refunded, ["right"]);
+  shop.rig.source.droppedThrough = { jobs: 2, dead: 2 };
+  await shop.rig.clock.advance("1s");
+  await shop.expireJobs();
+  not(shop.isInState("forgotten"), "it expires once its row is pruned");
+});
+
+test("an evicted job keeps its key and scheduled time on every retry", async () => {
+  const shop = new Shop();
+  const identities: string[] = [];
+  shop.rig.task("charge", ({ idempotencyKey, scheduledAt }) => {
+    identities.push(`${idempotencyKey} ${scheduledAt.toISOString()}`);
+    throw new Error("declined");
+  });
+  await shop.enqueue("charge", "job");
+  for (const operation of ["timer.retry", "timer.retry", "timer.trigger", "timer.retry"] as const) {
+    await shop.rig.clock.advance("1s");
+    await shop.expireJobs();
+    not(shop.isInState("job"));
+    await shop.call(operation, { id: "job" });
+  }
+  equal(
+    identities.map((identity) => identities.indexOf(identity)),
+    [0, 0, 0, 3, 3],
+  );
+});
+
+test("a declared job doesn't expire, and an operator's move survives later declarations", async () => {
+  const shop = new Shop();
+  const { rig } = shop;
+  const declare = (id: string) => rig.declare(id, { task: "mail", after: "1h" });
+  for (const id of ["plain", "moved", "moved before a restart"]) await declare(id);
+  const at = rig.clock.nowMs() + 7_200_000;
+  for (const id of ["moved", "moved before a restart"]) await shop.call("timer.update", { id, options: { at } });
+  rig.restart();
+  shop.registerTasks();
+  await declare("moved before a restart");
+  is(rig.view("moved before a restart").nextRunAtMs, at);
+  await rig.clock.advance("3h");
+  await shop.expireJobs();
+  ok(shop.isInState("plain"));
+  await shop.forceEviction();
+  not(shop.isInState("plain"));
+  for (const id of ["plain", "moved", "moved before a restart"]) {
+    await declare(id);
+    is(rig.view(id).state, "completed", id);
+  }
 });
 
 test("queries about a job return the same results before eviction, after it, and after a restore", async () => {
@@ -149,7 +210,7 @@ test("a completed job isn't repeated after eviction", async () => {
   is(charged, 1);
 });
 
-test("cancel() frees an evicted job's ID, and tombstones are scoped by tenant", async () => {
+test("remove() frees an evicted job's ID, and tombstones are scoped by tenant", async () => {
   const shop = new Shop();
   await shop.enqueue("mail", "job");
   await shop.forceEviction();
@@ -159,7 +220,8 @@ test("cancel() frees an evicted job's ID, and tombstones are scoped by tenant", 
     { task: "refund", id: "job" },
   ];
   equal([await codeOf(() => shop.call("job.enqueue", { jobs })), shop.isInState("new")], ["KRON_ID_TAKEN", false]);
-  is((await shop.call("timer.cancel", { id: "job" })).changed, true);
+  is((await shop.call("timer.cancel", { id: "job" })).changed, false);
+  is((await shop.call("timer.remove", { id: "job" })).changed, true);
   is(await shop.enqueue("refund", "job"), "created");
 });
 
