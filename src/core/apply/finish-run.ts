@@ -33,7 +33,9 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunEnd, app
   timers.lastFinishedAtMs.set(timerIndex, atMs);
   if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
   timers.lastTookUs.set(timerIndex, tookUs);
-  if (outcome !== "SUCCEEDED") setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
+  // A job's run only has its own payload if it was superseded, and then a retry is for the newer work.
+  const isSuperseded = run.payload !== null && state.isJob(timerIndex);
+  if (outcome !== "SUCCEEDED" && !isSuperseded) setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
   const row: HistoryRow = {
     outcome,
     run: run.id,

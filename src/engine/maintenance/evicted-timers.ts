@@ -54,6 +54,8 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
   const { timerId, definition, seq, createdAtMs, anchorMs } = last;
   const { target } = definition;
   const lastRun = rows.find(({ run }) => run !== 0);
+  // A superseded run may finish after the run that replaced it.
+  const current = rows.find(({ hasOwnPayload }) => !hasOwnPayload) ?? last;
   const countOf = (outcome: RunOutcome): number => rows.filter((row) => row.outcome === outcome).length;
   const errorRow = rows.find(({ outcome, detail }) => outcome === "SUCCEEDED" || detail?.failures !== undefined);
   const record: TimerRestored = [
@@ -61,7 +63,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     timerId,
     encodeDefinition(definition),
     seq,
-    (rows.find(({ hasOwnPayload }) => !hasOwnPayload) ?? last).payload ?? null,
+    current.payload ?? null,
     last.tags.filter((tag) => target.kind !== "task" || target.tags?.includes(tag) !== true),
     errorRow?.detail?.failures?.at(-1)?.error ?? null,
     createdAtMs,
@@ -77,8 +79,8 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     countOf("DEAD"),
     countOf("MISSED"),
     // See `cancelJob`.
-    last.run === 0 && last.scheduledAtMs > last.dueAtMs ? 0 : last.scheduledAtMs,
-    keyRunOf({ id: last.run, isManual: last.isManual, metadata: last.detail }),
+    current.run === 0 && current.scheduledAtMs > current.dueAtMs ? 0 : current.scheduledAtMs,
+    keyRunOf({ id: current.run, isManual: current.isManual, metadata: current.detail }),
     last.group ?? "",
   ];
   return { tombstone, record };
