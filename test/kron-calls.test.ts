@@ -123,7 +123,8 @@ test("options from list() round-trip through schedule(), unless they contain red
   assert.equal(await second.list(), timers);
   const actions: string[] = [];
   for (const { id, options } of timers) {
-    const again = () => second.schedule(id, options, options.http === undefined ? noop : (undefined as never));
+    const declaration = { ...options, declare: true };
+    const again = () => second.schedule(id, declaration, options.http === undefined ? noop : (undefined as never));
     actions.push(
       await again().then(
         ({ action }) => action,

@@ -432,7 +432,7 @@ test("cancels or retries an individual run", async () => {
   );
   const outcomes = Promise.all([nextRun(kron, "RUN_CANCELLED"), nextRun(kron, "RUN_SUCCEEDED")]);
   assert.equal(await kron.cancelRun(runId), { timerId: "stuck", runId, state: "stopping" });
-  assert.equal(await kron.retry("flaky"), { timerId: "flaky", runId: flaky.runId, state: "running", isNewRun: false });
+  assert.equal(await kron.retry("flaky"), { timerId: "flaky", runId: flaky.runId, state: "waiting", isNewRun: false });
   await outcomes;
   assert.equal(await kron.runs(), []);
   assert.is(await codeOf(() => kron.cancelRun(runId)), "KRON_RUN_NOT_FOUND");

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { Kind } from "../../../src/core/model/record.ts";
+import { CancelMode, Kind } from "../../../src/core/model/record.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { codeOf } from "../../../src/primitives/errors.ts";
 import { EngineRig, type RigOptions } from "../../support/engine-rig.ts";
@@ -49,7 +49,7 @@ test("a batch creates no jobs if only some of them fit, and a cancelled ID needs
   assert.equal(await rig.settle(enqueue("charge", "a", "b")), ["created", "created"]);
 });
 
-test("cancels a timer and its waiting runs in one log entry, then any runs that didn't fit", async () => {
+test("cancels a timer and its waiting runs with a single record", async () => {
   const waiting = 10_010;
   const rig = new EngineRig({ concurrency: 1, maxWaiting: waiting, wantsRoutineRuns: false });
   await rig.add("t", { every: "1h", overlap: "allow" }, () => new Promise(() => undefined));
@@ -57,7 +57,13 @@ test("cancels a timer and its waiting runs in one log entry, then any runs that 
   await rig.settle(Promise.all(Array.from({ length: waiting }, () => rig.commands.trigger("t", undefined, 0))));
   const before = rig.store.length;
   await rig.settle(rig.commands.cancel("t", false));
-  assert.equal(rig.store.entries()[before]?.at(-1), [Kind.TIMER_CANCELLED, 0]);
+  assert.equal(
+    rig.store
+      .entries()
+      .slice(before)
+      .flatMap(([, ...records]) => records),
+    [[Kind.TIMER_CANCELLED, 0, CancelMode.LET_FINISH]],
+  );
   assert.is(rig.engine.data.runs.size, 1);
 });
 

@@ -19,7 +19,7 @@ test("cancel() leaves the active run alone unless abort is set", async () => {
     assert.is(work.contexts[0]?.signal.aborted, abort);
     await rig.clock.advance("10s");
     assert.is(rig.history("t")[0]?.outcome, abort ? "CANCELLED" : "SUCCEEDED");
-    assert.is(rig.view("t").state, "cancelled");
+    assert.is(rig.view("t").state, abort ? "cancelled" : "completed");
   }
 });
 

@@ -2,7 +2,6 @@ import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
-import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -33,23 +32,28 @@ test("a job can reschedule itself from its handler, even if the handler outlasts
   await rig.clock.advance("5m");
   assert.equal(seen, ["- @60", "- @120", "- @210", "- @270"]);
   rig.restart();
-  assert.is((await rig.add("poll", options, callback)).action, "unchanged");
+  assert.is((await rig.declare("poll", options, callback)).action, "unchanged");
   await rig.clock.advance("2m");
   assert.equal(seen.slice(4), ["- @330", "- @390"]);
   assertLogVerifies(rig.store.entries());
 });
 
-test("a finished job runs again when given a new payload, even with a past time or after a dead run", async () => {
+test("a finished job runs again when given a new time, even a past one, but not for a new payload alone", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig, ({ payload }) => {
     if (payload === "bad") throw new Error("no such address");
   });
-  const at = "2026-01-01T00:00:10Z";
-  for (const payload of ["first", "second", "second", "third"]) {
-    await rig.add("at", { at, payload }, callback);
+  const startMs = rig.clock.nowMs();
+  for (const [afterMs, payload] of [
+    [10_000, "first"],
+    [10_000, "second"],
+    [5_000, "second"],
+    [5_000, "third"],
+  ] as const) {
+    await rig.add("at", { at: startMs + afterMs, payload }, callback);
     await rig.clock.advance("20s");
   }
-  assert.equal(seen.splice(0), ["first @10", "second @20", "third @60"]);
+  assert.equal([seen.splice(0), rig.view("at").payload], [["first @10", "second @40"], "third"]);
   for (const payload of ["bad", "good", "good"]) {
     await rig.add("after", { after: "1s", payload, retry: false }, callback);
     await rig.clock.advance("2s");
@@ -80,19 +84,19 @@ test("the first debounced call after a restart isn't lost", async () => {
   assert.equal(seen, ["draft @61", "draft @126"]);
 });
 
-test("scheduling the same jobs at every startup doesn't repeat them", async () => {
+test("declaring the same jobs at every startup doesn't repeat them", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig);
   for (let start = 1; start <= 3; start++) {
-    await rig.add("charge", { after: "1s", payload: "5 euros" }, callback);
-    await rig.add("later", { after: "25s" }, callback);
+    await rig.declare("charge", { after: "1s", payload: "5 euros" }, callback);
+    await rig.declare("later", { after: "25s" }, callback);
     await rig.clock.advance("10s");
     rig.restart();
   }
   assert.equal(seen, ["5 euros @1", "- @25"]);
 });
 
-test("a retry keeps its payload when the job is rescheduled with a different one", async () => {
+test("rescheduling a retrying job replaces its run", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig, ({ attempt }) => {
     if (attempt === 1 && seen.length === 1) throw new Error("no connection");
@@ -101,14 +105,15 @@ test("a retry keeps its payload when the job is rescheduled with a different one
   await rig.clock.advance("1s");
   await rig.add("mail", { after: 0, payload: "second" }, callback);
   await rig.clock.advance("1m");
-  assert.equal(seen, ["first @0", "first @30", "second @30"]);
+  assert.equal(seen, ["first @0", "second @1"]);
+  assert.equal(rig.historySummary("mail"), ["CANCELLED(replaced) @0", "SUCCEEDED @1"]);
 });
 
 test("a request takes effect from any process, whether the job is waiting, running, or finished", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig, () => rig.sleep(2_000));
   const options = { task: "index", after: "5s" } as const;
-  // Each call is a process's first. The later ones arrive while the job is waiting, finished, and running, respectively.
+  // The later calls arrive while the job is waiting, finished, and running, respectively.
   for (const pause of ["3s", "10s", "6s", "10s"] as const) {
     rig.task("index", callback);
     assert.is.not((await rig.add("page", options)).action, "unchanged");
@@ -128,7 +133,7 @@ test("a request isn't lost among concurrent calls", async () => {
   const options = { task: "index", after: 0 } as const;
   await rig.settle(Promise.all([rig.schedule("page", options), rig.schedule("page", options)]));
   await rig.clock.advance("1s");
-  assert.equal(seen.splice(0), ["- @0.001"]);
+  assert.equal(seen.splice(0), ["- @0"]);
   const declare = (more = {}) => rig.schedule("page", { ...options, ...more }, undefined, { isDeclared: true });
   await rig.settle(Promise.all([declare({ timeout: "1s" }), rig.schedule("page", options), declare()]));
   await rig.clock.advance("1s");
@@ -151,7 +156,7 @@ test("deduplicates a repeated request ID, even across restarts", async () => {
   assert.equal(seen, ["- @1", "- @11"]);
 });
 
-test("each run of a reused ID has its own idempotency key, and keeps its payload across attempts", async () => {
+test("each run of a reused ID has its own idempotency key, and only the latest one retries", async () => {
   const rig = new EngineRig();
   const payloadsByKey = new Map<string, unknown[]>();
   rig.task("charge", async ({ idempotencyKey, payload, attempt }) => {
@@ -162,10 +167,10 @@ test("each run of a reused ID has its own idempotency key, and keeps its payload
   const at = rig.clock.nowMs() + 100;
   const calls = [
     [{ at }, undefined],
-    [{ at }, "B"],
+    [{ at }, "B", "cancel"],
     [{ at }, "C", "cancel"],
-    [{ at }, "D", "cancel"],
-    [{ at: at + 1 }, "E"],
+    [{ at: at + 1 }, "D"],
+    [{ at: at + 2 }, "E"],
     [{ at }, "F"],
     [{ after: 1 }, "G"],
     [{ at }, "H"],
@@ -179,30 +184,12 @@ test("each run of a reused ID has its own idempotency key, and keeps its payload
   await rig.clock.advance("1m");
   assert.equal(
     [...payloadsByKey.values()],
-    calls.map(([, payload]) => [payload, payload]),
+    calls.map(([, payload]) => (payload === "H" ? [payload, payload] : [payload])),
   );
   assertLogVerifies(rig.store.entries());
 });
 
-test("retry() preserves a dead run's undefined or null payload after the job is given a new one", async () => {
-  for (const payload of [undefined, null]) {
-    const rig = new EngineRig();
-    const seen: unknown[] = [];
-    rig.task("mail", async (context) => {
-      seen.push(context.payload);
-      await rig.sleep(1_000);
-      throw new Error("no connection");
-    });
-    await rig.add("mail", { task: "mail", after: 0, retry: false, payload });
-    await rig.add("mail", { task: "mail", after: "1h", retry: false, payload: "next" });
-    await rig.clock.advance("2s");
-    const runs = new RunCommands(rig.engine, rig.commands, rig.source);
-    await rig.settle(runs.retry("mail"));
-    assert.equal(seen, [payload, payload]);
-  }
-});
-
-test("a new payload gets its own run if the job starts while the update is being written", async () => {
+test("a new time gets its own run if the job starts while the update is being written", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig);
   rig.task("charge", callback);
@@ -210,7 +197,7 @@ test("a new payload gets its own run if the job starts while the update is being
   await rig.add("ada", { ...options, payload: "A" });
   rig.log.isHeld = true;
   await rig.clock.advance("2s");
-  const second = rig.schedule("ada", { ...options, payload: "B" });
+  const second = rig.schedule("ada", { ...options, at: options.at + 1, payload: "B" });
   await rig.clock.settle();
   rig.log.release();
   await rig.settle(second);

@@ -83,10 +83,9 @@ test("the last call wins for any random sequence of concurrent calls", async () 
     await rig.settle(Promise.all(calls));
     const { state } = rig.view("t");
     assert.is(state === "running" ? "scheduled" : state, expected.state, `KRON_SEED=${seed}`);
-    // Restart first, because every call except a process's first resets an `after` countdown.
-    rig.restart();
+    // A declaration, because any other call resets an `after` countdown.
     const last =
-      expected.state === "cancelled" ? "unchanged" : (await rig.add("t", expected.rule ?? { every: 1 })).action;
+      expected.state === "cancelled" ? "unchanged" : (await rig.declare("t", expected.rule ?? { every: 1 })).action;
     assert.is(last, "unchanged", `KRON_SEED=${seed}`);
   }
 });
@@ -126,7 +125,7 @@ test("trigger() waits for earlier changes to the timer", async () => {
   assert.match(String(await trigger), /the timer is cancelled/);
 });
 
-test("changing a recurring timer to an at time that it already ran completes it", async () => {
+test("changing a recurring timer to an at time that it already ran runs it under a new key", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
@@ -136,7 +135,8 @@ test("changing a recurring timer to an at time that it already ran completes it"
   await rig.clock.advance("1m");
   assert.is(rig.view("t").state, "completed");
   assert.is((await rig.add("t", once, work.run)).action, "unchanged");
-  assert.equal(work.startedAt, [10, 20]);
+  assert.equal(work.startedAt, [10, 20, 25]);
+  assert.is(new Set(work.contexts.map(({ idempotencyKey }) => idempotencyKey)).size, 3);
   assertLogVerifies(rig.store.entries());
 });
 

@@ -1,6 +1,7 @@
 import { Readable } from "node:stream";
 import * as assert from "uvu/assert";
 import { overlapPolicies } from "../../../src/core/model/definition.ts";
+import { toLoggedPayload } from "../../../src/core/model/payload.ts";
 import { formatRunId } from "../../../src/core/model/run.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
@@ -70,12 +71,12 @@ test("cancel() stops a run whose start is being written", async () => {
   // The first run has finished, and the entry with its result also starts the next run.
   const cancelled = commandsOf(rig).cancel(runId);
   rig.log.release();
-  assert.is((await rig.settle(cancelled)).state, "cancelled");
+  assert.is((await rig.settle(cancelled)).state, "stopping");
+  await rig.clock.advance("10s");
   assert.equal(
     rig.history("t").map(({ outcome }) => outcome),
     ["CANCELLED"],
   );
-  await rig.clock.advance("10s");
   assert.is(rig.targets.attempts.length, 1, "the attempt started before the cancellation");
   for (const attempt of rig.targets.attempts) assert.equal([attempt.aborts.length, attempt.terminations], [1, 1]);
   assert.is(rig.engine.data.runningCount, 0);
@@ -89,8 +90,9 @@ test("cancel() prevents a retry when the failure is still being written", async 
   rig.log.isHeld = true;
   rig.targets.last.end({ kind: "failed", error: new Error("no") });
   await rig.clock.settle();
-  assert.is((await commandsOf(rig).cancel(runId)).state, "stopping");
+  const cancelled = commandsOf(rig).cancel(runId);
   rig.log.release();
+  assert.is((await rig.settle(cancelled)).state, "cancelled");
   await rig.clock.advance("1h");
   const [row] = rig.history("t").slice(-1);
   assert.equal([row?.runId, row?.outcome, row?.attempts], [runId, "CANCELLED", 1]);
@@ -106,7 +108,7 @@ test("retry() of a dead run creates a manual run with the same payload", async (
   const deadRun = await rig.settle(rig.commands.trigger("t", "given", 8));
   await rig.clock.advance(0);
   const result = await rig.settle(commandsOf(rig).retry("t"));
-  assert.equal([result.isNewRun, result.state, result.runId === deadRun.runId], [true, "running", false]);
+  assert.equal([result.isNewRun, result.state, result.runId === deadRun.runId], [true, "waiting", false]);
   await rig.clock.advance(0);
   assert.equal(payloads, [
     ["given", true],
@@ -137,11 +139,11 @@ test("concurrent retries of a dead run create a single run under every overlap p
 test("retry() uses the dead run's payload, not that of a successful or cancelled run", async () => {
   const rig = new EngineRig();
   const payloads: unknown[] = [];
-  await rig.add("t", { after: 0, payload: "own", retry: { maxAttempts: 2, base: "1h" } }, ({ payload }) => {
+  await rig.add("t", { every: "1d", payload: "own", retry: { maxAttempts: 2, base: "1h" } }, ({ payload }) => {
     payloads.push(payload);
     if (payload !== "own") throw new Error("no");
   });
-  await rig.clock.advance("1s");
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.settle(rig.commands.trigger("t", "given", 8));
   await rig.clock.advance("2h");
   const { runId } = await rig.settle(rig.commands.trigger("t", "cancelled", 8));
@@ -156,10 +158,22 @@ test("retry() uses the dead run's payload, not that of a successful or cancelled
   assert.equal(payloads, ["other"]);
 });
 
+test("retry() preserves a dead run's null payload when the timer has another", async () => {
+  const rig = new EngineRig();
+  const payloads: unknown[] = [];
+  await rig.add("t", { every: "1h", payload: "own", retry: false }, ({ payload }) => {
+    payloads.push(payload);
+    throw new Error("no");
+  });
+  await rig.settle(rig.commands.trigger("t", toLoggedPayload(null), 1));
+  await rig.settle(commandsOf(rig).retry("t"));
+  assert.equal(payloads, [null, null]);
+});
+
 test("retry() fails with a hint if the dead run's payload can't be read", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
-  await rig.clock.advance("1h");
+  await rig.settle(rig.commands.trigger("t", "given", 8));
   const damaged = Object.assign(rig.source, { missingRows: 1, read: () => Readable.from([]) });
   const commands = new RunCommands(rig.engine, rig.commands, damaged);
   const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
@@ -192,9 +206,7 @@ test("retry() rejects a dead job after any later success, to avoid repeating its
   await rig.settle(rig.commands.trigger("t", 2, 1));
   await rig.clock.advance("1s");
   await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
-  await rig.settle(rig.commands.trigger("t", undefined, 0));
-  await rig.clock.advance("1s");
-  assert.is(rig.view("t").state, "dead", "the job's own payload can still be triggered");
+  assert.equal([rig.view("t").state, rig.view("t").payload], ["completed", 2]);
 });
 
 test("retry() deduplicates by request ID, even after later changes", async () => {
@@ -241,16 +253,18 @@ test("retry() during shutdown makes the next attempt due without starting it", a
   assert.equal([isIdle, rig.engine.scheduler.startsProposed], [true, 0]);
 });
 
-test("retry() rejects a run whose handler is gone, and leaves the run pending", async () => {
+test("retry() makes a run due while its handler is gone, and the run starts when the handler returns", async () => {
   const rig = new EngineRig();
-  await rig.add("t", { after: 0, retry: { base: "1h" } }, () => {
-    throw new Error("no");
+  await rig.add("t", { after: 0, retry: { base: "1h" } }, ({ attempt }) => {
+    if (attempt === 1) throw new Error("no");
   });
   await rig.clock.advance("1s");
   rig.leave("t");
-  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
-  assert.is(rig.engine.data.runs.size, 1);
-  assert.is(rig.engine.scheduler.startsProposed, 0);
+  assert.is((await rig.settle(commandsOf(rig).retry("t"))).state, "waiting");
+  assert.equal([rig.engine.data.runs.size, rig.engine.scheduler.startsProposed], [1, 0]);
+  rig.rejoin("t");
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "completed");
 });
 
 test.run();

@@ -17,10 +17,10 @@ test("scheduling the same definition changes nothing, including the anchor", asy
   ] as ScheduleOptions[]) {
     const rig = new EngineRig();
     const payload = { list: [1, new Uint8Array([2])], text: "x", nothing: null };
-    assert.is((await rig.add("t", { ...options, payload })).action, "created");
+    assert.is((await rig.declare("t", { ...options, payload })).action, "created");
     await rig.clock.advance("4s");
     const before = rig.view("t");
-    // Every call except a process's first resets an `after` countdown.
+    // Unless the call is a declaration, it resets an `after` countdown.
     if (options.after === undefined) {
       assert.is((await rig.add("t", { ...options, payload: structuredClone(payload) })).action, "unchanged");
     }
@@ -28,7 +28,7 @@ test("scheduling the same definition changes nothing, including the anchor", asy
     await rig.clock.advance("1s");
     rig.restart();
     const entries = rig.store.length;
-    assert.is((await rig.add("t", { ...options, payload })).action, "unchanged");
+    assert.is((await rig.declare("t", { ...options, payload })).action, "unchanged");
     assert.is(rig.store.length, entries + 1, "only the runtime's start was recorded");
     assert.is(rig.view("t").nextRunAtMs, before.nextRunAtMs);
   }
@@ -46,18 +46,18 @@ test("concurrent identical calls create one timer, and a new payload updates it"
   assert.is(rig.view("t").payload, 2);
 });
 
-test("a finished after job doesn't run again on restart unless its delay changes", async () => {
+test("a declared after job doesn't run again on restart unless its delay changes", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
-  await rig.add("t", { after: "1s" }, work.run);
+  await rig.declare("t", { after: "1s" }, work.run);
   await rig.clock.advance("2s");
   rig.restart();
-  assert.is((await rig.add("t", { after: "1s" }, work.run)).action, "unchanged");
+  assert.is((await rig.declare("t", { after: "1s" }, work.run)).action, "unchanged");
   rig.restart();
-  assert.is((await rig.add("t", { after: "1s", timeout: "1m" }, work.run)).action, "updated");
+  assert.is((await rig.declare("t", { after: "1s", timeout: "1m" }, work.run)).action, "updated");
   await rig.clock.advance("5s");
   assert.is(work.startedAt.length, 1);
-  await rig.add("t", { after: "2s" }, work.run);
+  await rig.declare("t", { after: "2s" }, work.run);
   await rig.clock.advance("3s");
   assert.equal(work.startedAt, [1, 9]);
 });
@@ -383,6 +383,7 @@ test("rejects unknown timers and invalid state transitions with an error code", 
   await rig.add("t", { after: "1s" });
   await rig.clock.advance("2s");
   await rig.settle(rig.commands.pause("t").then(() => undefined, recordCode));
+  await rig.add("t", { every: "1h" });
   await rig.settle(rig.commands.cancel("t", false));
   await rig.settle(rig.commands.trigger("t", undefined, 0).then(() => undefined, recordCode));
   assert.equal(codes, [...Array(4).fill("KRON_TIMER_NOT_FOUND"), "KRON_TIMER_STATE", "KRON_TIMER_STATE"]);

@@ -76,7 +76,7 @@ test("an app's error keeps all its fields, and an idle app receives retries and 
   equal(rig.eventsOf("run").find(({ error }) => error)?.error, { name, message, stack, code, details });
   await rig.clock.advance("1m");
   is(lastEvent(rig), "RUN_SUCCEEDED 2");
-  is((await rig.settle(rig.commands.trigger("t", undefined, 0))).state, "running");
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
   is(lastEvent(rig), "RUN_SUCCEEDED 1");
 });
 

@@ -13,7 +13,7 @@ test("a run interrupted by deploys restarts immediately every time", async () =>
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason as Error)));
   };
   for (let deployment = 1; deployment <= 6; deployment++) {
-    await rig.add("import", { after: 0 }, callback);
+    await rig.declare("import", { after: 0 }, callback);
     await rig.clock.advance("1s");
     assert.is(rig.view("import").state, "running", `after deployment ${deployment}`);
     rig.engine.dispatcher.abortAll();
@@ -29,7 +29,7 @@ test("a run that crashes its process backs off and eventually dies", async () =>
   const startedAt: number[] = [];
   const options: ScheduleOptions = { after: 0, retry: { base: "10s", maxInterruptions: 4 } };
   for (let crash = 1; crash <= 5; crash++) {
-    await rig.add("poison", options, () => new Promise(() => void startedAt.push(rig.clock.monotonicMs() / 1_000)));
+    await rig.declare("poison", options, () => new Promise(() => void startedAt.push(rig.clock.monotonicMs() / 1_000)));
     while (startedAt.length < crash) await rig.clock.advance("10s");
     rig.restart();
   }

@@ -107,7 +107,8 @@ test("span links survive a restart from the journal or a snapshot", async () => 
   const first = new Kron({ ...options, snapshot: "file" });
   await first.start();
   await within("early", () => first.schedule("a", { task: "late", after: "1h", payload: 1 }));
-  await within("early", () => first.trigger("a"));
+  await first.schedule("d", { task: "late", every: "1d" });
+  await within("early", () => first.trigger("d"));
   await first.checkpoint();
   await within("later", () => first.enqueue("late", 2, { id: "b" }));
   await first.schedule("c", { task: "late", after: "30m" });
@@ -117,7 +118,7 @@ test("span links survive a restart from the journal or a snapshot", async () => 
   second.task("late", noop);
   await second.start();
   await options.clock.advance("1m");
-  equal(summarizeSpans(), ["a SUCCEEDED early", "a SUCCEEDED early", "b SUCCEEDED later", "c SUCCEEDED"]);
+  equal(summarizeSpans(), ["a SUCCEEDED early", "b SUCCEEDED later", "c SUCCEEDED", "d SUCCEEDED early"]);
   is(
     attempts().find(({ attributes }) => attributes["kron.timer.id"] === "c")?.attributes["kron.run.late_ms"],
     90 * 60_000,

@@ -167,7 +167,8 @@ test("logs why a due timer is waiting, but only at debug level", async () => {
     const lines = new Set<string>();
     const debug = (fields: object): void => void lines.add(Object.values(fields).join(": "));
     const rig = new EngineRig({ concurrency: 1, logger: { debug, isLevelEnabled: () => isDebugEnabled } });
-    await rig.add("busy", { after: "1s", overlap: "queue" }, () => rig.sleep(60_000));
+    await rig.add("busy", { every: "1h", overlap: "queue" }, () => rig.sleep(60_000));
+    await rig.settle(rig.commands.trigger("busy", undefined, 0));
     await rig.add("second", { after: "2s" });
     await rig.add("idle", { after: "1h" });
     await rig.add("alone", { after: "3s" });

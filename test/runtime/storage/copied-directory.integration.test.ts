@@ -136,7 +136,7 @@ test("a copy doesn't send a notification that became due while it was stopped", 
   await using kron = createApp({ dataDir: copy, clock: new VirtualClock(Date.now() + 2 * 3_600_000) });
   await kron.start();
   const [notification] = await kron.list({ prefix: "kron:notify:" });
-  equal([notification?.state, notification?.lastOutcome], ["cancelled", "MISSED"]);
+  equal([notification?.state, notification?.lastOutcome], ["cancelled", "CANCELLED"]);
 });
 
 test.run();
