@@ -279,6 +279,8 @@ export interface AttemptSpec {
   readonly dueAtMs: number;
   readonly startedAtMs: number;
   readonly missedCount: number;
+  /** How many times the run has snoozed. Undefined means 0. */
+  readonly snoozeCount?: number | undefined;
   /** Undefined means 0. */
   readonly priority?: number | undefined;
   readonly group?: string | undefined;

@@ -292,6 +292,7 @@ export class Worker implements AsyncDisposable {
       runId: claim.runId,
       attempt: claim.attempt,
       maxAttempts: claim.maxAttempts,
+      snoozeCount: claim.snoozeCount,
       isManual: claim.isManual,
       scheduledAtMs: claim.scheduledAtMs,
       dueAtMs: claim.dueAtMs,

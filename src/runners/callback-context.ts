@@ -19,6 +19,8 @@ export interface RunContext<Payload = unknown> {
   /** The attempt number, starting at 1. */
   readonly attempt: number;
   readonly maxAttempts: number;
+  /** How many times this run has thrown a `SnoozeError`. */
+  readonly snoozeCount: number;
   /** Whether the run was triggered manually. */
   readonly isManual: boolean;
   /** The time this occurrence was scheduled for. */
@@ -128,6 +130,10 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   get maxAttempts(): number {
     return this.#spec.maxAttempts;
+  }
+
+  get snoozeCount(): number {
+    return this.#spec.snoozeCount ?? 0;
   }
 
   get isManual(): boolean {

@@ -4,6 +4,7 @@
  */
 
 import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/logged-error.ts";
+import { snoozeMsOf } from "../core/model/retry.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/options.ts";
 import { parseDuration } from "../core/time/duration.ts";
@@ -40,6 +41,7 @@ async function applyRetryWhen(error: unknown, when: RetryWhen, context: RunConte
   const { signal, attempt } = context;
   // An aborted attempt hasn't failed, unless it timed out.
   if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return error;
+  if (snoozeMsOf(toLoggedError(error)) !== undefined) return error;
   try {
     const decision = (await when(error, attempt)) ?? true;
     if (decision === true) return error;

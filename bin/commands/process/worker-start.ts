@@ -4,6 +4,8 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { Worker } from "../../../src/client.ts";
+import { toLoggedError } from "../../../src/core/model/logged-error.ts";
+import { snoozeMsOf } from "../../../src/core/model/retry.ts";
 import { logLevels } from "../../../src/core/model/run-details.ts";
 import {
   isPlainObject,
@@ -91,7 +93,10 @@ function withLogging(task: Callback, logger: Logger): Callback {
       logger.debug({ type: "RUN_SUCCEEDED", timerId, runId, attempt }, `${timerId}: attempt ${attempt} succeeded`);
       return result;
     } catch (error) {
-      logger.warn({ type: "RUN_FAILED", timerId, runId, attempt, err: error }, `${timerId}: attempt ${attempt} failed`);
+      const fields = { timerId, runId, attempt };
+      if (snoozeMsOf(toLoggedError(error)) !== undefined)
+        logger.debug({ type: "RUN_SNOOZED", ...fields }, `${timerId}: snoozed`);
+      else logger.warn({ type: "RUN_FAILED", ...fields, err: error }, `${timerId}: attempt ${attempt} failed`);
       throw error;
     }
   };

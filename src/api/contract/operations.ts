@@ -130,6 +130,13 @@ const runId = string();
 const requestId = optional(
   string("Deduplicates requests: repeating a request with the same ID has no further effect", { min: 1, max: 200 }),
 );
+/** Accepted by `job.enqueue`. */
+export const batchRequestId = optional(
+  string('Makes a batch with `unique: "waiting"` safe to repeat, provided that every job has an `id`', {
+    min: 1,
+    max: 200,
+  }),
+);
 const by = optional(string("Who made the request. Recorded as the new run's `startedBy`", { min: 1, max: 100 }));
 const tenant = optional(string("Filter by tenant. An empty string matches only items without a tenant"));
 const singleTenant = optional(string("The tenant to query. Defaults to timers without a tenant"));
@@ -529,7 +536,7 @@ export const operations = {
   },
   "job.enqueue": {
     ...change,
-    summary: "Enqueue jobs to run now or later, skipping any whose ID already exists",
+    summary: "Enqueue jobs to run now or later. By default, a job whose ID already exists is skipped",
     input: object({
       jobs: array(
         openObject(),
@@ -537,10 +544,11 @@ export const operations = {
         maxJobsPerEnqueue,
       ),
       tenant: optional(string("The tenant that the jobs belong to. Defaults to none")),
+      requestId: batchRequestId,
       traceparent,
     }),
     output: typed<readonly ScheduleResult[]>(
-      "`[{ timerId, action }]`, where `action` is `created`, or `unchanged` if the job already existed",
+      "`[{ timerId, action }]`, where `action` is `created` or, if the job already existed, `unchanged` or `updated`",
     ),
     http: "POST /v1/jobs",
   },
@@ -758,6 +766,11 @@ export const operations = {
     ...work,
     summary: "Report that an attempt failed. The retry policy determines whether it's retried",
     http: "POST /v1/runs/:run_id/fail",
+  },
+  "run.snooze": {
+    ...work,
+    summary: "Postpone a run without failing it or using up an attempt",
+    http: "POST /v1/runs/:run_id/snooze",
   },
   "run.progress": {
     ...work,

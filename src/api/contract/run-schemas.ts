@@ -2,6 +2,7 @@
 
 import { runOutcomes } from "../../core/model/outcome.ts";
 import { maxQueues } from "../../core/policy/queue.ts";
+import { maxDurationMs } from "../../core/time/duration.ts";
 import { runStates, searchStates } from "../../core/views/views.ts";
 import { operations } from "./operations.ts";
 import { queueLimits } from "./queue-schemas.ts";
@@ -104,6 +105,7 @@ export const claim = object({
   payload: optional(anything("If there is no payload, this is omitted, or null if the request had no `max`")),
   attempt: integer("", 1),
   maxAttempts: integer("", 1),
+  snoozeCount: optional(integer("How many times the run has snoozed. Omitted if it never has", 1)),
   fencingToken: integer("Greater than every earlier token. Send it with every report"),
   idempotencyKey: string("Unique to the occurrence, and the same for all of its attempts"),
   traceparent: optional(string("The span that enqueued the work, in W3C Trace Context format")),
@@ -147,11 +149,16 @@ const heartbeatResponse = object({
   ),
 });
 
+const snoozeMs = integer("How long a snoozed run waits before it starts again", 0, maxDurationMs);
+
 /** An attempt's result. */
 const report = object({
   runId: string(),
   fencingToken,
-  outcome: oneOf(["succeeded", "failed", "released"], "`released` means that the worker never started the attempt"),
+  outcome: oneOf(
+    ["succeeded", "failed", "snoozed", "released"],
+    "`released` means that the worker never started the attempt",
+  ),
   result: optional(anything()),
   error: optional(
     object({
@@ -163,6 +170,7 @@ const report = object({
     }),
   ),
   noRetry: optional(boolean()),
+  snoozeMs: optional(snoozeMs),
   ...output,
 });
 
@@ -295,6 +303,7 @@ export const runRouteSchemas = {
     }),
     response: okResponse,
   },
+  "run.snooze": { id: "snoozeRun", body: object({ workerId, fencingToken, snoozeMs }), response: okResponse },
   "run.progress": {
     id: "runProgress",
     body: object({ workerId, fencingToken, progress }),

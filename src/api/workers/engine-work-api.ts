@@ -5,6 +5,7 @@ import { lookupId, scopedId, splitScopedId, type Tenant } from "../../core/model
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { checkPayload, copyPayload } from "../../core/model/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/model/record.ts";
+import { SnoozeError } from "../../core/model/retry.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { toStoredLine } from "../../core/model/run-details.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
@@ -275,8 +276,7 @@ class ReportRecorder {
         note: undefined,
       });
     }
-    const error =
-      report.outcome === "failed" ? loggedErrorOf(report.error) : toLoggedError(abortError(spec, "timeout"));
+    const error = report.outcome === "succeeded" ? toLoggedError(abortError(spec, "timeout")) : loggedErrorOf(report);
     const isFinal = report.outcome === "failed" && report.noRetry === true;
     return this.#resultRecorder.recordFor(run, token, {
       kind: "failed",
@@ -345,8 +345,9 @@ function* chunksOf(pendingResults: readonly PendingResult[]): Generator<readonly
   if (chunk.length > 0) yield chunk;
 }
 
-/** Converts a worker's error, truncating it to the log's limits. */
-function loggedErrorOf(error: Report["error"]): LoggedError {
+/** Converts a worker's error or snooze to what an in-process handler would have thrown, truncated to the log's limits. */
+function loggedErrorOf({ outcome, error, snoozeMs = 0 }: Report): LoggedError {
+  if (outcome === "snoozed") return toLoggedError(new SnoozeError(snoozeMs));
   const { name = "Error", message = "The worker didn't report an error message", stack, code, details } = error ?? {};
   const plain = [name, message, stack ?? null, code ?? null] as const;
   return toLoggedError(fromLoggedError(details === undefined ? plain : [...plain, details]));

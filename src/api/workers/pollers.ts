@@ -273,6 +273,7 @@ function createClaim(state: State, run: Run): Claim {
     payload: fromLoggedPayload(payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.timerIndex)))),
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
+    snoozeCount: run.metadata?.snoozeCount,
     fencingToken: run.token,
     idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun: keyRunOf(run), scheduledAtMs }),
     traceparent: run.metadata?.traceparent,

@@ -93,6 +93,7 @@ export function startMessage(spec: StoppableSpec): Message {
     spec.priority ?? 0,
     spec.group ?? null,
     spec.keyRun,
+    spec.snoozeCount ?? 0,
   ];
 }
 
@@ -119,6 +120,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly traceparent: string | undefined;
   readonly priority: number;
   readonly group: string | undefined;
+  readonly snoozeCount: number;
   span: AttemptSpan | undefined;
 
   /** Throws `KRON_IPC_PROTOCOL`. */
@@ -142,6 +144,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.priority = Number(message[17]) | 0;
     this.group = parseOptionalStringField(message[18]);
     this.keyRun = parseIntegerField(message[19]);
+    this.snoozeCount = parseIntegerField(message[20]);
   }
 
   get runId(): string {

@@ -367,6 +367,7 @@ export class RunAttemptSpec implements StoppableSpec {
   readonly fencingToken: number;
   readonly startedAtMs: number;
   readonly group: string | undefined;
+  readonly snoozeCount: number;
   readonly run: Run;
   readonly definition: TimerDefinition;
   span: AttemptSpan | undefined;
@@ -378,6 +379,7 @@ export class RunAttemptSpec implements StoppableSpec {
     this.timerId = state.timers.idOf(run.timerIndex) ?? "";
     // The run object is reused for the next attempt, so copy the values that belong to this one.
     this.attempt = run.attempt;
+    this.snoozeCount = run.metadata?.snoozeCount ?? 0;
     this.fencingToken = run.token;
     this.maxAttempts = lastAttemptOf(run, this.definition.retry);
     this.startedAtMs = startedAtMs;

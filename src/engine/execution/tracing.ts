@@ -10,6 +10,7 @@ import type { Context, ContextManager, Span, SpanContext, TracerProvider } from 
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { AttemptOutcome } from "../../core/model/outcome.ts";
 import type { LoggedError } from "../../core/model/record.ts";
+import { snoozeMsOf } from "../../core/model/retry.ts";
 import { redactErrorText } from "../../core/views/redact-text.ts";
 import type { AttemptSpan, AttemptSpec } from "../../ports.ts";
 
@@ -47,7 +48,15 @@ function traceparentOf({ traceId, spanId, traceFlags }: SpanContext): string | u
 
 type TracedSpec = Pick<
   AttemptSpec,
-  "timerId" | "runId" | "attempt" | "isManual" | "scheduledAtMs" | "startedAtMs" | "traceparent" | "target"
+  | "timerId"
+  | "runId"
+  | "attempt"
+  | "snoozeCount"
+  | "isManual"
+  | "scheduledAtMs"
+  | "startedAtMs"
+  | "traceparent"
+  | "target"
 >;
 
 /**
@@ -67,7 +76,8 @@ export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
     "kron.target": target.kind,
     "kron.run.id": spec.runId,
     "kron.run.is_manual": spec.isManual,
-    "kron.run.late_ms": attempt === 1 ? Math.max(0, spec.startedAtMs - spec.scheduledAtMs) : undefined,
+    "kron.run.late_ms":
+      attempt === 1 && !spec.snoozeCount ? Math.max(0, spec.startedAtMs - spec.scheduledAtMs) : undefined,
     "kron.attempt": attempt,
   };
   const [, traceId = "", spanId = "", flags = ""] = from?.split("-") ?? [];
@@ -90,8 +100,9 @@ export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
 }
 
 function endSpan(span: Span, outcome: AttemptOutcome, error: LoggedError | undefined): void {
-  span.setAttribute("kron.outcome", outcome);
-  if (error !== undefined && outcome !== "CANCELLED") {
+  const isSnoozed = outcome === "FAILED" && error !== undefined && snoozeMsOf(error) !== undefined;
+  span.setAttribute("kron.outcome", isSnoozed ? "SNOOZED" : outcome);
+  if (error !== undefined && outcome !== "CANCELLED" && !isSnoozed) {
     const [name, rawMessage, stack, code] = error;
     const message = redactErrorText(rawMessage);
     span.recordException({ name, message, ...(stack !== null && { stack: redactErrorText(stack) }) });

@@ -113,6 +113,7 @@ export class AlertScheduler {
     if (origin?.isCopy() === false) origin.claim();
     for (const [index, outcome] of applied.outcomes.entries()) {
       const record = entry[index + 1] as LogRecord;
+      for (const run of (outcome.kind === "timer" && outcome.cancelledRuns) || []) this.#sendHeartbeat(record, run);
       if (outcome.kind === "run") this.#sendHeartbeat(record, outcome);
       else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
       if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();
@@ -181,17 +182,18 @@ export class AlertScheduler {
   }
 }
 
-function stepOf(record: LogRecord, { state, attempt }: Run): Heartbeat["step"] | undefined {
+function stepOf(record: LogRecord, run: Run): Heartbeat["step"] | undefined {
+  const hasSnoozed = run.metadata?.snoozeCount !== undefined;
   switch (record[0]) {
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:
       return startsAttempt(record) ? "start" : undefined;
     case Kind.RUN_STARTED:
     case Kind.RUN_CLAIMED:
-      return attempt === 1 ? "start" : undefined;
+      return run.attempt === 1 && !hasSnoozed ? "start" : undefined;
     case Kind.RUN_SUCCEEDED:
       return "success";
     default:
-      return state === "finished" && attempt > 0 ? "failure" : undefined;
+      return run.finishedBy === record && (run.attempt > 0 || hasSnoozed) ? "failure" : undefined;
   }
 }

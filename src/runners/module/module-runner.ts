@@ -296,9 +296,9 @@ export class ModuleRunner implements TargetRunner {
 /** A spec's fields may be getters, which don't survive structured cloning. */
 function toPlainSpec(spec: AttemptSpec): ContextSpec {
   const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = spec;
-  const { scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group } = spec;
+  const { scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group, snoozeCount } = spec;
   const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
-  return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group };
+  return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group, snoozeCount };
 }
 
 /** The error for attempts that are cut short by shutdown. */

@@ -10,6 +10,7 @@ import type { Tenant } from "../../core/model/ids.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { parseQueueLimits, parseQueueName } from "../../core/options/queue-options.ts";
+import { optionError } from "../../core/options/option-parser.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import { type Handlers, type OpenSession, rejectedReportError } from "./call.ts";
 
@@ -68,12 +69,16 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       return run === undefined ? null : ({ timer: claims[0]?.timerId, payload: null, ...run } as typeof response);
     },
     async "run.complete"({ tenant, input: { workerId, requestId, runs } }) {
+      if (runs.some(({ outcome, snoozeMs }) => outcome === "snoozed" && snoozeMs === undefined))
+        throw optionError("snooze_ms", 'A run with the outcome "snoozed" needs snooze_ms');
       return { runs: await api.report(workerId, tenant, runs, requestId) };
     },
     "run.succeed": ({ tenant, input: { workerId, ...report } }) =>
       reportResult(tenant, workerId, { ...report, outcome: "succeeded" }),
     "run.fail": ({ tenant, input: { workerId, error: message, ...report } }) =>
       reportResult(tenant, workerId, { ...report, outcome: "failed", error: { message } }),
+    "run.snooze": ({ tenant, input: { workerId, ...report } }) =>
+      reportResult(tenant, workerId, { ...report, outcome: "snoozed" }),
   };
 }
 

@@ -21,6 +21,7 @@ const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   completeRuns: "worker",
   succeedRun: "worker",
   failRun: "worker",
+  snoozeRun: "worker",
   runProgress: "worker",
   joinCluster: "server",
   leaveCluster: "server",
