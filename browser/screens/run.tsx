@@ -252,6 +252,7 @@ function EditPayloadDialog({
   close,
 }: DialogProps & { readonly details: RunExplanation; readonly triggered: TriggeredRun }): VNode {
   const [text, setText] = useState(formatJson(details.payload ?? {}));
+  const isJob = (details.timer?.options.after ?? details.timer?.options.at) !== undefined;
   const change = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
     pinRunInUrl(details);
@@ -262,7 +263,11 @@ function EditPayloadDialog({
   return (
     <ConfirmDialog
       title="Edit payload and run"
-      description="Applies to this run only. The timer isn't changed."
+      description={
+        isJob
+          ? "This replaces the job's payload and starts a new run."
+          : "Applies to this run only. The timer isn't changed."
+      }
       confirmLabel="Run"
       close={close}
       onConfirm={change}

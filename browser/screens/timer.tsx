@@ -72,10 +72,13 @@ function Timer(data: TimerData): VNode {
     .sort((a, b) => a - b);
   const typicalMs = durations[durations.length >> 1];
   const isFinished = ["completed", "dead", "missed", "cancelled"].includes(state);
+  const isJob = schedule.kind === "after" || schedule.kind === "at";
+  // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
+  const canReopen = state === "dead" || state === "missed";
+  const canRun =
+    state !== "cancelled" && state !== "completed" && !(isJob && (state === "running" || state === "paused"));
   const run = (): void =>
-    triggered.start(() =>
-      callApi(state === "dead" ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }),
-    );
+    triggered.start(() => callApi(canReopen ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }));
   return (
     <>
       <Breadcrumbs steps={[["Timers", href("timers")], [shortId(id)]]} />
@@ -102,9 +105,9 @@ function Timer(data: TimerData): VNode {
             </DialogButton>
           )}
           {state === "completed" && <RunAgainButton id={id} isBusy={triggered.isBusy} run={run} />}
-          {state !== "cancelled" && state !== "completed" && (
+          {canRun && (
             <ActionButton variant="main" isBusy={triggered.isBusy} onClick={run}>
-              {triggered.isBusy ? "Running…" : isFinished ? "Run again" : "Run now"}
+              {triggered.isBusy ? "Running…" : canReopen ? "Retry" : "Run now"}
             </ActionButton>
           )}
         </div>
@@ -364,14 +367,16 @@ function PauseDialog({
   );
 }
 
-function CancelDialog({ timer: { id }, close }: DialogProps & { readonly timer: TimerView }): VNode {
-  const description =
-    "This removes the timer but keeps its history. If it's defined in code, it returns when your app restarts.";
+function CancelDialog({ timer: { id, options }, close }: DialogProps & { readonly timer: TimerView }): VNode {
+  const isJob = (options.after ?? options.at) !== undefined;
+  const description = isJob
+    ? "The job starts no more attempts. An attempt that's already running can finish."
+    : "This removes the timer but keeps its history. If it's defined in code, it returns when your app restarts.";
   return (
     <ConfirmDialog
       title={`Cancel ${shortId(id)}?`}
       description={description}
-      confirmLabel="Cancel timer"
+      confirmLabel={isJob ? "Cancel job" : "Cancel timer"}
       close={close}
       onConfirm={() => callApi("timer.cancel", { id })}
     />
