@@ -188,7 +188,7 @@ const commandSynonyms: Readonly<Record<string, readonly string[]>> = {
   ls: ["list"],
   create: ["add"],
   new: ["add"],
-  delete: ["cancel", "revoke"],
+  delete: ["remove", "cancel", "revoke"],
   remove: ["cancel", "revoke"],
   start: ["trigger", "resume"],
   dashboard: ["ui"],

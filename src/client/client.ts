@@ -162,8 +162,8 @@ export class Client implements Disposable {
    * Creates a timer, or updates an existing one. Takes the same options as `kron.schedule()`; set `task` to run it on workers. Resolves
    * once the change is durable.
    *
-   * Every call is a request rather than a declaration, so `after` restarts its countdown. With `ifAbsent`, rejects with `KRON_CONFLICT` if
-   * the timer already exists.
+   * Unless you pass `declare: true`, `after` restarts its countdown. With `ifAbsent`, rejects with `KRON_CONFLICT` if the timer already
+   * exists.
    */
   async schedule<Payload = unknown>(
     id: string,
@@ -178,7 +178,7 @@ export class Client implements Disposable {
     );
     const ifAbsent = parseBoolean(ifAbsentOption, "ifAbsent") || undefined;
     // Without a request ID, a retry would restart the countdown or create a second run.
-    const requestId = options?.after === undefined ? undefined : randomId(this.#random);
+    const requestId = (options?.after ?? options?.at) === undefined ? undefined : randomId(this.#random);
     const input = withActiveTrace({ ...toRequestBody(options), id: validateId(id), ifAbsent, requestId });
     // With `ifAbsent`, a retry would conflict with the timer that the first request created.
     const response = await this.#call("timer.define", input, { isRepeatable: ifAbsent === undefined });
@@ -186,8 +186,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Enqueues a job, which runs as soon as a worker that handles its task is free. Resolves once the job is durable. An array is enqueued
-   * atomically. The client's own retries never create duplicates.
+   * Enqueues a job, which runs once it's due and a worker that handles its task is free. Resolves once the job is durable. An array is
+   * enqueued atomically. The client's own retries never create duplicates.
    */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
@@ -198,9 +198,11 @@ export class Client implements Disposable {
   async enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
     const jobs = parseEnqueueArguments([first, ...rest], this.#random);
     const sent = jobs.map((job) => ({ ...toRequestBody(job.options), id: job.id }));
+    // Other jobs are deduplicated by their IDs.
+    const requestId = jobs.some(({ options }) => options.unique === "waiting") ? randomId(this.#random) : undefined;
     const response = await this.#call(
       "job.enqueue",
-      withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] }),
+      withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"], requestId }),
     );
     const enqueuedJobs = toEnqueuedJobs(response, (...input) => this.finished(...input));
     return typeof first === "string" ? (enqueuedJobs[0] as EnqueuedJob) : enqueuedJobs;
@@ -212,7 +214,7 @@ export class Client implements Disposable {
     return toTimerView(await this.#call("timer.update", input));
   }
 
-  /** Cancels a timer permanently. With `abort`, also aborts its running attempts. */
+  /** Cancels a timer or job, which then starts no more attempts. With `abort`, also aborts its running attempts. */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#changeTimer("timer.cancel", id, options);
   }
@@ -268,7 +270,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Runs a timer now, in addition to its schedule, optionally overriding its payload. The client's own retries never create a second run.
+   * Runs a timer now, in addition to its schedule, optionally overriding its payload. A job that hasn't finished is promoted instead. The
+   * client's own retries never create a second run.
    */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
@@ -366,12 +369,12 @@ export class Client implements Disposable {
     return this.#call("run.cancel", { runId: validateId(runId, "runId") }, { isRepeatable: false });
   }
 
-  /** Starts the next attempt of the timer's oldest retrying run now, or creates a new run if the last one is dead. */
+  /** Skips a retrying run's backoff, or reopens a run that finished without succeeding, under the same idempotency key. */
   async retry(id: string): Promise<RetryResult> {
     return this.#call("timer.retry", { id: validateId(id), requestId: randomId(this.#random) });
   }
 
-  /** Pauses, resumes, cancels, triggers or retries up to 10,000 timers atomically. The client's own retries never create extra runs. */
+  /** Applies an action, such as `pause`, `promote` or `retry`, to up to 10,000 timers atomically. The client's own retries never create extra runs. */
   async changeSelection(
     action: SelectionAction,
     selection: Selection,

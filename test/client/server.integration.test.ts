@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { z } from "zod";
-import { Client, isKronError, type RunContext, Worker, type WorkerOptions } from "../../src/client.ts";
+import { Client, isKronError, type RunContext, SnoozeError, Worker, type WorkerOptions } from "../../src/client.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -41,6 +41,34 @@ async function waitForResult(id: string) {
     await new Promise((resolve) => setImmediate(resolve));
   }
 }
+
+test("a client coalesces, promotes and removes a job, and workers snooze it", async () => {
+  const post = async (path: string, body: object) => {
+    const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
+    const request = { method: "POST", headers, body: JSON.stringify({ worker_id: "foreign", ...body }) };
+    return (await (await fetch(`http://${rig.address}${path}`, request)).json()) as Record<string, unknown>;
+  };
+  await client.enqueue("nap", 1, { id: "nap", after: "1h" });
+  assert.is((await client.enqueue("nap", 2, { id: "nap", unique: "waiting" })).action, "updated");
+  assert.is((await client.promote("nap")).changed, true);
+  const { run_id: runId, fencing_token: token } = await post("/v1/workers/poll", { tasks: ["nap"] });
+  await post(`/v1/runs/${runId}/snooze`, { fencing_token: token, snooze_ms: 3_600_000 });
+  assert.is((await client.status("nap"))?.state, "scheduled");
+  await client.promote("nap");
+  const worker = createWorker();
+  worker.task("nap", { retry: { when: () => false } }, ({ payload, attempt, snoozeCount }) => {
+    if (snoozeCount < 2) throw new SnoozeError(0);
+    return [payload, attempt, snoozeCount];
+  });
+  void worker.run();
+  const { result, error } = await client.finished("nap");
+  assert.equal([result, error], [[2, 1, 2], undefined]);
+  await client.remove("nap");
+  assert.is(await client.status("nap"), undefined);
+  const declare = async () => (await client.schedule("nap", { task: "nap", after: "1h", declare: true })).action;
+  assert.equal([await declare(), await declare()], ["created", "unchanged"]);
+  await client.remove("nap");
+});
 
 test("jobs inherit the tags of a worker's task across server restarts, but not from other tenants", async () => {
   await client.enqueue("parcel", 1, { id: "parcel:early", tags: ["own"] });

@@ -110,8 +110,9 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
   await outputs.print(["ps", ...targetArgs]);
   await outputs.printLines(["ps", ...targetArgs]);
   for (const { verb, example } of timerChanges) {
-    await outputs.print(["timer", "add", "changed", "--every", "1h", ...targetArgs, "--", "true"]);
-    await outputs.print(["timer", verb, "changed", ...example, ...targetArgs]);
+    const [id, schedule] = verb === "promote" || verb === "remove" ? [verb, "--after"] : ["changed", "--every"];
+    await outputs.print(["timer", "add", id, schedule, "1h", ...targetArgs, "--", "true"]);
+    await outputs.print(["timer", verb, id, ...example, ...targetArgs]);
   }
   await outputs.print(["timer", "pause", "--all", "--dry-run", ...targetArgs]);
   await outputs.print(["timer", "trigger", "quick", "--wait", "--payload", "5", ...targetArgs]);

@@ -103,6 +103,23 @@ test("a delayed job is still deduplicated by its ID, rather than rescheduled", a
   await kron.shutdown();
 });
 
+test('a row with unique: "waiting" adds one run, even if it\'s processed twice', async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
+  await (await kron.enqueue("note", 1, { id: "a" })).finished();
+  await inTransaction("commit", async (tx) => {
+    await kron.within(tx).enqueue("note", 2, { id: "a", unique: "waiting" });
+    await tx.query(`create table ${schema}.copy as select * from ${schema}.outbox`);
+  });
+  await untilEmpty(schema);
+  await kron.finished("a");
+  await pool.query(`insert into ${schema}.outbox overriding system value select * from ${schema}.copy`);
+  await untilEmpty(schema);
+  await kron.finished("a");
+  equal(payloads, [1, 2]);
+  await kron.shutdown();
+});
+
 test("creates a job exactly once if its transaction commits, and never if it rolls back", async () => {
   const schema = newSchema();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema } });

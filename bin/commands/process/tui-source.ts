@@ -90,8 +90,10 @@ export class LiveSource implements Source {
     const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
-        const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
-        return `${printable(action.timerId)}: triggered ${runId}`;
+        const result = await client.call(action.kind, { id: action.timerId, by: userName() });
+        const [promoted, unchanged] = operations["timer.promote"].messages;
+        const text = { promoted, unchanged, none: `triggered ${result.runId}` }[result.action ?? "none"];
+        return `${printable(action.timerId)}: ${text}`;
       }
       case "timer.retry": {
         const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });

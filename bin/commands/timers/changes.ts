@@ -57,7 +57,7 @@ export async function timerChange(
 export function timerRetry(context: CommandContext, id: string): Promise<void> {
   return withConnection(context, "runtime", async (connection) => {
     const result = await connection.client.call("timer.retry", { id, by: userName() });
-    const subject = result.isNewRun ? "new run" : "the next attempt of";
+    const subject = result.isNewRun ? "reopened as" : "the next attempt of";
     print(context, connection, result, `${printable(id)}: ${subject} ${result.runId} ${formatStartState(result)}`);
   });
 }
@@ -96,10 +96,14 @@ export async function timerTrigger(
     // The run was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy =
       triggered.state === "waiting" ? await reportDelay(context, connection, id).catch(() => undefined) : undefined;
-    const line = (status: string): string => `${printable(id)}: ${triggered.runId} ${status}`;
+    const prefix = { promoted: "promoted; ", unchanged: "was already due or running; ", none: "" }[
+      triggered.action ?? "none"
+    ];
+    const line = (status: string): string => `${printable(id)}: ${prefix}${triggered.runId} ${status}`;
     if (timeoutMs !== undefined && !context.output.options.isJson)
       context.output.message(line(formatStartState(triggered)));
-    const run = { timerId: id, runId: triggered.runId };
+    // What was promoted may be a follow-up that has no run ID yet.
+    const run = { timerId: id, ...(triggered.action === undefined && { runId: triggered.runId }) };
     const finishedRun = timeoutMs === undefined ? undefined : await waitForResult(context, connection, run, timeoutMs);
     const text = line(finishedRun === undefined ? formatStartState(triggered) : formatRunResult(finishedRun));
     print(context, connection, { ...triggered, delayedBy, finishedRun }, text);

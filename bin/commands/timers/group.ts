@@ -117,7 +117,9 @@ function addChangeCommands(timer: KronCommand): void {
     const command = action
       ? addBulkCommand(timer, action)
       : timer.command(`${verb} <timer>`).handler(loadChanges, "timerChange", name);
-    command.description(summary).example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
+    const isForJobs = verb === "promote" || verb === "remove";
+    const [noun, id, prefix] = isForJobs ? ["job", "remind:ada", "remind:"] : ["timer", "nightly-report", "report:"];
+    command.description(summary).example(["kron", noun, verb, id, ...example].join(" "), summary);
     for (const [flags, description] of options) command.option(flags, capitalize(description));
     if (verb === "cancel")
       command
@@ -125,12 +127,12 @@ function addChangeCommands(timer: KronCommand): void {
         .example("kron timer cancel nightly-report --abort", "Also signal its active runs to stop");
     if (action)
       command.example(
-        `kron timer ${verb} --prefix report: --dry-run`,
-        "Preview the change for every timer with a prefix",
+        `kron ${noun} ${verb} --prefix ${prefix} --dry-run`,
+        `Preview the change for every ${noun} with a prefix`,
       );
   }
   addBulkCommand(timer, "retry")
-    .description("Retry a failed run now, or start a new run if the last one is dead")
+    .description("Retry a failed run now, with the same idempotency key")
     .example("kron timer retry nightly-report", "Retry a failed run now")
     .example(
       "kron timer retry --task mail --state dead --error ECONNREFUSED",
@@ -138,6 +140,7 @@ function addChangeCommands(timer: KronCommand): void {
     );
   addWaitOptions(addBulkCommand(timer, "trigger"), "run")
     .description("Run a timer now, in addition to its schedule")
+    .note("A job that hasn't finished is promoted instead, so it still runs only once.")
     .option("--payload <json>", "Override the timer's payload for this run")
     .example("kron timer trigger nightly-report", "Run a timer now")
     .example(
@@ -214,7 +217,7 @@ function addRunCommands(program: KronCommand): void {
 function addEnqueue(program: KronCommand): void {
   const enqueue = addWaitOptions(program.command("enqueue <task> [payload]"), "job")
     .description("Enqueue a job, with an optional JSON payload")
-    .option("--id <id>", "Job ID; enqueuing an existing ID does nothing (default: generated)")
+    .option("--id <id>", "Job ID; without --unique waiting, reusing an ID does nothing (default: generated)")
     .note("The job waits until a process registers a handler for the task.")
     .example(`kron enqueue remind '{"to":"ada"}'`, "Enqueue a job with a payload")
     .example(
@@ -296,6 +299,8 @@ function addPauseCommands(program: KronCommand): void {
 function addScheduleCommands(timer: KronCommand): void {
   addTimerOptions(timer.command("add <timer> [command...]"))
     .description("Create a timer, or replace an existing one's options")
+    .optionsGroup("Options:")
+    .option("--declare", "Don't move or rerun a job whose --after or --at is unchanged")
     .note(
       "If the timer already exists, any options you omit are reset to their defaults. To keep them, use `kron timer update`.",
     )

@@ -2,7 +2,7 @@
 
 import { Option } from "commander";
 import type { RawOptions } from "../../../src/core/options/option-parser.ts";
-import { timerOptions } from "../../../src/core/options/option-table.ts";
+import { jobOptions, timerOptions } from "../../../src/core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../../src/core/options/option-types.ts";
 import { unreachable } from "../../../src/primitives/assert.ts";
 import type { KronCommand } from "../../command.ts";
@@ -23,7 +23,7 @@ interface Flag {
   readonly spec: OptionSpec;
 }
 
-const allFlags = Object.entries(timerOptions).flatMap(([option, spec]) => flagsFor(spec, option));
+const allFlags = Object.entries({ ...timerOptions, ...jobOptions }).flatMap(([option, spec]) => flagsFor(spec, option));
 const flagsByPath = new Map(allFlags.map(({ option, property, long }) => [pathOf(option, property), long]));
 
 /** Adds the flags for the named options to `command`. */

@@ -1,4 +1,4 @@
-/** `kron timer pause`, `resume`, `cancel`, `trigger` and `retry`, for timers selected by ID or by filter. */
+/** Runs `kron timer pause` and the other bulk actions, for timers selected by ID or by filter. */
 
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import type { SelectionAction, SelectionResult } from "../../../src/api/contract/params.ts";

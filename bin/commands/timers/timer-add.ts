@@ -48,7 +48,7 @@ export async function timerAdd(
     id,
     options,
     scheduleOptions,
-    (client, request) => client.call("timer.schedule", { id, options: request }),
+    (client, request) => client.call("timer.schedule", { id, options: request, isDeclared: options.declare === true }),
     isInPast,
   );
   if (output.options.isJson) return;

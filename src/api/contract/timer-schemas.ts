@@ -4,7 +4,7 @@ import { lineLevels, waitReasons } from "../../core/model/run-details.ts";
 import { maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
 import { timerStates, type WaitReason } from "../../core/views/views.ts";
-import { traceparent } from "./operations.ts";
+import { batchRequestId, traceparent } from "./operations.ts";
 import { jobSchemas, timerSchemas } from "./option-schemas.ts";
 import {
   anything,
@@ -36,6 +36,12 @@ const requestId = optional(
 );
 
 const definition = object({ ...timerSchemas, tenantId });
+
+const declare = optional(
+  boolean(
+    "Makes the request safe to repeat on every start: an unchanged `after` or `at` doesn't move or rerun the job",
+  ),
+);
 
 /** The request body that defines a timer. */
 export type TimerBody = ValueOf<typeof definition>;
@@ -188,6 +194,7 @@ export const timerRouteSchemas = {
       id: optional(string("The timer's ID, 1 to 200 bytes. Required", { max: 200 })),
       name: optional(string("Kron for Python compatibility: an alternative to `id`", { max: 200 })),
       ...timerSchemas,
+      declare,
       tenantId,
     }),
     response: timer,
@@ -199,7 +206,7 @@ export const timerRouteSchemas = {
       traceparent,
       requestId,
     }),
-    body: definition,
+    body: object({ ...timerSchemas, declare, tenantId }),
     response: timer,
   },
   "timer.update": { id: "updateTimer", query: object({ requestId }), body: definition, response: timer },
@@ -210,7 +217,7 @@ export const timerRouteSchemas = {
         object({
           task: string("The task to run. A worker must handle it", { max: 200 }),
           id: maybe(
-            string("If a job with this ID and task already exists, no new job is created. Defaults to a random ID", {
+            string("Defaults to a random ID. `unique` decides what happens if it already exists", {
               max: 200,
             }),
           ),
@@ -220,9 +227,10 @@ export const timerRouteSchemas = {
         maxJobsPerEnqueue,
       ),
       tenantId,
+      requestId: batchRequestId,
       traceparent,
     }),
-    response: array(object({ timerId: string(), action: oneOf(["created", "unchanged"]) })),
+    response: array(object({ timerId: string(), action: oneOf(["created", "updated", "unchanged"]) })),
   },
   "timer.list": {
     id: "listTimers",

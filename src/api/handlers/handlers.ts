@@ -21,7 +21,7 @@ import { checkMayDefine } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
-import { Jobs, parseJobRegistration } from "../../engine/commands/jobs.ts";
+import { Jobs, parseJobRegistration, withBatchRequestId } from "../../engine/commands/jobs.ts";
 import { parseRegistration } from "../../engine/commands/registration.ts";
 import { RunCommands } from "../../engine/commands/run-commands.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -178,9 +178,8 @@ async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promi
     parseJobRegistration(id, options, recurrences, clock.nowMs()),
   );
   const traceparent = parseTraceparent(input.traceparent);
-  return new Jobs(engine).enqueue(
-    jobs.map((job) => scopeToTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job)),
-  );
+  const scoped = jobs.map((job) => scopeToTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job));
+  return new Jobs(engine).enqueue(withBatchRequestId(scoped, () => input.requestId));
 }
 
 /** Builds the deduplication key for a request about a timer. Keys from different tenants never collide. */

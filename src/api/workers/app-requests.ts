@@ -45,7 +45,7 @@ export const maxIdsPerRequest = 5_000;
 
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent,
- * group]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
+ * group, isCoalesced]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false, requestId = null } = registration;
@@ -62,6 +62,7 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     registration.tags ?? null,
     registration.traceparent ?? null,
     registration.group ?? null,
+    registration.intent === "coalesce",
   ];
 }
 
@@ -98,6 +99,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     traceparent: parseTraceparent(traceparent),
     requestedAtMs: Math.max(0, nowMs - ageMs),
     isOutboxRow: isRow === true,
+    intent: params[11] === true ? "coalesce" : undefined,
     isDeclared: isDeclared === true,
     requestId: requestId ?? undefined,
   };

@@ -147,8 +147,15 @@ export const inheritedPolicies = policies.filter(
   (policy): policy is Policy & { readonly inheritBit: number } => policy.inheritBit !== undefined,
 );
 
+/** The values of a job's `unique` option. */
+export const uniqueModes = ["ever", "waiting"] as const;
+
 /** The options that `enqueue` accepts, besides `task` and `id`. */
 export const jobOptions: OptionSpecs = {
+  unique: {
+    type: oneOf("mode", uniqueModes),
+    help: "skip the job if its ID was ever used, or merge it into a job with its ID that's still waiting (default: ever)",
+  },
   after: scheduleOptions.after,
   at: scheduleOptions.at,
   ...Object.fromEntries(

@@ -39,7 +39,8 @@ export function parseJobRegistration(
   recurrences: Recurrences,
   nowMs: number,
 ): Registration {
-  const { task, payload, tags, group, at } = options as RawOptions;
+  const { task, payload, tags, group, at, unique } = options as RawOptions;
+  const intent = unique === "waiting" ? "coalesce" : undefined;
   const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
   const cached = cacheKey === undefined ? undefined : definitionCache.get(cacheKey);
@@ -48,7 +49,7 @@ export function parseJobRegistration(
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return registration;
+    return intent === undefined ? registration : { ...registration, intent };
   }
   const { definition, key } = cached;
   const timerId = parseNewTimerId(id);
@@ -65,7 +66,19 @@ export function parseJobRegistration(
     requestedAtMs: nowMs,
     requestedMonotonicMs: undefined,
     isDeclared: false,
+    intent,
   };
+}
+
+/** Makes a batch safe to resend. Its job IDs are enough for that, unless a job coalesces, which could add another run. */
+export function withBatchRequestId(
+  jobs: readonly Registration[],
+  createId: () => string | undefined,
+): readonly Registration[] {
+  const [first] = jobs;
+  if (first === undefined || first.requestId !== undefined || !jobs.some(({ intent }) => intent === "coalesce"))
+    return jobs;
+  return jobs.with(0, { ...first, requestId: createId() });
 }
 
 const maxCachedDefinitions = 1_000;
@@ -107,8 +120,8 @@ export class Jobs {
 
   /**
    * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`,
-   * or as `updated` if it coalesces. The first job's `requestId` deduplicates the whole batch. Rejects with `KRON_ID_TAKEN`, or with `KRON_PAYLOAD_INVALID` if the payloads are too large in total. See `Runtime.enqueue` for
-   * `areIdsNew`.
+   * or as `updated` if it coalesces. The first job's `requestId` deduplicates the whole batch. Rejects with `KRON_ID_TAKEN`, or with
+   * `KRON_PAYLOAD_INVALID` if the payloads are too large in total. See `Runtime.enqueue` for `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
     return new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, resolve, reject));

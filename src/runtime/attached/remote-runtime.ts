@@ -15,6 +15,7 @@ import type { KronSettings } from "../../config/kron-options.ts";
 import { mayRequestRun } from "../../core/plan/schedule-plan.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
+import { withBatchRequestId } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { FromApp } from "../../engine/execution/app-protocol.ts";
@@ -159,8 +160,8 @@ export class RemoteRuntime implements Runtime {
   }
 
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
-    // Every job has an ID, so retrying the call can't create duplicates.
-    return this.#call((calls) => calls.enqueue(jobs), true);
+    const idempotent = withBatchRequestId(jobs, () => randomId(this.#deps.settings.random));
+    return this.#call((calls) => calls.enqueue(idempotent), true);
   }
 
   /** Once a wait has started, it carries over to the next leader, however long that takes. */

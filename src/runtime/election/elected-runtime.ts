@@ -8,6 +8,7 @@ import { type InputOf, operations, type ResponseOf, takesRequestId } from "../..
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
+import { withBatchRequestId } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Clock } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
@@ -102,7 +103,8 @@ export class ElectedRuntime implements Runtime {
   }
 
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<readonly ScheduleResult[]> {
-    const adjusted = jobs.map((job) => this.#toLeaderTime(job));
+    const idempotent = withBatchRequestId(jobs, () => randomId(this.#deps.settings.random));
+    const adjusted = idempotent.map((job) => this.#toLeaderTime(job));
     return this.#call((runtime, isRetry) => runtime.enqueue(adjusted, areIdsNew && !isRetry), "change");
   }
 

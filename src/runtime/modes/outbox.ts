@@ -2,8 +2,8 @@
  * The transactional outbox. An app enqueues jobs by inserting rows into the outbox table inside its own database transaction. Once that
  * commits, Kron moves them into the log.
  *
- * If a process or connection fails midway, a row may be processed twice. That's harmless: jobs have IDs, and a `schedule` row is
- * deduplicated like any other retried request. `after` counts from when the row was written, using the age that the database reports, so we
+ * If a process or connection fails midway, a row may be processed twice. That's harmless: jobs have IDs, and a row that asks for
+ * another run is deduplicated like any other retried request. `after` counts from when the row was written, using the age that the database reports, so we
  * never compare two clocks.
  *
  * Any database user with insert rights can write rows, so they're untrusted. A row can only name a task, never a command, module, HTTP
@@ -348,7 +348,7 @@ export class Outbox {
         ...rawJob
       }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
       const timer = { ...this.#parse(rawJob, tenant as Tenant), traceparent: parseTraceparent(traceparent) };
-      if (isJob && rawJob.after === undefined) return { timer, isJob };
+      if (isJob && rawJob.after === undefined && timer.intent === undefined) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
       if (waitedMs > timer.requestedAtMs) throw optionError("made", "The row's timestamp is before 1970");

@@ -85,6 +85,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     async "job.enqueue"({ tenant, input }) {
       const result = await api.call("job.enqueue", {
         jobs: input.jobs,
+        requestId: input.requestId,
         traceparent: input.traceparent,
         tenant: resolveTenant(tenant, input) ?? "",
       });

@@ -202,7 +202,7 @@ function runRow(model: Model, run: RunInfo, index: number, widths: RunWidths): R
 
 /** Returns how long the run has been running or waiting, or a countdown to its retry. */
 function formatAge({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: RunInfo): string {
-  if (state === "retrying" && retryAtMs !== undefined) return countdown(retryAtMs, nowMs);
+  if (state !== "waiting" && retryAtMs !== undefined) return countdown(retryAtMs, nowMs);
   return span(nowMs - (state === "running" && startedAtMs !== undefined ? startedAtMs : dueAtMs));
 }
 
