@@ -9,6 +9,7 @@ import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
 import { describeTaskDelay } from "../../engine/scheduling/delay-reasons.ts";
+import { runStateOf } from "../../engine/views.ts";
 import type { IpcMethod, IpcStream } from "../../ipc/methods.ts";
 import { runLogPath } from "../../logs/run-log-paths.ts";
 import { followLog, listRunLogs, readRunLog } from "../../logs/run-log-reader.ts";
@@ -194,16 +195,20 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
   for (const { id, isLost, tasks } of workers.values()) {
     if (!isLost) for (const task of tasks) viewOf(task).workers.push(splitScopedId(id).name);
   }
+  const nowMs = runtime.engine.clock.nowMs();
   const add = (timerIndex: number): void => {
     const task = scheduler.tasks.taskOf(timerIndex);
     if (task === undefined) return;
     const view = viewOf(task);
-    const [waiting, running] = [timers.waitingRuns.get(timerIndex), timers.runningRuns.get(timerIndex)];
-    const isDue =
-      timers.status.get(timerIndex) === Status.ACTIVE && scheduler.blockedReasonOf(timerIndex) === "unclaimed";
-    view.waitingCount += waiting + (isDue || scheduler.lanes.laneOf(timerIndex) !== undefined ? 1 : 0);
-    view.runningCount += running;
-    view.retryingCount += timers.liveRuns.get(timerIndex) - waiting - running;
+    const runs = timers.liveRuns.get(timerIndex) === 0 ? [] : data.runs.ofTimer(timerIndex);
+    for (const run of runs) {
+      const state = runStateOf(run, nowMs);
+      if (state !== "scheduled") view[`${state}Count`] += 1;
+    }
+    // With a live run, "unclaimed" may describe that run, which is already counted.
+    const isActive = runs.length === 0 && timers.status.get(timerIndex) === Status.ACTIVE;
+    const isDue = isActive && scheduler.blockedReasonOf(timerIndex) === "unclaimed";
+    if (isDue || scheduler.lanes.laneOf(timerIndex) !== undefined) view.waitingCount += 1;
     if (isDead(data, timerIndex)) view.deadCount += 1;
   };
   await scanTimers(runtime, add, signal);

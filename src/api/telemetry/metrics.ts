@@ -10,7 +10,7 @@ import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { takeRoundRobin } from "../../core/policy/fair-share.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { nextDueMs } from "../../engine/views.ts";
+import { nextDueMs, runStateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { packageVersion } from "../../system/version.ts";
@@ -237,9 +237,10 @@ function addLoad(load: TaskLoad, { data }: Engine, timerIndex: number, nowMs: nu
     load.waiting += 1;
     load.waitedMs = Math.max(load.waitedMs, nowMs - sinceMs);
   };
-  for (const { state, dueAtMs } of runs.ofTimer(timerIndex)) {
-    if (state === "waiting") addWaiting(dueAtMs);
-    else if (state !== "finished") load[state] += 1;
+  for (const run of runs.ofTimer(timerIndex)) {
+    const state = runStateOf(run, nowMs);
+    if (state === "waiting") addWaiting(run.state === "retrying" ? run.retryAtMs : run.dueAtMs);
+    else if (state !== "scheduled") load[state] += 1;
   }
   const dueMs = timers.liveRuns.get(timerIndex) === 0 ? dueWithJitterMs(data, timerIndex) : undefined;
   if (dueMs !== undefined && dueMs <= nowMs) addWaiting(dueMs);

@@ -9,8 +9,8 @@ import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
-import { parseQueueLimits, parseQueueName } from "../../core/options/queue-options.ts";
 import { optionError } from "../../core/options/option-parser.ts";
+import { parseQueueLimits, parseQueueName } from "../../core/options/queue-options.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import { type Handlers, type OpenSession, rejectedReportError } from "./call.ts";
 
