@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { Kind } from "../../src/core/model/record.ts";
+import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { packCopy } from "../../src/journal/format/codec.ts";
@@ -81,6 +81,29 @@ test("round-trips a state with every kind of data, including the next free timer
     [...lab.state.runs.values()].map(({ id }) => id),
   );
   assert.is(loaded.timers.insert("next"), lab.state.timers.insert("next"));
+});
+
+test("round-trips cancelled, snoozed and reopenable runs", async () => {
+  const lab = new StateLab({ maxEvictable: 1 });
+  const start = (id: string) => lab.due(lab.create(id, onceOf(), 9_000), 9_000, 0);
+  const [cancelled, aborted, snoozed] = [start("cancelled"), start("aborted"), start("snoozed")];
+  lab.fail(start("dead"), 0);
+  // These changes must reach the next checkpoint, which only writes dirty pages.
+  const store = await storeOf(lab.state);
+  const changes: LogRecord[] = [
+    [Kind.TIMER_CANCELLED, cancelled.timer],
+    [Kind.RUN_CANCEL_REQUESTED, aborted.id, "replaced", 1],
+    [Kind.RUN_SNOOZED, snoozed.id, snoozed.token, 20_000],
+    [Kind.TIMER_DECLARED, snoozed.timer, 9_000],
+    [Kind.RUN_REOPENED, lab.reference("dead"), null],
+  ];
+  for (const record of changes) {
+    assert.is.not(lab.do(record).kind, "rejected");
+    await writeCheckpoint(contextOf(lab.state, store), 0);
+    assert.is(digest(load(store)), digest(lab.state));
+  }
+  assert.equal([...load(store).runs.values()], [...lab.state.runs.values()]);
+  assert.equal(load(store).runs.get(aborted.id)?.cancellation, { reason: "replaced", abort: true });
 });
 
 test("the next checkpoint relocates payloads that another process stored differently", async () => {
@@ -195,7 +218,7 @@ test("rejects malformed pages", async () => {
   assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
   assertRejected([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
   assertRejected([2], /unknown version/);
-  assertRejected([1, 3], /unknown row type/);
+  for (const flags of [2, 33]) assertRejected([1, flags], /unknown row type/);
   assertRejected([1, 1, 0, 0, 0, 0, 0], /invalid length/);
 });
 

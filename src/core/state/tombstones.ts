@@ -59,7 +59,8 @@ export interface TombstoneChanges {
 /** The cap on a tombstone's `rowCount`. */
 export const maxCountedRows = 255;
 
-const entryBytes = 16;
+/** The size of an encoded tombstone. */
+export const entryBytes = 16;
 const cacheLineBytes = 64;
 /** Up to this size, a loop moves entries faster than `copyWithin`. */
 const maxMovedBytes = 24 * entryBytes;

@@ -26,6 +26,7 @@ import type { Restart } from "../../core/state/restarts.ts";
 import type { AppliedRequest, Starts, State } from "../../core/state/state.ts";
 import {
   buildGroups,
+  entryBytes,
   type TombstoneChanges,
   type Tombstones,
   type TombstonesHeader,
@@ -35,6 +36,7 @@ import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { SnapshotBackend, SnapshotBatch } from "../../ports.ts";
 import type { TimeSlice } from "../../system/time-slice.ts";
 import { incompleteSnapshotError } from "../errors.ts";
+import { ByteReader } from "./byte-codec.ts";
 import { keyRangeOf, numberOfKey, tombstoneGroupKeyOf, tombstoneHeaderKey } from "./keys.ts";
 import type { SnapshotMeta } from "./meta.ts";
 
@@ -204,14 +206,22 @@ export async function writeTombstones(
 /** Loads the tombstones into `tombstones`, which must be empty. Throws `KRON_SNAPSHOT_CORRUPT` if any are missing. */
 export function loadTombstones(backend: SnapshotBackend, tombstones: Tombstones): void {
   const bytes = backend.get(tombstoneHeaderKey);
-  // The checksum matched, so we can trust the value's shape.
-  const head = bytes === undefined ? tombstones.head : (unpackValue(bytes, 0, bytes.length) as TombstonesHeader);
+  const head = bytes === undefined ? tombstones.head : decodeTombstonesHeader(bytes);
   tombstones.restore(head, (onGroup) =>
     backend.visit(keyRangeOf("tombstoneGroup"), (key, value) => {
+      if (value.length % entryBytes !== 0) throw incompleteSnapshotError("a tombstone");
       onGroup(numberOfKey(key), value);
       return true;
     }),
   );
   const { 4: size } = head;
   if (tombstones.size !== size) throw incompleteSnapshotError("a tombstone");
+}
+
+function decodeTombstonesHeader(bytes: Uint8Array): TombstonesHeader {
+  const reader = new ByteReader(bytes, "the tombstone header");
+  const head = reader.unpack(0, bytes.length);
+  const isValid = Array.isArray(head) && head.length === 5 && head.every(Number.isSafeInteger) && head[4] >= 0;
+  if (!isValid) throw reader.corrupt("is malformed");
+  return head as unknown as TombstonesHeader;
 }
