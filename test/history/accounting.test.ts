@@ -131,7 +131,7 @@ test("a finished job expires after history.age, but a declared one-time timer do
   const clock = new VirtualClock("2026-01-05T00:00:00Z");
   const { kron } = await start(scratchDirectory(), { clock });
   await kron.schedule("nightly", { cron: "0 3 * * *" }, () => undefined);
-  await kron.schedule("migrate", { after: "1s" }, () => undefined);
+  await kron.schedule("migrate", { after: "1s", declare: true }, () => undefined);
   const enqueue = async (task: string) => (await kron.enqueue(task, "secret", { id: task })).action;
   await enqueue("work");
   await enqueue("fail");

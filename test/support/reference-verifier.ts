@@ -7,8 +7,8 @@
 import * as assert from "node:assert/strict";
 import { apply } from "../../src/core/apply/apply.ts";
 import type { TimerDefinition } from "../../src/core/model/definition.ts";
-import { Status } from "../../src/core/model/outcome.ts";
-import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts";
+import { outcomeOf, Status } from "../../src/core/model/outcome.ts";
+import { type Entry, JobIntent, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import type { Run } from "../../src/core/model/run.ts";
 import { isOneShot } from "../../src/core/plan/recurrence.ts";
 import type { Span } from "../../src/core/state/clock-history.ts";
@@ -34,6 +34,7 @@ interface RunModel {
   maxAttempts: number;
   /** The running attempt's fencing token, or 0 between attempts. */
   token: number;
+  isCancelled: boolean;
   isFinished: boolean;
 }
 
@@ -72,8 +73,10 @@ class Checker {
     // Check each record against the state immediately after it's applied.
     apply(this.state, this.state.appliedIndex + 1, 0, entry, (record, outcome) => {
       if (outcome.kind === "run") this.#run(record, outcome);
-      else if (outcome.kind === "timer") this.#timer(record, outcome.timerIndex, atMs);
-      else if (record[0] === Kind.RUNTIME_STARTED) this.#reboot(atMs);
+      else if (outcome.kind === "timer") {
+        this.#timer(record, outcome.timerIndex, atMs);
+        for (const run of outcome.cancelledRuns ?? []) this.#cancel(run);
+      } else if (record[0] === Kind.RUNTIME_STARTED) this.#reboot(atMs);
       else if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) this.#followClock(provisional);
     });
   }
@@ -100,36 +103,42 @@ class Checker {
   #timer(record: LogRecord, timerIndex: number, atMs: number): void {
     switch (record[0]) {
       case Kind.TIMER_CREATED:
-        this.#timers.set(timerIndex, {
-          definition: this.#definition(timerIndex),
-          anchorMs: record[3],
-          nextAtMs: record[4],
-          lastAtMs: 0,
-          latestAtMs: 0,
-          ahead: undefined,
-          running: this.#timers.get(timerIndex)?.running ?? new Set(),
-        });
-        break;
-      case Kind.TIMER_UPDATED: {
-        const model = this.#modelOf(timerIndex);
-        if (record[4] !== -1) {
-          const isOpen = model.nextAtMs !== 0 && model.nextAtMs <= atMs;
-          assert.ok(!isOpen, `an update left the occurrence ${model.nextAtMs} without an outcome`);
-          model.anchorMs = record[3];
-          model.nextAtMs = record[4];
-        }
-        model.definition = this.#definition(timerIndex);
-        // An instant that was already consumed doesn't fire again.
-        if (isOneShot(model.definition) && record[4] === model.latestAtMs) model.nextAtMs = 0;
-        // The user chooses a one-time timer's due time, so it may precede runs from an earlier schedule.
-        if (record[4] === 0) this.#checkFixedDelay(timerIndex, model);
-        if (record[4] !== -1 && isOneShot(model.definition)) model.lastAtMs = 0;
+      case Kind.TIMER_RESTORED: {
+        const definition = this.#definition(timerIndex);
+        const [anchorMs, nextAtMs] = record[0] === Kind.TIMER_CREATED ? [record[3], record[4]] : [0, 0];
+        const running = this.#timers.get(timerIndex)?.running ?? new Set();
+        const model = { definition, anchorMs, nextAtMs, lastAtMs: 0, latestAtMs: 0, ahead: undefined, running };
+        this.#timers.set(timerIndex, model);
+        if (nextAtMs !== 0 && isOneShot(definition)) this.#expectPendingRun(timerIndex, nextAtMs, false);
         break;
       }
+      case Kind.TIMER_OPTIONS_INHERITED:
+        this.#modelOf(timerIndex).definition = this.#definition(timerIndex);
+        break;
+      case Kind.TIMER_UPDATED: {
+        const [, , , anchorMs, nextAtMs, , intent] = record;
+        const model = this.#modelOf(timerIndex);
+        const definition = this.#definition(timerIndex);
+        const staysJob = isOneShot(model.definition) && isOneShot(definition);
+        if (nextAtMs !== -1 && !staysJob) this.#checkNothingDropped(timerIndex, model, atMs);
+        model.definition = definition;
+        if (nextAtMs === -1) break;
+        model.anchorMs = anchorMs;
+        if (isOneShot(definition)) {
+          const staysDue = Math.max(model.nextAtMs, nextAtMs) <= atMs;
+          this.#expectPendingRun(timerIndex, nextAtMs, staysJob && (staysDue || intent === JobIntent.COALESCE));
+        } else {
+          model.nextAtMs = nextAtMs;
+          this.#checkFixedDelay(timerIndex, model);
+        }
+        break;
+      }
+      case Kind.TIMER_PROMOTED:
+        this.#expectPendingRun(timerIndex, atMs, this.#modelOf(timerIndex).nextAtMs <= atMs);
+        break;
       case Kind.TIMER_CANCELLED: {
         const model = this.#modelOf(timerIndex);
-        const isOpen = model.nextAtMs !== 0 && model.nextAtMs <= atMs;
-        assert.ok(!isOpen, `a cancellation left the occurrence ${model.nextAtMs} without an outcome`);
+        this.#checkNothingDropped(timerIndex, model, atMs);
         model.nextAtMs = 0;
         break;
       }
@@ -154,6 +163,28 @@ class Checker {
     }
   }
 
+  /** A due occurrence needs an outcome before its schedule ends. A job's pending run is cancelled by the same record. */
+  #checkNothingDropped(timerIndex: number, model: TimerModel, atMs: number): void {
+    if (model.nextAtMs === 0) return;
+    if (!isOneShot(model.definition)) assert.ok(model.nextAtMs > atMs, `occurrence ${model.nextAtMs} has no outcome`);
+    else assert.equal(outcomeOf(this.state.timers.lastOutcome.get(timerIndex)), "CANCELLED", "the job's pending run");
+  }
+
+  /** Checks that a job has a pending run at `dueMs`, unless the one it had keeps its time. */
+  #expectPendingRun(timerIndex: number, dueMs: number, keepsTime: boolean): void {
+    const { timers, runs } = this.state;
+    const model = this.#modelOf(timerIndex);
+    const nextAtMs = timers.nextAtMs.get(timerIndex);
+    const unusedMs = timers.lastScheduledAtMs.get(timerIndex) + 1;
+    const hasPendingRun = runs.ofTimer(timerIndex).some((run) => run.state !== "running");
+    if (keepsTime && model.nextAtMs !== 0) assert.equal(nextAtMs, model.nextAtMs, "the pending run keeps its time");
+    else if (nextAtMs === 0) assert.ok(hasPendingRun && model.nextAtMs === 0, "the job has a pending run");
+    else assert.ok(nextAtMs === dueMs || (nextAtMs > dueMs && nextAtMs === unusedMs), "the job is due when requested");
+    model.nextAtMs = nextAtMs;
+    // The user chooses a job's due time, so it may precede earlier runs.
+    model.lastAtMs = 0;
+  }
+
   #run(record: LogRecord, run: Run): void {
     const model = this.#modelOf(run.timerIndex);
     switch (record[0]) {
@@ -162,14 +193,27 @@ class Checker {
         this.#createRun(run, record[5] !== 0, model);
         break;
       case Kind.RUN_TRIGGERED:
-        this.#createRun(run, record[2] === 1, model);
+        // Triggering a pending job starts its own run early.
+        assert.equal(run.isManual, !isOneShot(model.definition) || model.nextAtMs === 0, "one request, one run");
+        if (!run.isManual) {
+          Object.assign(model, { nextAtMs: run.scheduledAtMs, lastAtMs: 0 });
+          this.#consume(run.timerIndex, run.scheduledAtMs, run.scheduledAtMs, 1, 0);
+        }
+        this.#createRun(run, record[2] !== 0, model);
+        break;
+      case Kind.RUN_REOPENED:
+        this.#createRun(run, false, model);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED:
         this.#attempt(run, model, record[0] === Kind.RUN_STARTED && record[3] === 1);
         break;
       case Kind.RUN_RELEASED:
-        this.#release(run, model);
+        this.counts.released += 1;
+        this.#undoAttempt(run, model);
+        break;
+      case Kind.RUN_SNOOZED:
+        this.#undoAttempt(run, model);
         break;
       case Kind.RUN_RETRY_ADVANCED:
         break;
@@ -180,13 +224,14 @@ class Checker {
 
   #createRun(run: Run, isStarted: boolean, model: TimerModel): void {
     assert.ok(!this.#runs.has(run.id), "a run is created only once");
-    this.#runs.set(run.id, { attempts: 0, maxAttempts: 1, token: 0, isFinished: false });
+    this.#runs.set(run.id, { attempts: 0, maxAttempts: 1, token: 0, isCancelled: false, isFinished: false });
     if (isStarted) this.#attempt(run, model);
   }
 
   #attempt(run: Run, model: TimerModel, isPrefetched = false): void {
     const runModel = this.#runOf(run);
     assert.equal(runModel.token, 0, "an attempt starts only after the previous one finishes");
+    assert.ok(!runModel.isCancelled, "a cancelled run starts no attempts");
     assert.ok(!this.tokens.has(run.token), "tokens are unique");
     const { overlap, concurrency } = model.definition;
     if (overlap !== "allow") assert.equal(model.running.size, 0, `overlap under ${overlap}`);
@@ -199,14 +244,25 @@ class Checker {
     model.running.add(run.id);
   }
 
-  /** A released attempt never executed, so it doesn't count. */
-  #release(run: Run, model: TimerModel): void {
+  /** A released or snoozed attempt doesn't count. */
+  #undoAttempt(run: Run, model: TimerModel): void {
     const runModel = this.#runOf(run);
     assert.notEqual(runModel.token, 0, "only a running attempt can be released");
     runModel.attempts -= 1;
     runModel.token = 0;
     model.running.delete(run.id);
-    this.counts.released += 1;
+    if (runModel.isCancelled) this.#cancel(run);
+  }
+
+  /** A cancelled run finishes as soon as it has no running attempt. */
+  #cancel(run: Run): void {
+    const runModel = this.#runOf(run);
+    runModel.isCancelled = true;
+    if (runModel.token !== 0) return;
+    assert.equal(run.state, "finished", "a cancelled run isn't left pending");
+    runModel.isFinished = true;
+    this.counts.cancelled += 1;
+    this.#checkFixedDelay(run.timerIndex, this.#modelOf(run.timerIndex));
   }
 
   #finishAttempt(record: LogRecord, run: Run, model: TimerModel): void {
@@ -218,6 +274,7 @@ class Checker {
     if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.counts.lost += 1;
     if (record[0] === Kind.RUN_SUCCEEDED) this.counts.succeeded += 1;
     else if (record[0] === Kind.RUN_CANCELLED) this.counts.cancelled += 1;
+    else if (runModel.isCancelled) this.#cancel(run);
     else if (runModel.isFinished) this.counts.dead += 1;
     if (run.state === "retrying") {
       runModel.maxAttempts = model.definition.retry.maxAttempts + run.interruptions;

@@ -30,6 +30,7 @@ class Model {
   readonly #records: RandomRecords;
   readonly #runs: Run[] = [];
   readonly #finished = new Set<number>();
+  readonly #cancelled = new Set<number>();
   /** The latest consumed occurrence, by timer index. */
   readonly #consumed = new Map<number, number>();
   #latestToken = 0;
@@ -61,20 +62,16 @@ class Model {
     const dueTimes = this.#dueTimes();
     const provisional = new Set(state.untrustedClock?.timers);
     let sequence = state.recordCount;
-    const applied = apply(state, state.appliedIndex + 1, 0, entry);
     this.log.push(entry);
-    this.digests.push(digest(state));
-    this.#expect(checkState(state).length === 0, `${checkState(state)}`);
-    assert.is(applied.outcomes.length, entry.length - 1);
-    applied.outcomes.forEach((outcome, index) => {
-      // A run outcome is the run object itself, in its state after the whole entry, so only the run's last record can have finished it.
-      const isLast = !applied.outcomes.includes(outcome, index + 1);
-      const record = entry[index + 1] as LogRecord;
+    const applied = apply(state, state.appliedIndex + 1, 0, entry, (record, outcome) => {
       sequence += 1;
-      this.#checkOutcome(record, outcome, sequence, isLast);
+      this.#checkOutcome(record, outcome, sequence);
       if (record[0] === Kind.RUNTIME_STARTED)
         sequence += Math.min(record[2] ?? 0, Math.max(0, maxSkippedRecordNumber - sequence));
     });
+    this.digests.push(digest(state));
+    this.#expect(checkState(state).length === 0, `${checkState(state)}`);
+    assert.is(applied.outcomes.length, entry.length - 1);
     const isRejected = applied.outcomes.every((outcome) => outcome.kind === "rejected");
     if (isRejected && applied.outcomes.length > 0) this.#expectUnchanged(before);
     if (entry.length === 2) this.#expectMonotonicDueTimes(entry[1] as LogRecord, dueTimes, provisional);
@@ -113,6 +110,7 @@ class Model {
     if (
       record[0] === Kind.TIMER_CREATED ||
       record[0] === Kind.TIMER_UPDATED ||
+      record[0] === Kind.TIMER_PROMOTED ||
       record[0] === Kind.TIMER_CLOCK_CORRECTED
     )
       return;
@@ -127,7 +125,7 @@ class Model {
     }
   }
 
-  #checkOutcome(record: LogRecord, outcome: Outcome, sequence: number, isLast: boolean): void {
+  #checkOutcome(record: LogRecord, outcome: Outcome, sequence: number): void {
     if (outcome.kind === "timer" && record[0] === Kind.TIMER_CREATED) {
       this.#records.trackTimer(this.state.timers.reference(outcome.timerIndex));
       this.#consumed.set(outcome.timerIndex, 0);
@@ -138,8 +136,12 @@ class Model {
     if (outcome.kind === "timer" && (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP)) {
       this.#consume(outcome.timerIndex, record[2], record[3]);
     }
+    for (const run of (outcome.kind === "timer" && outcome.cancelledRuns) || []) {
+      this.#cancelled.add(run.id);
+      if (run.state !== "running") this.#finish(run);
+    }
     if (outcome.kind !== "run") return;
-    if (record[0] === Kind.RUN_DUE || record[0] === Kind.RUN_TRIGGERED) {
+    if (record[0] === Kind.RUN_DUE || record[0] === Kind.RUN_TRIGGERED || record[0] === Kind.RUN_REOPENED) {
       assert.is(outcome.id, sequence, "a run's ID is the sequence number of the record that created it");
       this.#runs.push(outcome);
       this.#records.trackRun(outcome);
@@ -148,15 +150,19 @@ class Model {
     if (outcome.token === sequence) {
       assert.ok(sequence > this.#latestToken, "fencing tokens increase");
       this.#latestToken = sequence;
+      this.#expect(!this.state.isHeld(outcome.timerIndex), "a paused job starts no attempts");
     }
     assert.not.ok(this.#finished.has(outcome.id), "a finished run never changes again");
     const isTerminal = record[0] === Kind.RUN_SUCCEEDED || record[0] === Kind.RUN_CANCELLED;
-    if (isTerminal || (isLast && record[0] > Kind.RUN_SUCCEEDED && outcome.state === "finished")) this.#finish(outcome);
+    // Any record that a cancelled run accepts ends its last attempt.
+    if (isTerminal || this.#cancelled.has(outcome.id) || outcome.state === "finished") this.#finish(outcome);
   }
 
   #finish(run: Run): void {
     this.#finished.add(run.id);
-    this.#expect(recentRows(this.state, { run: run.id }).length === 1, "a finished run has one outcome");
+    const rows = recentRows(this.state, { run: run.id });
+    this.#expect(rows.length === 1, "a finished run has one outcome");
+    this.#expect(!this.#cancelled.has(run.id) || rows[0]?.outcome !== "DEAD", "a cancelled run never dies");
   }
 
   /** Each occurrence of a recurring timer is consumed only once. */

@@ -337,39 +337,17 @@ test("finishing a run doesn't set a cron timer's due time", () => {
   assert.is(lab.status("a"), Status.ACTIVE);
 });
 
-test("a one-time timer takes its status from its scheduled run, not from manual runs", () => {
-  const lab = new StateLab();
-  const retry = { ...defaultRetry, maxAttempts: 1 };
-  const good = lab.create("good", onceOf(), 11_000);
-  const bad = lab.create("bad", onceOf({ retry }), 11_000);
-  lab.succeed(lab.run([Kind.RUN_TRIGGERED, good, 1, null]));
-  assert.is(lab.status("good"), Status.ACTIVE);
-  lab.succeed(lab.due(good, 11_000, 0));
-  lab.fail(lab.due(bad, 11_000, 0), 0);
-  assert.is(lab.status("good"), Status.COMPLETED);
-  assert.is(lab.status("bad"), Status.DEAD);
-  lab.run([Kind.RUN_CANCELLED, lab.due(lab.create("stopped", onceOf(), 11_000), 11_000, 0).id, "requested", 0]);
-  assert.is(lab.status("stopped"), Status.CANCELLED);
-});
-
-test("a one-time timer rescheduled during its run stays active when that run finishes", () => {
+test("a job takes its status from its latest run, even a manual one", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
-  const run = lab.due(timer, 11_000, 0);
-  update(lab, timer, onceOf(), 20_000);
-  lab.succeed(run);
+  lab.fail(lab.due(timer, 11_000, 0), 0);
+  assert.is(lab.status("a"), Status.DEAD);
+  const manual = lab.run([Kind.RUN_TRIGGERED, timer, 1, null]);
   assert.is(lab.status("a"), Status.ACTIVE);
-  assert.is(lab.nextAtMs("a"), 20_000);
-});
-
-test("a one-time timer cancelled during its run stays cancelled", () => {
-  const lab = new StateLab();
-  const timer = lab.create("a", onceOf(), 11_000);
-  const run = lab.due(timer, 11_000, 0);
-  lab.do([Kind.TIMER_CANCELLED, timer]);
-  lab.succeed(run);
+  lab.succeed(manual);
+  assert.is(lab.status("a"), Status.COMPLETED);
+  lab.run([Kind.RUN_CANCELLED, lab.run([Kind.RUN_TRIGGERED, timer, 1, null]).id, "requested", 0]);
   assert.is(lab.status("a"), Status.CANCELLED);
-  assert.ok(lab.state.evictable.has(lab.timerIndex("a")));
 });
 
 test("a run retains its first 4 and last 16 failures", () => {

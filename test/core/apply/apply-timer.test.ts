@@ -3,7 +3,7 @@ import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { outcomeOf, Status } from "../../../src/core/model/outcome.ts";
-import { Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
+import { JobIntent, Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
 import { parseTarget } from "../../../src/core/options/target-options.ts";
 import { cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
@@ -21,7 +21,11 @@ function updateRecord(
   nextAtMs: number,
   payload: unknown = null,
 ): LogRecord {
-  return [Kind.TIMER_UPDATED, timer, encodeDefinition(definition), 7, nextAtMs, payload];
+  return [Kind.TIMER_UPDATED, timer, encodeDefinition(definition), nextAtMs === -1 ? 0 : 7, nextAtMs, payload];
+}
+
+function requestRecord(timer: number, dueMs: number): LogRecord {
+  return [Kind.TIMER_UPDATED, timer, encodeDefinition(onceOf()), 7, dueMs, null, JobIntent.REQUEST];
 }
 
 test("TIMER_CREATED populates the columns and deduplicates equal definitions", () => {
@@ -164,7 +168,7 @@ test("TIMER_UPDATED with a due time reactivates a finished job but doesn't resum
   const once = lab.create("once", onceOf(), 10_000);
   lab.succeed(lab.due(once, 10_000, 0));
   assert.is(lab.status("once"), Status.COMPLETED);
-  lab.do(updateRecord(once, onceOf(), 20_000));
+  lab.do(requestRecord(once, 20_000));
   assert.is(lab.status("once"), Status.ACTIVE);
   assert.is(lab.state.evictable.size, 0);
   assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("once")), 7);
@@ -184,26 +188,22 @@ test("TIMER_UPDATED can't move a recurring timer back to a consumed occurrence",
   lab.do(updateRecord(timer, cronOf("* * * * *"), 11_001));
   const once = lab.create("once", onceOf(), 10_000);
   lab.succeed(lab.due(once, 10_000, 0));
-  lab.rejected(updateRecord(once, onceOf(), 0), "KRON_OPTION_INVALID");
-  // For a one-time timer, an earlier time is a new occurrence. The misfire policy decides whether it's too late.
-  lab.do(updateRecord(once, onceOf(), 9_000));
-  assert.is(lab.nextAtMs("once"), 9_000);
+  lab.rejected(requestRecord(once, 0), "KRON_OPTION_INVALID");
 });
 
-test("TIMER_UPDATED to a one-time occurrence that already ran completes the timer", () => {
+test("a request for a time that has already been used gets the next free one", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.succeed(lab.due(timer, 11_000, 12_000));
   lab.do([Kind.TIMER_PAUSED, timer]);
-  lab.do(updateRecord(timer, onceOf(), 11_000));
-  assert.is(lab.status("a"), Status.COMPLETED);
-  assert.is(lab.nextAtMs("a"), 0);
-  assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("a")), 7);
-  assert.equal([...lab.state.evictable.keys()], [lab.timerIndex("a")]);
-  const dead = lab.create("dead", onceOf({ retry: noRetry }), 10_000);
-  lab.fail(lab.due(dead, 10_000, 0), 0);
-  lab.do(updateRecord(dead, onceOf(), 10_000));
-  assert.is(lab.status("dead"), Status.DEAD, "the final status is unchanged");
+  lab.do(requestRecord(timer, 11_000));
+  assert.equal([lab.status("a"), lab.nextAtMs("a")], [Status.PAUSED, 11_001]);
+  for (const dueMs of [10_000, 9_000]) {
+    const dead = lab.create(`dead-${dueMs}`, onceOf({ retry: noRetry }), 10_000);
+    lab.fail(lab.due(dead, 10_000, 0), 0);
+    lab.do(requestRecord(dead, dueMs));
+    assert.equal([lab.status(`dead-${dueMs}`), lab.nextAtMs(`dead-${dueMs}`)], [Status.ACTIVE, 10_001]);
+  }
 });
 
 test("TIMER_UPDATED can keep the due time only if the schedule is unchanged", () => {
@@ -393,14 +393,15 @@ test("a manual run keeps a finished one-time timer from being evicted", () => {
   lab.succeed(lab.due(second, 10_000, 0));
   assert.is(lab.state.timers.size, 2);
   lab.fail(run, 0);
-  assert.is(lab.status("a"), Status.COMPLETED);
+  assert.is(lab.status("a"), Status.DEAD);
   assert.is(lab.state.timers.indexOf("b"), undefined);
 });
 
 test("a cancelled task timer can't be recreated as a command while a run has a payload", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ target: { kind: "task", task: "t" } }), 11_000);
-  lab.do([Kind.RUN_TRIGGERED, timer, 0, "payload"]);
+  const run = lab.run([Kind.RUN_TRIGGERED, timer, 0, "payload"]);
+  lab.run([Kind.RUN_CLAIMED, run.id, 1, 0]);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.rejected(createRecord("a", definitionOf({ target: parseTarget({ command: ["sh"] }) }), 11_000), "KRON_CONFLICT");
 });

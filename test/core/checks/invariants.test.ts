@@ -187,4 +187,19 @@ test("detects impossible statuses and due times", () => {
   });
 });
 
+test("detects jobs that break the lifecycle", () => {
+  assertDetects(/is cancelled but still pending/, ({ retrying }) =>
+    overwrite(retrying, { cancellation: { reason: "requested", abort: false } }),
+  );
+  assertDetects(/job with 2 runs that aren't cancelled/, ({ lab, timers }) => {
+    timers.nextAtMs.set(lab.due(lab.create("job", onceOf(), 11_000), 11_000, 0).timerIndex, 12_000);
+  });
+  assertDetects(/finished job with an unfinished run/, ({ lab, timers }) => {
+    timers.status.set(lab.due(lab.create("job", onceOf(), 11_000), 11_000, 0).timerIndex, Status.DEAD);
+  });
+  assertDetects(/state doesn't match its last run/, ({ lab, timers }) =>
+    timers.status.set(lab.timerIndex("done"), Status.COMPLETED),
+  );
+});
+
 test.run();

@@ -299,6 +299,30 @@ test("reports out-of-order attempts, excess attempts, and non-increasing fencing
   assert.equal(codesOf(findings).slice(6), ["attempt-out-of-order", "attempt-out-of-order", "attempts-exceeded"]);
 });
 
+test("reports an attempt by a cancelled run or a paused job", () => {
+  for (const isPaused of [false, true]) {
+    const { lab, findings, runs } = createDetachedVerifiers();
+    const run = lab.due(lab.create("job", onceOf(), 7), 7, 0, 0);
+    runs.verify(1, [Kind.RUN_DUE, run.timer, 7, 0, 0, 0], run);
+    if (isPaused) lab.do([Kind.TIMER_PAUSED, run.timer]);
+    else runs.onCancelled([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 0], run);
+    runs.verify(2, [Kind.RUN_STARTED, run.id, 1], { ...run, attempt: 1, token: run.id + 1 });
+    assert.equal(codesOf(findings), ["attempt-not-allowed"]);
+  }
+});
+
+test("reports a job that gains or loses a pending run without a record", () => {
+  for (const [nextAtMs, code] of [
+    [0, "occurrence-dropped"],
+    [9, "occurrence-off-schedule"],
+  ] as const) {
+    const lab = new Lab().create("a", onceOf(), 7, 7);
+    if (nextAtMs !== 0) lab.entry([Kind.RUN_DUE, 0, 7, 0, 0, 1]);
+    lab.state.timers.nextAtMs.set(0, nextAtMs);
+    assert.equal(lab.entry([Kind.TIMER_PAUSED, 0]).codes(), [code]);
+  }
+});
+
 test("reports runs that appear or disappear without a record", () => {
   const { run, lab, findings, runs } = createDetachedVerifiers();
   runs.finish();

@@ -15,10 +15,10 @@ const recurrences = new Recurrences(new Zones({ canonicalName: (zone) => zone, o
 
 /** Applies schedule plans to a state, the way the engine and `kron timer add` do. */
 class Lab extends StateLab {
-  plan(definition: TimerDefinition, payload?: unknown, requestedAtMs = this.atMs) {
+  plan(definition: TimerDefinition, payload?: unknown, isDeclared = true) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
     const key = definitionKey(definition);
-    const request = { id: "a", definition, key, atMs, payload, requestedAtMs, isDeclared: true };
+    const request = { id: "a", definition, key, atMs, payload, requestedAtMs: this.atMs, isDeclared };
     return planSchedule(this.planContext, request, encodeDefinition(definition));
   }
 
@@ -85,16 +85,18 @@ test("a fixed delay changed during a run waits for that run to finish", () => {
   assert.is(lab.schedule({ ...definition, schedule: { kind: "every", everyMs: 9_000 } }), 0);
 });
 
-test("a finished job runs again with a new due time if its payload changes", () => {
+test("a finished job runs again only for a new time, whatever the payload", () => {
   for (const schedule of [{ kind: "after", afterMs: 1_000 }, { kind: "at" }] as const) {
     const lab = new Lab();
-    const dueMs = lab.schedule(definitionOf({ schedule }), 1);
-    const { atMs: firstRequestedAtMs } = lab;
+    const definition = definitionOf({ schedule });
+    const dueMs = lab.schedule(definition, 1);
     lab.atMs = dueMs;
-    const run = lab.run([Kind.RUN_DUE, lab.reference("a"), dueMs, 0, 0, 1]);
-    lab.do([Kind.RUN_SUCCEEDED, run.id, run.token, 0, 0, null, null]);
-    assert.is(lab.plan(definitionOf({ schedule }), 1), undefined);
-    assert.is(lab.plan(definitionOf({ schedule }), 2, firstRequestedAtMs)?.change[4], dueMs + 1);
+    lab.succeed(lab.due(lab.reference("a"), dueMs, 0));
+    assert.is(lab.plan(definition, 1), undefined);
+    assert.is(lab.schedule(definition, 2), 0, "a declaration only edits the job");
+    // Outside a declaration, `after` counts from the call.
+    const expectedMs = schedule.kind === "after" ? dueMs + 1_000 : undefined;
+    assert.is(lab.plan(definition, 2, false)?.change[4], expectedMs);
   }
 });
 

@@ -179,7 +179,9 @@ test("the digest covers tombstones, and a new timer supersedes one with the same
   lab.entry([Kind.TIMER_CREATED, "job", encodeDefinition(onceOf()), 50_000, 50_000, null]);
   is(lab.entry(restoreRecord(1)).outcomes[0]?.kind, "rejected");
   lab.entry([Kind.TIMER_CANCELLED, lab.state.timers.reference(lab.timerIndex("job"))]);
-  equal([lab.state.timers.size, lab.state.tombstones.size], [0, 0]);
+  equal([lab.state.timers.size, lab.state.tombstones.size, lab.state.tombstones.get("job")?.lastRow], [0, 1, 2]);
+  lab.entry([Kind.TIMER_CANCELLED, lab.create("job", definitionOf(), 50_000)]);
+  equal([lab.state.timers.size, lab.state.tombstones.size], [0, 0], "a recurring timer leaves none");
 });
 
 test.run();
