@@ -34,6 +34,8 @@ export interface SurveyedRow {
   readonly lastMs: number;
   readonly count: number;
   readonly dueMs: number;
+  /** When the last attempt started, if there was one. */
+  readonly startedMs?: number | undefined;
   readonly attempts: number;
   readonly failures: readonly (readonly [attempt: number, outcome: AttemptOutcome])[];
   /** The fencing token that the handler returned, if the history retained the result. */

@@ -31,6 +31,8 @@ export class Occurrences {
   readonly #accounted = new Map<string, AccountedRange>();
   /** Run IDs by due time, across all schedules. Two runs with the same due time would share an idempotency key. */
   readonly #runAt = new Map<number, string>();
+  /** When the timer's latest attempt started. */
+  lastStartedMs = 0;
   /** The number of periods that were fully checked. */
   checked = 0;
 
@@ -83,7 +85,8 @@ export class Occurrences {
         const within = all.filter((range) => before.includes(range) || (range.dueMs > fromMs && range.dueMs <= toMs));
         carriedOver = yield* checkGrid(rule, fromMs, next, within, nextMs, jitterMs);
       }
-      const hasOccurred = all.some(({ dueMs }) => dueMs >= fromMs);
+      // A run that hasn't started yet serves a later request too.
+      const hasOccurred = this.lastStartedMs >= fromMs || all.some(({ dueMs }) => dueMs >= fromMs);
       if (rule.kind === "once" && next === undefined && nextMs === undefined && !hasOccurred) {
         yield `its only occurrence (${rule.key}) has no outcome and isn't scheduled`;
       }

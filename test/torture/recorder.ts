@@ -125,6 +125,7 @@ export class Recorder {
   #onRunDue({ timerId, runId, atMs, scheduledAtMs }: Extract<Fact, { kind: "run" }>["event"]): void {
     // The event doesn't say whether the run is manual.
     const mayBeManual = this.#requests.isPending(timerId, "trigger");
+    if (mayBeManual) this.#timer(timerId).markPossiblyTriggered();
     if (mayBeManual || atMs === undefined || scheduledAtMs === undefined) return;
     this.#timer(timerId).recordRun(scheduledAtMs, atMs, runId);
   }
@@ -143,7 +144,7 @@ export class Recorder {
   #timer(id: string): TimerTracker {
     let timer = this.#timers.get(id);
     if (timer === undefined) {
-      timer = new TimerTracker(id, this.#requests, (problem) => this.problems.push(problem));
+      timer = new TimerTracker(id, this.#requests, this.runs, (problem) => this.problems.push(problem));
       this.#timers.set(id, timer);
     }
     return timer;

@@ -53,6 +53,7 @@ function surveyRow(entry: HistoryEntry): SurveyedRow {
     lastMs: lastScheduledAtMs,
     count,
     dueMs: dueAtMs,
+    startedMs: entry.startedAtMs,
     attempts,
     failures: failures.map(({ attempt, outcome: attemptOutcome }) => [attempt, attemptOutcome] as const),
     token,

@@ -8,8 +8,9 @@ import type { Rule, SurveyedTimer } from "./facts.ts";
 import { HistoryOrder, missedKey } from "./history-order.ts";
 import { Occurrences, type Period } from "./occurrences.ts";
 import type { PendingRequests, ReportedRequest } from "./pending-requests.ts";
+import type { RunTracker } from "./run-tracker.ts";
 
-/** `done` is a one-time timer whose occurrence has passed. */
+/** `done` is a job that's completed, dead or missed. */
 type Status = "absent" | "active" | "paused" | "done" | "cancelled";
 
 const statusOf: Readonly<Partial<Record<TimerState, Status>>> = {
@@ -30,6 +31,7 @@ export class TimerTracker {
   readonly occurrences = new Occurrences();
   readonly history = new HistoryOrder();
   readonly #requests: PendingRequests;
+  readonly #hasUnfinishedRun: () => boolean;
   readonly #report: (problem: string) => void;
   #statuses: ReadonlySet<Status> = new Set(["absent"]);
   #mark: string | undefined;
@@ -41,9 +43,10 @@ export class TimerTracker {
   /** Set when an unreported change may have taken effect before the last process exited. */
   #uncertainPeriod: Period | undefined;
 
-  constructor(id: string, requests: PendingRequests, report: (problem: string) => void) {
+  constructor(id: string, requests: PendingRequests, runs: RunTracker, report: (problem: string) => void) {
     this.id = id;
     this.#requests = requests;
+    this.#hasUnfinishedRun = () => runs.unfinished().some(({ timerId }) => timerId === id);
     this.#report = (problem) => report(`${id}: ${problem}`);
   }
 
@@ -54,26 +57,31 @@ export class TimerTracker {
         this.#expectRequest("schedule", type);
         if (!previous.has("absent") && !previous.has("cancelled"))
           this.#report(`was created while ${[...previous].join(" or ")}`);
-        this.#statuses = new Set(["active"]);
+        // A paused job whose cancelled attempt is still running hasn't finished, so it stays paused.
+        this.#statuses = new Set(previous.has("paused") ? ["active", "paused"] : ["active"]);
         this.#define(type, atMs);
         break;
       case "TIMER_UPDATED":
         this.#expectRequest("schedule", type);
         if (previous.has("absent") && previous.size === 1) this.#report("was updated before it was created");
-        this.#statuses = new Set([...previous].flatMap(statusesAfterUpdate));
+        this.#statuses = new Set([...previous].flatMap((status) => statusesAfterUpdate(status, this.#mayBeJob)));
         this.#define(type, atMs);
         break;
       case "TIMER_PAUSED":
         this.#expectRequest("pause", type);
-        this.#statuses = new Set(["paused"]);
+        this.#statuses = new Set(["paused", ...this.#pendingCancellation()]);
         break;
       case "TIMER_RESUMED":
         this.#expectRequest("resume", type);
-        this.#statuses = new Set(["active"]);
+        this.#statuses = new Set(["active", ...this.#pendingCancellation()]);
         break;
       case "TIMER_CANCELLED":
         this.#expectRequest("cancel", type);
-        this.#statuses = new Set(["cancelled"]);
+        // A job is only finished once its last attempt is, and a request may arrive before that.
+        this.#statuses = new Set([
+          "cancelled",
+          ...(this.#mayBeJob && this.#hasUnfinishedRun() ? previous : []),
+        ] as const);
         this.#uncertainPeriod = undefined;
         this.occurrences.begin(undefined, atMs);
         break;
@@ -107,6 +115,11 @@ export class TimerTracker {
     if (problem !== undefined) this.#report(problem);
   }
 
+  /** Triggering a finished job reactivates it. */
+  markPossiblyTriggered(): void {
+    if (this.#mayBeJob) this.#statuses = new Set([...this.#statuses, "active"]);
+  }
+
   /** Records that a run finished. */
   finished(runId: string): void {
     this.history.add(runId);
@@ -120,6 +133,7 @@ export class TimerTracker {
       if (action === "pause") statuses.add("paused");
       if (action === "resume" || action === "schedule") statuses.add("active");
       if (action === "cancel") statuses.add("cancelled");
+      if (action === "trigger" && this.#mayBeJob) statuses.add("active");
     }
     this.#statuses = statuses;
     this.#markPossiblyDone();
@@ -148,15 +162,12 @@ export class TimerTracker {
       if (!this.#statuses.has("absent")) this.#report(`is missing, but should be ${[...this.#statuses].join(" or ")}`);
       return;
     }
-    // A one-time timer with no due time shows the state of its unfinished run, which may have been triggered manually.
-    const showsRun =
-      surveyed.rule.kind === "once" && surveyed.nextMs === undefined && statusOf[surveyed.state] === "active";
-    const status = showsRun ? undefined : statusOf[surveyed.state];
+    const status = statusOf[surveyed.state];
     const markBefore = this.#mark;
     // A timer with a run in progress could be in any underlying state.
     if (status !== undefined) {
-      // A one-time timer also shows as cancelled when its run was cancelled.
-      const lastRow = surveyed.rows.findLast(({ isManual }) => !isManual);
+      // A job also shows as cancelled when its run was cancelled.
+      const lastRow = surveyed.rows.at(-1);
       const hasCancelledRun =
         status === "cancelled" && surveyed.rule.kind === "once" && lastRow?.outcome === "CANCELLED";
       const matching = [...this.#statuses].filter(
@@ -173,8 +184,12 @@ export class TimerTracker {
     const isUnchanged = !this.#statuses.has("cancelled") && surveyed.mark === markBefore;
     if (this.#uncertainPeriod !== undefined && isUnchanged) this.occurrences.merge(this.#uncertainPeriod);
     this.#uncertainPeriod = undefined;
-    for (const problem of this.history.check(surveyed.rows, maxRows)) this.#report(problem);
-    for (const { runId, isManual, outcome, firstMs, lastMs, count, dueMs } of surveyed.rows) {
+    // A job's pending run has no ID yet, so there's no run event when it's cancelled.
+    const reported = surveyed.rows.filter(({ runId, outcome }) => runId !== undefined || outcome !== "CANCELLED");
+    const unreportedCount = surveyed.rows.length - reported.length;
+    for (const problem of this.history.check(reported, maxRows - unreportedCount)) this.#report(problem);
+    for (const { runId, isManual, outcome, firstMs, lastMs, count, dueMs, startedMs = 0 } of surveyed.rows) {
+      this.occurrences.lastStartedMs = Math.max(startedMs, this.occurrences.lastStartedMs);
       if (runId === undefined) this.occurrences.recordMissed(outcome, firstMs, lastMs, count, dueMs);
       else if (!isManual) this.recordRun(firstMs, dueMs, runId);
     }
@@ -188,6 +203,11 @@ export class TimerTracker {
     const isReboot = surveyed.rule.kind === "free" && surveyed.rule.isReboot;
     if (!isDone && nextMs === undefined && !isReboot) this.#report(`is ${state} but has no next due time`);
     return this.occurrences.checked;
+  }
+
+  /** A cancelled job can be paused or resumed until its last attempt ends, and is still cancelled afterward. */
+  #pendingCancellation(): Status[] {
+    return this.#mayBeJob && this.#statuses.has("cancelled") ? ["cancelled"] : [];
   }
 
   #expectRequest(action: "schedule" | "pause" | "resume" | "cancel", type: string): void {
@@ -219,9 +239,11 @@ export class TimerTracker {
 
   /** A one-time timer can finish from any state once its occurrence has passed. */
   #markPossiblyDone(): void {
-    if (this.#isOneShot || this.#requests.open(this.id).some(({ rule }) => rule?.kind === "once")) {
-      this.#statuses = new Set([...this.#statuses, "done"]);
-    }
+    if (this.#mayBeJob) this.#statuses = new Set([...this.#statuses, "done"]);
+  }
+
+  get #mayBeJob(): boolean {
+    return this.#isOneShot || this.#requests.open(this.id).some(({ rule }) => rule?.kind === "once");
   }
 
   #checkMark({ mark, rule }: SurveyedTimer): void {
@@ -238,7 +260,8 @@ export class TimerTracker {
   }
 }
 
-function statusesAfterUpdate(status: Status): Status[] {
-  // Updating a finished timer reactivates it, unless its schedule is unchanged.
-  return status === "done" ? ["done", "active"] : status === "absent" ? [] : [status];
+function statusesAfterUpdate(status: Status, mayBeJob: boolean): Status[] {
+  // Updating a finished job reactivates it, unless it's only an edit.
+  if (status === "done" || (status === "cancelled" && mayBeJob)) return [status, "active"];
+  return status === "absent" ? [] : [status];
 }

@@ -78,8 +78,9 @@ async function reregisterHandlers(): Promise<void> {
   for (const { id, payload } of await kron.list()) {
     if (!processPlan.settles && random.chance(0.1)) continue;
     if ((await kron.status(id))?.state === "cancelled") continue;
-    const { options } = payload as Mark;
-    void requester.schedule(id, { ...options, payload: payload as Mark } as ScheduleOptions<Mark>, callback);
+    const { options, rule } = payload as Mark;
+    const declared = { ...options, ...(rule.kind === "once" && { declare: true }) };
+    void requester.schedule(id, { ...declared, payload: payload as Mark } as ScheduleOptions<Mark>, callback);
   }
 }
 
@@ -140,11 +141,14 @@ async function drain(): Promise<void> {
     if (!["cancelled", "completed", "dead", "missed"].includes(state))
       void requester.change("pause", id, () => kron.pause(id));
   }
-  const hasUnfinishedRuns = async (): Promise<boolean> =>
-    (await kron.list()).some(({ runningCount, waitingCount, nextRetryAtMs }) => {
-      return runningCount + waitingCount > 0 || nextRetryAtMs !== undefined;
-    });
+  const hasUnfinishedRuns = async (): Promise<boolean> => (await kron.runs()).length > 0;
   for (;;) {
+    // A paused job starts no attempts, so its run would never finish.
+    for (const { timerId } of await kron.runs()) {
+      const { state, payload } = (await kron.status(timerId)) ?? {};
+      if (state === "paused" && (payload as Mark).rule.kind === "once")
+        await requester.change("resume", timerId, () => kron.resume(timerId));
+    }
     // The log is ordered, so once this is durable, so is everything proposed before it.
     const wasBusy = requester.isBusy || (await hasUnfinishedRuns());
     await requester.schedule("fence", farFutureOptions(nextMark()), callback);
