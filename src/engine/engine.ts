@@ -15,6 +15,7 @@ import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
 import { unreachable } from "../primitives/assert.ts";
 import type { KronError } from "../primitives/errors.ts";
+import { KeyedMutex } from "./commands/keyed-mutex.ts";
 import { TaskDefaults } from "./commands/task-defaults.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
 import { type EventSink, emitRecord } from "./events/events.ts";
@@ -90,6 +91,8 @@ export class Engine implements LogWriterListener {
   readonly logWriter: LogWriter;
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
+  /** Orders the changes to each timer. */
+  readonly locks = new KeyedMutex();
   /** Notifies the worker API of events. */
   readonly signals = new TaskSignals();
   /** Each returns the newest format that some group of the log's readers supports, or 0 while that's unknown. */

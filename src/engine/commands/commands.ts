@@ -39,7 +39,7 @@ import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
 import { findTimer, isEvicted } from "./find-timer.ts";
-import { KeyedMutex } from "./keyed-mutex.ts";
+import type { KeyedMutex } from "./keyed-mutex.ts";
 import {
   checkIdConflict,
   checkOutboxRowChange,
@@ -111,7 +111,7 @@ export class Commands {
   readonly #isHeapFull: () => boolean;
   #wasHeapFull = false;
   #triggerCount = 0;
-  readonly #locks = new KeyedMutex();
+  readonly #locks: KeyedMutex;
   /** Each timer's waiting `schedule` call, as long as it's the last call in line for that timer. */
   readonly #pendingSchedules = new ChurnMap<string, PendingSchedule>();
 
@@ -121,6 +121,7 @@ export class Commands {
   /** `maxWaiting` limits the waiting runs per timer. `isHeapFull` reports whether memory is nearly exhausted. */
   constructor(engine: Engine, maxWaiting: number, isHeapFull = () => false) {
     this.#engine = engine;
+    this.#locks = engine.locks;
     this.#maxWaiting = maxWaiting;
     this.#isHeapFull = isHeapFull;
   }

@@ -124,7 +124,14 @@ export class Jobs {
    * `KRON_PAYLOAD_INVALID` if the payloads are too large in total. See `Runtime.enqueue` for `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
-    return new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, resolve, reject));
+    const { data, locks } = this.#engine;
+    const enqueue = (): Promise<ScheduleResult[]> =>
+      new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, resolve, reject));
+    if (areIdsNew) return enqueue();
+    // Without the lock, an `update` could write back the payload that this call replaces, or a pending `cancel` could swallow the call.
+    const mayChangeTimer = ({ id, intent }: Registration): boolean =>
+      intent === "coalesce" || locks.whenUnlocked(id) !== undefined || data.timers.indexOf(id) !== undefined;
+    return locks.share([...new Set(jobs.filter(mayChangeTimer).map(({ id }) => id))], enqueue);
   }
 
   #enqueue(

@@ -11,6 +11,8 @@ export class KeyedMutex {
   /** IDs without waiters have no entry. */
   readonly #waiters = new ChurnMap<string, number>();
   #totalWaiters = 0;
+  /** For each tail that `share` added, the exclusive change that it had to wait for, if any. */
+  readonly #sharedAfter = new WeakMap<Promise<unknown>, Promise<unknown> | undefined>();
 
   /** Resolves when every change queued for `id` so far has settled. Returns undefined if `id` isn't locked. */
   whenUnlocked(id: string): Promise<unknown> | undefined {
@@ -26,6 +28,18 @@ export class KeyedMutex {
     const previous = this.#tails.get(id);
     const result = previous === undefined ? change() : this.#enqueue(id, previous, change);
     this.hold(id, result);
+    return result;
+  }
+
+  /** Like `run`, for several distinct IDs. Consecutive `share` calls don't wait for each other, so they can go in one log entry. */
+  share<Result>(ids: readonly string[], change: () => Promise<Result>): Promise<Result> {
+    const tails = ids.map((id) => this.#tails.get(id));
+    const exclusive = tails.map((tail) => (tail && this.#sharedAfter.has(tail) ? this.#sharedAfter.get(tail) : tail));
+    const result = exclusive.every((tail) => tail === undefined) ? change() : Promise.all(exclusive).then(change);
+    for (const [at, id] of ids.entries()) {
+      this.hold(id, tails[at]?.then(() => result) ?? result);
+      this.#sharedAfter.set(this.#tails.get(id) as Promise<unknown>, exclusive[at]);
+    }
     return result;
   }
 

@@ -1,0 +1,58 @@
+/** Calls that race with records that have been proposed, but haven't committed yet. */
+
+import * as assert from "uvu/assert";
+import { fromLoggedPayload } from "../../../src/core/model/payload.ts";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("racing changes");
+
+function enqueue({ engine, clock }: EngineRig, id: string, options: object, intent?: "coalesce") {
+  const job = parseJobRegistration(id, { task: "t", ...options }, engine.recurrences, clock.nowMs());
+  return new Jobs(engine).enqueue([{ ...job, intent }]);
+}
+
+/** Like the `update` handler, this keeps the current payload unless `options` has one. */
+function update(rig: EngineRig, id: string, intent: "edit" | "move", options: ScheduleOptions) {
+  return rig.commands.scheduleWithLock(id, () => {
+    const { data } = rig.engine;
+    const payload = fromLoggedPayload(data.timers.payload(findTimer(data, id)));
+    return { ...rig.registrationOf(id, { task: "t", payload, ...options }), intent };
+  });
+}
+
+/** Defines the task, and returns the payloads that it has been called with. */
+function recordPayloads(rig: EngineRig): unknown[] {
+  const payloads: unknown[] = [];
+  rig.task("t", ({ payload }) => void payloads.push(payload));
+  return payloads;
+}
+
+test("update doesn't undo a concurrent enqueue", async () => {
+  for (const intent of ["coalesce", undefined] as const) {
+    const rig = new EngineRig();
+    const payloads = recordPayloads(rig);
+    await rig.settle(enqueue(rig, "a", { after: "1m", payload: "old" }));
+    if (intent === undefined) await rig.settle(rig.commands.cancel("a", false));
+    const enqueued = enqueue(rig, "a", { after: "1m", payload: "new" }, intent);
+    await rig.settle(Promise.all([enqueued, update(rig, "a", "edit", { after: "1m", priority: 1 })]));
+    await rig.clock.advance("2m");
+    assert.equal(payloads, ["new"]);
+  }
+});
+
+test("enqueue doesn't overtake an earlier cancel or remove", async () => {
+  for (const isRemoved of [false, true]) {
+    const rig = new EngineRig();
+    const payloads = recordPayloads(rig);
+    await rig.settle(enqueue(rig, "a", { after: "1m", payload: "old" }));
+    const ended = isRemoved ? rig.commands.remove("a") : rig.commands.cancel("a", false);
+    await rig.settle(Promise.all([ended, enqueue(rig, "a", { payload: "new" })]));
+    assert.equal(payloads, ["new"]);
+  }
+});
+
+test.run();
