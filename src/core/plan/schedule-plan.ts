@@ -190,7 +190,8 @@ function planEdit(
 function changedLabels({ timers }: State, timerIndex: number, request: TimerRequest) {
   const isSame =
     isSameTags(timers.ownTags(timerIndex), request.tags) && timers.groups.get(timerIndex) === request.group;
-  return isSame ? ([] as const) : labelFields(request);
+  // An earlier coalescing request may be about to change them.
+  return isSame && request.intent !== "coalesce" ? ([] as const) : labelFields(request);
 }
 
 /** Returns a record's `tags` and `group` fields, which are always written together. */

@@ -55,4 +55,16 @@ test("enqueue doesn't overtake an earlier cancel or remove", async () => {
   }
 });
 
+test("concurrent requests for one job share a log entry, and the last one's payload and group win", async () => {
+  const rig = new EngineRig();
+  await rig.settle(enqueue(rig, "a", { group: "first" }));
+  const before = rig.store.length;
+  const groups = ["second", "third", "first"];
+  await rig.settle(Promise.all(groups.map((group, payload) => enqueue(rig, "a", { group, payload }, "coalesce"))));
+  assert.is(rig.store.length, before + 1);
+  const { timers } = rig.engine.data;
+  const timerIndex = findTimer(rig.engine.data, "a");
+  assert.equal([timers.groups.get(timerIndex), timers.payload(timerIndex)], ["first", 2]);
+});
+
 test.run();
