@@ -134,6 +134,8 @@ export class Engine implements LogWriterListener {
     this.finishedTimers = new FinishedTimers(this.logWriter, {
       history: options.history,
       requireOpen: () => this.requireOpen(),
+      isChanging: (timerIndex) =>
+        !this.locks.isIdle && this.locks.whenUnlocked(this.data.timers.idOf(timerIndex) as string) !== undefined,
       isStarting: () => this.#state === "paused",
       hasDueWork: ({ runs }) =>
         this.dispatcher.activeCount > this.dispatcher.executingCount ||

@@ -19,6 +19,11 @@ export class KeyedMutex {
     return this.#tails.get(id);
   }
 
+  /** Whether no ID is locked. */
+  get isIdle(): boolean {
+    return this.#tails.size === 0;
+  }
+
   hasWaiters(id: string): boolean {
     return this.#waiters.get(id) !== undefined;
   }

@@ -41,6 +41,8 @@ interface FinishedTimersDeps {
   readonly free: (timerIndex: number, reference: number) => void;
   /** Throws if changes can't be made right now. */
   readonly requireOpen: () => void;
+  /** Whether a change to this timer is waiting or in flight. */
+  readonly isChanging: (timerIndex: number) => boolean;
   /** Whether the application may still be declaring its timers. */
   readonly isStarting: () => boolean;
   /** Whether any work is starting with this entry, is due in this process, or has finished and is waiting to commit. */
@@ -226,7 +228,9 @@ export class FinishedTimers {
     this.#proposeEviction(timerIndexes);
   }
 
-  #proposeEviction(timerIndexes: readonly number[]): void {
+  #proposeEviction(candidates: readonly number[]): void {
+    // A change in flight may be an edit, which the eviction would discard. A later scan finds the timer again.
+    const timerIndexes = candidates.filter((timerIndex) => !this.#deps.isChanging(timerIndex));
     if (timerIndexes.length === 0) return;
     const timers = timerIndexes.map((timerIndex) => this.#state.timers.reference(timerIndex));
     const settled = new Promise<void>((resolve) => {

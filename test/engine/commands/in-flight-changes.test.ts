@@ -5,6 +5,7 @@ import { fromLoggedPayload } from "../../../src/core/model/payload.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -65,6 +66,22 @@ test("concurrent requests for one job share a log entry, and the last one's payl
   const { timers } = rig.engine.data;
   const timerIndex = findTimer(rig.engine.data, "a");
   assert.equal([timers.groups.get(timerIndex), timers.payload(timerIndex)], ["first", 2]);
+});
+
+test("an edit of a finished job isn't lost to a concurrent eviction", async () => {
+  const rig = new EngineRig({ limits: { maxEvictable: 1 } });
+  const payloads = recordPayloads(rig);
+  for (const id of ["a", "b"]) await rig.settle(enqueue(rig, id, { after: "1m", payload: "old" }));
+  await rig.settle(rig.commands.cancel("a", false));
+  // Once b is cancelled, a is surplus.
+  rig.log.isHeld = true;
+  const cancelled = rig.commands.cancel("b", false);
+  await rig.clock.settle();
+  const edited = update(rig, "a", "edit", { after: "1m", payload: "new" });
+  rig.log.release();
+  await rig.settle(Promise.all([cancelled, edited]));
+  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.source).retry("a"));
+  assert.equal(payloads, ["new"]);
 });
 
 test.run();
