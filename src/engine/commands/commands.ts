@@ -252,7 +252,7 @@ export class Commands {
     }
     const { missed, change, late } = plan;
     this.#warnIfExhausted(registration, nextAtMsOf(change));
-    if (!isNew) this.#engine.scheduler.beginChange(timerIndex);
+    if (!isNew) this.#engine.scheduler.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
       if (!isNew) this.#engine.scheduler.endChange(timerIndex);
       if (outcome === undefined) {

@@ -74,6 +74,8 @@ const InFlight = {
   OCCURRENCE: 1,
   /** A change to the timer is pending. An occurrence recorded now would carry the old schedule's next due time. */
   CHANGE: 2,
+  /** The pending change may postpone a job's run, so that run mustn't start either. */
+  MOVE: 4,
 } as const;
 
 /** The dependencies of `Scheduler`. */
@@ -404,15 +406,15 @@ export class Scheduler {
     for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.arm(timerIndex);
   }
 
-  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. */
-  beginChange(timerIndex: number): void {
-    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE);
+  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. With `isMove`, its runs wait too. */
+  beginChange(timerIndex: number, isMove = false): void {
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE | (isMove ? InFlight.MOVE : 0));
     this.#timers.remove(timerIndex);
     this.lanes.remove(timerIndex);
   }
 
   endChange(timerIndex: number): void {
-    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~InFlight.CHANGE);
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~(InFlight.CHANGE | InFlight.MOVE));
     this.arm(timerIndex);
   }
 
@@ -520,6 +522,7 @@ export class Scheduler {
   #mayStart(run: Run, aheadCount: number): boolean {
     const { timerIndex } = run;
     if (!this.#deps.canRun(timerIndex)) return false;
+    if ((this.#inFlight.get(timerIndex) & InFlight.MOVE) !== 0) return false;
     const startingCount = this.slots.proposedCountOf(timerIndex) + aheadCount;
     if (overlapAllowsStart(this.#state, run, startingCount)) return true;
     const { concurrency, overlap } = this.#state.definitionOf(timerIndex);

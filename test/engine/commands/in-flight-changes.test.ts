@@ -84,4 +84,21 @@ test("an edit of a finished job isn't lost to a concurrent eviction", async () =
   assert.equal(payloads, ["new"]);
 });
 
+test("a retry that falls due while it's being moved waits for its new time", async () => {
+  const rig = new EngineRig();
+  const attempts: number[] = [];
+  rig.task("t", ({ attempt }) => {
+    if (attempts.push(attempt) === 1) throw new Error("down");
+  });
+  await rig.settle(enqueue(rig, "a", { retry: { base: "1s" } }));
+  rig.log.isHeld = true;
+  const moved = update(rig, "a", "move", { after: "1h" });
+  await rig.clock.advance("1m");
+  rig.log.release();
+  await rig.settle(moved);
+  assert.equal(attempts, [1]);
+  await rig.clock.advance("1h");
+  assert.equal(attempts, [1, 2]);
+});
+
 test.run();
