@@ -484,15 +484,15 @@ export class Commands {
   async #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
     const { logWriter } = this.#engine;
     const main = records.at(-1) as LogRecord;
+    const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
     const outcome = await logWriter.together(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
-      return logWriter.submit(main, 64 + loggedBytes(payloadOf(main)), requestId);
+      return logWriter.submit(main, 64 + loggedBytes(payloadOf(main)), isRemoval ? undefined : requestId);
     });
-    if (outcome.kind !== "timer" || main[0] !== Kind.TIMER_CANCELLED || main[2] !== CancelMode.UNLESS_RUNNING)
-      return outcome;
-    // The second step of `planRemove`. It's only rejected if the ID has been reused, and then the old timer is gone anyway.
+    if (outcome.kind !== "timer" || !isRemoval) return outcome;
+    // The second step of `planRemove`. It carries the request ID, so that a resend after a crash between the steps completes the removal.
     const id = this.#timers.idOf(outcome.timerIndex);
-    if (id !== undefined) await logWriter.submit([Kind.TIMER_REMOVED, id]);
+    if (id !== undefined) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, requestId);
     return outcome;
   }
 

@@ -101,4 +101,19 @@ test("a retry that falls due while it's being moved waits for its new time", asy
   assert.equal(attempts, [1, 2]);
 });
 
+test("a remove that's resent after a crash finishes the removal, but spares a later job", async () => {
+  const rig = new EngineRig();
+  await rig.settle(enqueue(rig, "a", { after: "1m" }));
+  rig.log.isHeld = true;
+  void rig.commands.remove("a", "request");
+  await rig.clock.settle();
+  rig.log.commit(1);
+  rig.restart();
+  await rig.settle(rig.commands.remove("a", "request"));
+  assert.is(rig.engine.data.timers.size, 0);
+  await rig.settle(enqueue(rig, "a", { after: "1m" }));
+  await rig.settle(rig.commands.remove("a", "request"));
+  assert.is(rig.view("a").state, "scheduled");
+});
+
 test.run();
