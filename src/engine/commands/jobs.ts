@@ -232,11 +232,7 @@ export class Jobs {
   #propose(jobs: readonly PlannedJob[], requestId: string | undefined, settle: Settle): void {
     const { logWriter, scheduler } = this.#engine;
     // If the jobs differ in task, priority, or group, the first ones may not be the ones that should start first.
-    const [first] = jobs;
-    const isInOrder = jobs.every(
-      ({ definition, record }) =>
-        record[0] === Kind.TIMER_CREATED && definition === first?.definition && record[7] === first.record[7],
-    );
+    const isInOrder = jobs.every((job) => isInSameLane(job, jobs[0] ?? job));
     logWriter.together(requestId ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
       for (const [index, { record, definition, nowMs, weight }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, weight);
@@ -262,4 +258,10 @@ export class Jobs {
     const timerIndex = data.timers.indexOf(id);
     return timerIndex === undefined || data.isIdFree(timerIndex) ? undefined : data.definitionOf(timerIndex);
   }
+}
+
+function isInSameLane(a: PlannedJob, b: PlannedJob): boolean {
+  if (a.record[0] !== Kind.TIMER_CREATED || b.record[0] !== Kind.TIMER_CREATED) return false;
+  const [{ 7: group }, { 7: otherGroup }] = [a.record, b.record];
+  return a.definition === b.definition && group === otherGroup;
 }
