@@ -109,7 +109,7 @@ class Simulation implements WorkersHost {
     const { rig } = this;
     const id = random.pick([...this.#options.keys()]);
     const ignore = (): void => undefined;
-    switch (random.int(0, 21)) {
+    switch (random.int(0, 22)) {
       case 0:
         return this.#crash();
       case 1:
@@ -175,6 +175,9 @@ class Simulation implements WorkersHost {
       case 15:
         // The module host dies.
         for (const attempt of [...this.#hosted]) attempt.end({ kind: "lost", error: new Error("The host ended") });
+        return;
+      case 22:
+        void rig.commands.promote(id).catch(ignore);
         return;
       default:
         await this.#schedule(id);
