@@ -33,6 +33,8 @@ type ProgressKind =
   | typeof Kind.RUN_STARTED
   | typeof Kind.RUN_CLAIMED
   | typeof Kind.RUN_RELEASED
+  | typeof Kind.RUN_SNOOZED
+  | typeof Kind.RUN_CANCEL_REQUESTED
   | typeof Kind.RUN_RETRY_ADVANCED
   | typeof Kind.RUN_LOGGED
   | typeof Kind.RUN_LEASE_EXPIRED
@@ -179,12 +181,6 @@ export class RandomRecords {
         return [kind, timer, this.#definition(draw), 1 + draw.below(3)];
       case Kind.RUN_REOPENED:
         return [kind, timer, this.#payload(draw)];
-      case Kind.RUN_SNOOZED: {
-        const run = draw.of(this.#runs.slice(-3));
-        return [kind, run?.id ?? 0, run?.token ?? 0, this.#dueMs(draw)];
-      }
-      case Kind.RUN_CANCEL_REQUESTED:
-        return [kind, draw.of(this.#runs.slice(-3))?.id ?? 0, "requested", draw.below(2) === 0 ? 0 : 1];
       case Kind.TIMER_CLOCK_CORRECTED:
         return [kind, timer, this.atMs, this.#dueMs(draw), draw.below(2) * this.atMs];
       case Kind.TIMERS_EVICTED:
@@ -232,6 +228,8 @@ export class RandomRecords {
       case Kind.REQUEST_RECORDED:
         return [kind, `r${draw.below(3)}`, draw.below(3)];
       default:
+        // Without a live run, nearly all of these would be rejected.
+        if (this.#state.runs.size === 0 && draw.below(4) !== 0) return [Kind.RUN_TRIGGERED, timer, 1, null];
         return this.#progress(draw, kind ?? Kind.RUN_STARTED);
     }
   }
@@ -274,6 +272,10 @@ export class RandomRecords {
       }
       case Kind.RUN_RELEASED:
         return [kind, id, token];
+      case Kind.RUN_SNOOZED:
+        return [kind, id, token, this.#dueMs(draw)];
+      case Kind.RUN_CANCEL_REQUESTED:
+        return [kind, id, "requested", draw.below(2) === 0 ? 0 : 1];
       case Kind.RUN_RETRY_ADVANCED:
         return [kind, id];
       case Kind.RUN_LOGGED:

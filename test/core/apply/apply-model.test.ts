@@ -260,7 +260,7 @@ test("the random logs cover every common run record and rejection code", () => {
       });
     });
   }
-  for (const kind of [20, 21, 22, 23, 24, 25, 26, 27]) {
+  for (const kind of [20, 21, 22, 23, 24, 25, 26, 27, 38, 39]) {
     const accepted = [...seen].filter(([name]) => name.startsWith(`${kind} `) && !name.includes("KRON_"));
     assert.ok(
       accepted.some(([, count]) => count > roundsOf(20)),
