@@ -362,7 +362,7 @@ function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
 function headline({ timerId, entry, run }: RunExplanation, times: TimeFormatter): string {
   const id = shortId(timerId);
   if (entry === undefined)
-    return `${id} ${{ running: "is running", waiting: "is waiting", retrying: "is waiting to retry" }[run?.state ?? "waiting"]}`;
+    return `${id} is ${run?.state === "retrying" ? "waiting to retry" : (run?.state ?? "waiting")}`;
   const verb = entry.outcome === "SUCCEEDED" || entry.outcome === "DEAD" ? "" : "was ";
   return `${id} ${verb}${outcomeLabels[entry.outcome]} ${times.recently(entry.runId === undefined ? entry.dueAtMs : entry.finishedAtMs)}`;
 }

@@ -122,10 +122,12 @@ export class QueueRegistry {
   applied(record: LogRecord): void {
     switch (record[0]) {
       case Kind.WORKER_REGISTERED:
-      case Kind.WORKER_LOST:
+      case Kind.WORKER_LOST: {
+        const { 4: declarations = [] } = record[0] === Kind.WORKER_REGISTERED ? record : [];
         // Most deployments declare no queues, and thousands of workers may register at once.
-        if (record[4]?.length || this.declared.size > 0) this.#deps.onChanged();
+        if (declarations.length > 0 || this.declared.size > 0) this.#deps.onChanged();
         break;
+      }
       case Kind.QUEUES_DECLARED:
       case Kind.QUEUE_PAUSED:
       case Kind.QUEUE_RESUMED:
