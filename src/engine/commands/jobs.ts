@@ -131,7 +131,9 @@ export class Jobs {
     // Without the lock, an `update` could write back the payload that this call replaces, or a pending `cancel` could swallow the call.
     const mayChangeTimer = ({ id, intent }: Registration): boolean =>
       intent === "coalesce" || locks.whenUnlocked(id) !== undefined || data.timers.indexOf(id) !== undefined;
-    return locks.share([...new Set(jobs.filter(mayChangeTimer).map(({ id }) => id))], enqueue);
+    // A request with another priority waits its turn, because it's compared with the priority in the state.
+    const modes = new Map(jobs.filter(mayChangeTimer).map(({ id, definition }) => [id, definition.priority]));
+    return locks.share(modes, enqueue);
   }
 
   #enqueue(

@@ -11,8 +11,8 @@ export class KeyedMutex {
   /** IDs without waiters have no entry. */
   readonly #waiters = new ChurnMap<string, number>();
   #totalWaiters = 0;
-  /** For each tail that `share` added, the exclusive change that it had to wait for, if any. */
-  readonly #sharedAfter = new WeakMap<Promise<unknown>, Promise<unknown> | undefined>();
+  /** For each tail that `share` added: its mode, and the earlier change that it had to wait for, if any. */
+  readonly #shared = new WeakMap<Promise<unknown>, { mode: unknown; after: Promise<unknown> | undefined }>();
 
   /** Resolves when every change queued for `id` so far has settled. Returns undefined if `id` isn't locked. */
   whenUnlocked(id: string): Promise<unknown> | undefined {
@@ -36,14 +36,21 @@ export class KeyedMutex {
     return result;
   }
 
-  /** Like `run`, for several distinct IDs. Consecutive `share` calls don't wait for each other, so they can go in one log entry. */
-  share<Result>(ids: readonly string[], change: () => Promise<Result>): Promise<Result> {
-    const tails = ids.map((id) => this.#tails.get(id));
-    const exclusive = tails.map((tail) => (tail && this.#sharedAfter.has(tail) ? this.#sharedAfter.get(tail) : tail));
-    const result = exclusive.every((tail) => tail === undefined) ? change() : Promise.all(exclusive).then(change);
-    for (const [at, id] of ids.entries()) {
-      this.hold(id, tails[at]?.then(() => result) ?? result);
-      this.#sharedAfter.set(this.#tails.get(id) as Promise<unknown>, exclusive[at]);
+  /**
+   * Like `run`, for several IDs, each with a mode. Consecutive calls with the same mode don't wait for each other, so they can go in one
+   * log entry.
+   */
+  share<Result>(modes: ReadonlyMap<string, unknown>, change: () => Promise<Result>): Promise<Result> {
+    const locks = Array.from(modes, ([id, mode]) => {
+      const tail = this.#tails.get(id);
+      const shared = tail && this.#shared.get(tail);
+      return { id, mode, tail, after: shared !== undefined && shared.mode === mode ? shared.after : tail };
+    });
+    const earlier = locks.flatMap(({ after }) => after ?? []);
+    const result = earlier.length === 0 ? change() : Promise.all(earlier).then(change);
+    for (const { id, mode, tail, after } of locks) {
+      this.hold(id, tail?.then(() => result) ?? result);
+      this.#shared.set(this.#tails.get(id) as Promise<unknown>, { mode, after });
     }
     return result;
   }

@@ -68,6 +68,13 @@ test("concurrent requests for one job share a log entry, and the last one's payl
   assert.equal([timers.groups.get(timerIndex), timers.payload(timerIndex)], ["first", 2]);
 });
 
+test("concurrent requests for one job keep the most urgent priority", async () => {
+  const rig = new EngineRig();
+  await rig.settle(enqueue(rig, "a", {}));
+  await rig.settle(Promise.all([-5, 0].map((priority) => enqueue(rig, "a", { priority }, "coalesce"))));
+  assert.is(rig.view("a").options.priority, -5);
+});
+
 test("an edit of a finished job isn't lost to a concurrent eviction", async () => {
   const rig = new EngineRig({ limits: { maxEvictable: 1 } });
   const payloads = recordPayloads(rig);
