@@ -17,6 +17,8 @@ import { survey } from "./survey.ts";
 const processPlan = JSON.parse(process.argv[2] ?? "") as ProcessPlan;
 const random = new Seeded(processPlan.seed);
 const ids = Array.from({ length: 12 }, (_, n) => `t${n}`);
+/** Only these are triggered with a payload, because on a job it would replace the `Mark`. */
+const alwaysRecurring = new Set(ids.slice(0, 4));
 const maxBulk = 3_000;
 const noop = (): void => undefined;
 let markCount = 0;
@@ -117,7 +119,7 @@ function sendRandomRequest(): void {
     }
     case 4:
     case 5:
-      void requester.trigger(id, random.chance(0.3) ? randomPadding(random) : undefined);
+      void requester.trigger(id, alwaysRecurring.has(id) && random.chance(0.7) ? randomPadding(random) : undefined);
       break;
     default:
       void schedule(id);
@@ -127,7 +129,9 @@ function sendRandomRequest(): void {
 function schedule(id: string): Promise<void> {
   // Declaring a time at which the timer last occurred in an earlier process would make startup fail.
   const earliestMs = Date.now() + (kron.state === "new" ? 1 : -100);
-  return requester.schedule(id, randomOptions(random, nextMark(), earliestMs), callback);
+  const timerOptions = randomOptions(random, nextMark(), earliestMs);
+  if (alwaysRecurring.has(id) && (timerOptions.payload as Mark).rule.kind === "once") return schedule(id);
+  return requester.schedule(id, timerOptions, callback);
 }
 
 function nextMark(): string {
