@@ -462,8 +462,8 @@ function tooLargeError(): KronError {
 type Statement<Argument> = (statement: Argument) => PromiseLike<unknown>;
 
 /**
- * A transaction from `pg`, postgres.js, Knex, Kysely, Drizzle, Prisma or TypeORM. For any other library, pass a function that executes one
- * SQL statement in the transaction.
+ * A transaction from `pg`, postgres.js, Knex, Kysely, Drizzle, Prisma, TypeORM or Sequelize 6. For any other library, pass a function that
+ * executes one SQL statement in the transaction.
  */
 export type Transaction =
   | Statement<string>
@@ -472,6 +472,8 @@ export type Transaction =
   | { readonly raw: Statement<string> }
   | { readonly execute: Statement<string> }
   | { readonly $executeRawUnsafe: Statement<string> }
+  // Sequelize's types don't declare the `sequelize` property that we use.
+  | { readonly afterCommit: (hook: never) => unknown; readonly LOCK: unknown }
   // `never` accepts any parameter type, so we don't need to import Kysely's query type.
   | { readonly executeQuery: Statement<never> };
 
@@ -488,6 +490,13 @@ const methods = [
 /** Returns a function that executes a statement in `transaction`. Throws `KRON_OPTION_INVALID`. */
 function createExecutor(transaction: unknown): (statement: string) => Promise<void> {
   const properties = Object(transaction) as Readonly<Record<string, unknown>>;
+  const { sequelize } = properties as {
+    readonly sequelize?: { query(sql: string, options: object): Promise<unknown> };
+  };
+  // A Sequelize transaction can't execute statements. Its Sequelize instance does, given the transaction as an option.
+  if (typeof properties.afterCommit === "function" && typeof sequelize?.query === "function") {
+    return createExecutor((statement: string) => sequelize.query(statement, { transaction, raw: true }));
+  }
   const method = methods.find((name) => typeof properties[name] === "function");
   if (method === undefined && typeof transaction !== "function") {
     const expected = `Expected a database transaction, got ${describe(transaction)}`;
