@@ -24,7 +24,10 @@ test("counts follow jobs through every state, and as time passes", async () => {
   const kron = createKron({ clock });
   const media = kron.queue("media", { retry: { maxAttempts: 2, base: "1h" } });
   const finishers: (() => void)[] = [];
-  kron.task("hold", { queue: "media" }, () => new Promise<void>((resolve) => void finishers.push(resolve)));
+  kron.task("hold", { queue: "media" }, ({ progress }) => {
+    progress(0.5);
+    return new Promise<void>((resolve) => void finishers.push(resolve));
+  });
   kron.task("flaky", { queue: "media" }, fail);
   kron.task("doomed", { queue: "media", maxAttempts: 1 }, fail);
   await kron.start();
@@ -36,9 +39,11 @@ test("counts follow jobs through every state, and as time passes", async () => {
   equal(await kron.queue("unhandled").counts(), { ...none, waiting: 1, oldestWaitingMs: 60_000 });
   await clock.advance("1h");
   equal(await media.counts(), { ...none, scheduled: 1, dead: 2 });
-  await kron.enqueue("hold");
+  await kron.enqueue("hold", null, { id: "hold" });
   await until(() => finishers.length > 0, "the job has started");
   is((await media.counts()).running, 1);
+  equal((await kron.status("hold"))?.progress, (await kron.runs())[0]?.progress);
+  ok((await kron.status("hold"))?.progress);
   finishers[0]?.();
   await kron.shutdown();
 });

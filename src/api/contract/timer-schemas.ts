@@ -109,6 +109,7 @@ const timer = object({
       "Why a due run hasn't started: no process handles its task, a task limit was reached, or all slots are busy. Omitted from lists",
     ),
   ),
+  progress: optional(anything("The latest progress that its running attempt has reported. Omitted from lists")),
   payloadOmitted: optional(boolean("Set in lists if the payload was omitted for being larger than 4 KiB")),
   action: optional(oneOf(["created", "updated", "unchanged"], "What the request did")),
   target: optional(openObject("Kron for Python compatibility: `kind`, `task` and `payload`")),

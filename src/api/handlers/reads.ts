@@ -58,7 +58,19 @@ export async function getTimer(
     engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined
       ? undefined
       : delayedBy(engine, timerIndex);
-  return reason === undefined ? row : { ...row, timer: { ...row.timer, delayedBy: reason } };
+  const running =
+    row.timer.runningCount === 0
+      ? undefined
+      : engine.data.runs.ofTimer(timerIndex).find(({ state }) => state === "running");
+  const progress = running && viewRun(engine, running).progress;
+  return {
+    ...row,
+    timer: {
+      ...row.timer,
+      ...(reason !== undefined && { delayedBy: reason }),
+      ...(progress !== undefined && { progress }),
+    },
+  };
 }
 
 /** Returns an unfinished run, or null if there is none or it belongs to another tenant. */

@@ -106,6 +106,8 @@ export interface TimerView {
    * pause.
    */
   readonly delayedBy?: string;
+  /** The latest progress that its running attempt has reported, as in `RunView`. Omitted from lists. */
+  readonly progress?: unknown;
 }
 
 /** A timer as operations return it. Users only see `timer`, but Kron's own commands need the rest. */
