@@ -1,0 +1,75 @@
+/** One queue scenario in every deployment mode, and over HTTP. */
+
+import { equal, is } from "uvu/assert";
+import { Client, Worker } from "../../src/client.ts";
+import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
+import { until } from "../support/deadline.ts";
+import { deploy, modes, skipReasonOf } from "../support/modes.ts";
+import { codeOf } from "../support/runtimes.ts";
+import type { Callback, Kron } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("queues in every mode");
+
+/** Expects a `media` queue with a concurrency of 1, whose `thumbnail` task pushes its job's ID to `started`. */
+async function checkQueue(kron: Pick<Kron, "queue" | "queues" | "enqueue">, started: readonly string[]): Promise<void> {
+  const media = kron.queue("media");
+  await media.pause({ reason: "outage" });
+  await kron.enqueue([
+    { task: "thumbnail", id: "bulk", priority: 1 },
+    { task: "thumbnail", id: "a1", group: "a" },
+    { task: "thumbnail", id: "a2", group: "a" },
+    { task: "thumbnail", id: "b1", group: "b" },
+    { task: "thumbnail", id: "later", after: "1h" },
+  ]);
+  await media.update({ globalConcurrency: 1, rate: "100/1s" });
+  equal((await media.update({ rate: null })).queue.limits, { concurrency: 1, globalConcurrency: 1 });
+  const [{ waiting, scheduled, pause } = {}] = await kron.queues();
+  equal([waiting, scheduled, pause?.reason, started], [4, 1, "outage", []]);
+  await media.resume();
+  await until(() => started.length === 4, "the jobs have started");
+  equal(started, ["a1", "b1", "a2", "bulk"]);
+  is((await media.clear()).changedCount, 1);
+  is(await codeOf(() => kron.queue("meida").pause()), "KRON_QUEUE_NOT_FOUND");
+}
+
+function recordStarts(started: string[]): Callback {
+  return ({ timerId }) => void started.push(timerId);
+}
+
+test("Client and Worker", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  const started: string[] = [];
+  const client = new Client(rig.address, { token: adminToken });
+  const worker = new Worker(rig.address, { token: adminToken, logger: silent });
+  worker.queue("media", { concurrency: 1 }).task("thumbnail", { queue: "media" }, recordStarts(started));
+  const running = worker.run();
+  try {
+    await until(async () => (await client.queues()).length > 0, "the worker has registered");
+    await checkQueue(client, started);
+  } finally {
+    await worker.shutdown();
+    await running;
+    client.close();
+    await rig.dispose();
+  }
+});
+
+for (const mode of modes) {
+  // The modes that need PostgreSQL come last.
+  test.skipRest(skipReasonOf(mode));
+  test(mode, async () => {
+    const { kron, close } = await deploy(mode);
+    try {
+      const started: string[] = [];
+      kron.queue("media", { concurrency: 1 });
+      kron.task("thumbnail", { queue: "media" }, recordStarts(started));
+      await checkQueue(kron, started);
+    } finally {
+      await close();
+    }
+  });
+}
+
+test.run();
