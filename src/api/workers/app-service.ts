@@ -7,7 +7,7 @@
  * | `app.attach`   | `{ id, tokens, format, … }`  | opens the attempt link (see `engine/execution/app-protocol.ts`)  |
  * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback is in this app                  |
  * | `app.register` | `{ ids }`                    | registers this app's callbacks for existing timers               |
- * | `app.tasks`    | `{ tasks, limits, options }` | registers the tasks that this app handles                        |
+ * | `app.tasks`    | `{ tasks, queues, options }` | registers the tasks that this app handles                        |
  * | `app.notify`   | `{ source, rules }`          | replaces the notification rules                                  |
  * | `app.enqueue`  | `{ jobs }`, as registrations | enqueues jobs atomically                                         |
  * | `app.ready`    | `{ concurrency, isCeiling }` | starts sending it runs                                           |
