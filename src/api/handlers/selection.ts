@@ -34,7 +34,7 @@ type SelectionResponse = OutputOf<"selection.change">;
 type Planner = QueryContext & { readonly runs: RunCommands };
 type ResponseItem = SelectionResponse["timers"][number];
 
-/** Unless `ids` or `state` is set, finished timers aren't selected. Otherwise, triggering a task would rerun all of its jobs. */
+/** Selected by default, plus `dead` for a retry. If finished timers were included, triggering a task would rerun all of its jobs. */
 const unfinishedStates: readonly TimerState[] = ["scheduled", "running", "retrying", "waiting", "paused", "orphaned"];
 /** The maximum number of unchanged timers listed in a response. */
 const maxUnchanged = 100;

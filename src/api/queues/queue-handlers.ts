@@ -21,7 +21,7 @@ interface Members {
   readonly workers: Set<number>;
 }
 
-/** The most pauses, and the most overrides. They're in every snapshot. */
+/** The limit on paused queues and, separately, on overridden ones, since every snapshot stores them all. */
 const maxControls = 10_000;
 
 /** Lists the queues that are declared, have a handler or jobs, or have been paused or updated. */
@@ -93,7 +93,7 @@ async function changeQueue(
   if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
   engine.requireOpen();
   const { kind } = await engine.logWriter.submit(record);
-  // Starts that were proposed under the old settings may follow the record. They must not appear after the caller has its answer.
+  // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after we respond.
   await engine.logWriter.caughtUp();
   return { changed: kind !== "rejected", queue: await getQueue(context, { ...input, isDeclared: true }) };
 }
@@ -107,7 +107,7 @@ function parseTenant(tenant: string | undefined): Tenant {
   return tenant === undefined ? null : parseTimerId(tenant);
 }
 
-/** Finds the queues by name. A tenant sees the shared queues and its own, but nothing of other tenants'. */
+/** Finds the queues by name. A tenant sees the shared queues and its own, but not other tenants' queues. */
 async function findQueues({ engine, history }: QueryContext, tenant: Tenant): Promise<Map<string, Members>> {
   const { data, clock, queues } = engine;
   const allCounts = await jobCountsOf(data).read(history, () => clock.nowMs());

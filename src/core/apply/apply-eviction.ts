@@ -35,7 +35,7 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
   const timerIndex = state.timers.indexOf(id);
   if (timerIndex === undefined && state.tombstones.get(id) === undefined) return timerGone;
   if (timerIndex !== undefined) {
-    // The consumers of this entry's earlier records are going to look the timer up.
+    // If an earlier record in this entry touched the timer, it must still exist when that record's outcome is processed.
     if (!state.evictable.has(timerIndex) || applied.timerIndexes.includes(timerIndex)) {
       return rejected("KRON_CONFLICT", "the timer has changed");
     }
@@ -102,7 +102,7 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   return timerIndex;
 }
 
-/** The columns that receive the trailing fields of `TimerRestored`, in order. */
+/** The columns that receive the numeric fields after `lastError` in `TimerRestored`, in order. */
 const restoredColumns = [
   "createdAtMs",
   "anchorMs",

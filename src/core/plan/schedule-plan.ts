@@ -1,9 +1,9 @@
 /**
  * Plans the records for `schedule`, `enqueue`, and `update`. Runtimes and offline commands share this logic.
  *
- * A call for a job asks for a run only if it names a new time: an `at` that differs from the job's, or an `after`, which counts from the
- * call. The exception is a declaration, which apps repeat on every start. An unchanged `after` or `at` is then the same time. Any call
- * that doesn't ask for a run is an edit.
+ * Scheduling an existing job requests a run only if the call specifies a new time: either a different `at`, or any `after`, since that
+ * counts from the call. Declarations are the exception. Apps repeat them on every start, so an unchanged `after` doesn't count as a new
+ * time. A call that doesn't request a run is an edit.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -150,7 +150,7 @@ function isEdit(state: State, timerIndex: number, request: TimerRequest): boolea
   return isSameSchedule() && (fixedMs === undefined || fixedMs === anchorMs);
 }
 
-/** Identifies the time that a job's declaration names: its `at`, or its `after` plus 1. Returns undefined for any other call. */
+/** Returns a value for detecting changes to a declared time: `at`, or `after` + 1 (so it's never 0). Undefined for requests and imports. */
 export function declaredTimeOf({
   definition: { schedule },
   atMs,

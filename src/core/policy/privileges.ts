@@ -28,7 +28,7 @@ export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allow
 
 /** Whether a target change could escalate privileges, by passing existing payloads to a target that their senders can't use. */
 export function isPrivilegeChange(from: string, to: string): boolean {
-  // Only the application defines callbacks, so nobody else can set up a change from one.
+  // Only the application can define or change a callback timer, so a change from `callback` is trusted.
   return from !== to && from !== "callback" && !applicationTargets.includes(to);
 }
 

@@ -12,7 +12,7 @@ export type QueueLists = readonly [
 
 /** Only `apply` modifies this. Pauses and overrides are keyed by `queueKey`. */
 export class QueueTable implements QueueControls {
-  /** By the declaring tenant. They outlive their processes, so that jobs stay in their queue while nothing can run them. */
+  /** Keyed by tenant. Declarations outlive the processes that made them, so jobs stay in their queue while nothing can run them. */
   readonly declarations = new Map<Tenant, readonly QueueDeclaration[]>();
   readonly pauses = new Map<string, QueuePause>();
   readonly overrides = new Map<string, QueueOverride>();

@@ -160,7 +160,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     if (attempt.abortError !== undefined) attempt.handle.abort(attempt.abortError);
   }
 
-  /** Stops tracking a handler's attempt, so that another instance can `adopt` it. */
+  /** Stops tracking an attempt, so that another instance can `adopt` it. */
   detach(attempt: Attempt<Spec>): void {
     this.#dropDeadline(attempt);
     this.#adjustCounts(attempt, -1);

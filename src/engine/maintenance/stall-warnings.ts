@@ -64,8 +64,8 @@ export class StallWarnings {
   }
 
   /**
-   * Checks the next batch of timers for missing callbacks and tasks. `hasOrphanDeadlinePassed` means that an orphan deadline has passed,
-   * which triggers a new scan. Returns whether there's more to do.
+   * Checks the next batch of timers for missing callbacks and tasks. Pass `hasOrphanDeadlinePassed` to start a new scan when a timer
+   * has gone `orphanAfter` without a handler. Returns whether there's more to do.
    */
   scanForMissingHandlers(router: TaskRouter, hasOrphanDeadlinePassed: boolean): boolean {
     this.#isScanWanted ||= hasOrphanDeadlinePassed;

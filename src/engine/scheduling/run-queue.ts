@@ -1,10 +1,10 @@
-/** Runs that aren't in a lane, because they're backing off or their timer's other runs go first. */
+/** Holds runs that aren't ready for dispatch (see `lanes.ts`), because they're backing off or are behind another run of the same timer. */
 
 import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 
-/** A priority queue of runs, ordered by retry time unless you pass another, and then by ID. */
+/** A priority queue of runs, ordered by due time (the retry time, by default) and then by ID. */
 export class DueRunQueue {
   readonly #runs = new TimedSet<Run>();
   readonly #handles = new ChurnMap<number, number>();

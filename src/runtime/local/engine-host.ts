@@ -216,7 +216,7 @@ export class EngineHost {
     return this.#opened.resources.hosts;
   }
 
-  /** Kills child processes if this process is killed. */
+  /** Resolves to the reaper, which kills child processes if this process is killed. */
   reaper(): Promise<Reaper> {
     return this.#opened.resources.reaper();
   }
@@ -265,7 +265,7 @@ export class EngineHost {
     await this.closeNow();
   }
 
-  /** Registers callbacks for existing timers, ignoring any that are unknown, and cancelled recurring timers. */
+  /** Registers callbacks for existing timers. Skips unknown IDs and cancelled recurring timers. */
   register(byTimer: ReadonlyMap<string, Callback>): void {
     const { data } = this.engine;
     for (const [id, callback] of byTimer) {

@@ -1,6 +1,7 @@
 /**
  * Runs an app's cluster node in a worker thread. On the app's own event loop, a CPU-bound handler would delay heartbeats and cause an
- * election. The thread also renews the app's lease while it's blocked, so there's no need for the one in `heartbeat.ts`.
+ * election. This thread also renews the app's lease while the app's event loop is blocked, so the separate heartbeat thread
+ * (`heartbeat.ts`) isn't needed.
  */
 
 import { SHARE_ENV, Worker } from "node:worker_threads";
