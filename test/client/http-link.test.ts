@@ -141,7 +141,7 @@ test("retries a follower that redirects to a dead leader until a new one is elec
 
   redirectsLeft = 40;
   const many = Array.from({ length: 16 }, () => link.request(post));
-  assert.equal(new Set(await Promise.all(many)), new Set(["new"]), "also with many concurrent requests");
+  assert.equal(new Set(await Promise.all(many)), new Set(["new"]), "concurrent requests also reach the new leader");
 });
 
 test("skips unreachable addresses and fails when none is left", async () => {
@@ -202,14 +202,14 @@ test("fails over from an unresponsive server", async () => {
   const hung = await serve(() => undefined);
   const server = await serve(() => ({ json: "here" }));
   const link = linkTo(hung.address, server.address);
-  const failure = failureOf(link.request({ ...post, responseTimeoutMs: responseTimeoutMs }));
+  const failure = failureOf(link.request({ ...post, responseTimeoutMs }));
   await expire(responseTimeoutMs, () => hung.received.length === 1);
   await expire(deadlineMs, () => true);
   assert.is((await failure).code, "KRON_OUTCOME_UNKNOWN");
   assert.is(server.received.length, 0, "a request that can't be repeated isn't sent twice");
   assert.is(await link.request(post), "here");
 
-  const response = linkTo(hung.address, server.address).request({ ...get, responseTimeoutMs: responseTimeoutMs });
+  const response = linkTo(hung.address, server.address).request({ ...get, responseTimeoutMs });
   await expire(responseTimeoutMs, () => hung.received.length === 2);
   assert.is(await response, "here", "a repeatable request fails over transparently");
 });
@@ -221,14 +221,10 @@ test("forwards through a follower when the leader is unreachable, and keeps doin
   for (const addresses of [[follower.address], [leader.address, follower.address]]) {
     const link = linkTo(...addresses);
     const before = leader.received.length;
-    const response = link.request({ ...post, isRepeatable: true, responseTimeoutMs: responseTimeoutMs });
+    const response = link.request({ ...post, isRepeatable: true, responseTimeoutMs });
     await expire(responseTimeoutMs, () => leader.received.length > before);
     assert.is(await response, "done");
-    assert.is(
-      await link.request({ ...post, responseTimeoutMs: responseTimeoutMs }),
-      "done",
-      "a redirected request is safe to resend",
-    );
+    assert.is(await link.request({ ...post, responseTimeoutMs }), "done", "a redirected request is safe to resend");
     assert.is(leader.received.length, before + 1);
   }
 });
@@ -245,7 +241,7 @@ test("a non-repeatable request fails over if it never connected", async () => {
   open.push(unresponsive);
   const server = await serve(() => ({ json: "here" }));
   const unreachable = `https://127.0.0.1:${(unresponsive.address() as AddressInfo).port}`;
-  const response = linkTo(unreachable, server.address).request({ ...post, responseTimeoutMs: responseTimeoutMs });
+  const response = linkTo(unreachable, server.address).request({ ...post, responseTimeoutMs });
   await expire(responseTimeoutMs, () => isAccepted);
   assert.is(await response, "here");
 });

@@ -94,7 +94,7 @@ for (const flip of [0x01, 0x80, 0xff]) {
       }
     }
     // Flips inside frames must be rejected, while flips in padding are harmless.
-    ok(rejectedCount > roundsOf(20 * 40), `${rejectedCount} refused`);
+    ok(rejectedCount > roundsOf(20 * 40), `${rejectedCount} rejected`);
   });
 }
 
@@ -147,7 +147,7 @@ test("open() rejects files overwritten by another segment or copied from another
   }
   const damaged = disk.copy();
   damaged.put(`${directory}/kron.sync`, otherDisk.contents(`${directory}/kron.sync`));
-  is(tryOpen(damaged).code, "KRON_JOURNAL_CORRUPT", "sidecar");
+  is(tryOpen(damaged).code, "KRON_JOURNAL_CORRUPT", "sync marker from another journal");
 });
 
 test("a corruption error reports the location, the affected entries, and how to repair it", async () => {

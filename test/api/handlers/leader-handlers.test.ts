@@ -5,7 +5,7 @@ import { KronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("leader-only requests");
-const notLeader = new KronError("KRON_NOT_LEADER", "Another one leads");
+const notLeader = new KronError("KRON_NOT_LEADER", "This node isn't the leader");
 const isWritten = (result: string): boolean => result === "written";
 
 /** Creates a node that calls `catchUp` to confirm its leadership with the cluster. */
@@ -40,8 +40,8 @@ test("a write returns immediately, but a no-op or rejection first confirms leade
   const { guard } = createNode(async () => {
     confirmations += 1;
   });
-  const missing = new KronError("KRON_TIMER_NOT_FOUND", "There is none");
-  const unknown = new KronError("KRON_OUTCOME_UNKNOWN", "Nobody knows");
+  const missing = new KronError("KRON_TIMER_NOT_FOUND", "Timer not found");
+  const unknown = new KronError("KRON_OUTCOME_UNKNOWN", "The outcome is unknown");
   is(await guard.run(async () => "written", isWritten), "written");
   await rejects(
     guard.run(() => Promise.reject<string>(unknown), isWritten),
@@ -57,11 +57,11 @@ test("a write returns immediately, but a no-op or rejection first confirms leade
 });
 
 test("a partitioned leader redirects its callers once it loses leadership", async () => {
-  const missing = new KronError("KRON_TIMER_NOT_FOUND", "There is none");
+  const missing = new KronError("KRON_TIMER_NOT_FOUND", "Timer not found");
   for (const change of [() => Promise.resolve("unchanged"), () => Promise.reject<string>(missing)]) {
     const { guard } = createNode(async (loseLeadership) => {
       loseLeadership();
-      throw new KronError("KRON_DEADLINE", "No majority has answered");
+      throw new KronError("KRON_DEADLINE", "Timed out waiting for a quorum");
     });
     const outcome = await guard.run(change, isWritten).catch((error: unknown) => error);
     equal(outcome, notLeader);

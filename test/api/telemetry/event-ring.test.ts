@@ -55,12 +55,12 @@ test("a stalled cursor retains a bounded number of events and bytes without affe
     ["x".repeat(1024 * 1024), 40, 16],
   ] as const) {
     const { runtime } = new ServiceRig();
-    const [dropped, held, prompt]: [number[], number[], number[]] = [[], [], []];
+    const [dropped, held, readByOther]: [number[], number[], number[]] = [[], [], []];
     const stalled = openCursor(runtime, { names: ["log"], onDrop: (event) => dropped.push(numberOf(event)) });
     const other: EventCursor = openCursor(runtime, {
       names: ["log"],
-      onEvent: () => read(other, prompt),
-      onDrop: () => prompt.push(-1),
+      onEvent: () => read(other, readByOther),
+      onDrop: () => readByOther.push(-1),
     });
     const all = Array.from({ length: count }, (_, atMs) => atMs);
     const line = { timerId: "a", runId: "run_0", attempt: 1, level: "info", message } as const;
@@ -68,7 +68,7 @@ test("a stalled cursor retains a bounded number of events and bytes without affe
     read(stalled, held);
     ok(held.length <= maxHeld && held.length >= maxHeld - 1, String(held.length));
     equal([...dropped, ...held], all);
-    equal(prompt, all);
+    equal(readByOther, all);
   }
 });
 

@@ -43,7 +43,7 @@ const waits = files.write(
   "waits.mjs",
   "export default ({ signal, log }) => new Promise((_, reject) => { log.info('waiting'); signal.addEventListener('abort', () => reject(signal.reason)); });",
 );
-const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('begun'); for (;;); };");
+const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('started'); for (;;); };");
 
 async function run(hosts: TargetRunner, path: string, options: Parameters<ModuleFiles["spec"]>[1] = {}) {
   return formatResult(await startAttempt(hosts, files.spec(path, { isolate: "process", ...options })).end);
@@ -61,7 +61,7 @@ test("a module runs in another process, with its context and its output", async 
     "context.mjs",
     `export default async ({ payload, log, progress, idempotencyKey }) => {
        console.log("printed");
-       log.info("said", { n: 1 });
+       log.info("logged", { n: 1 });
        progress(0.5);
        return [payload, process.pid, idempotencyKey, typeof process.send];
      };`,
@@ -76,7 +76,7 @@ test("a module runs in another process, with its context and its output", async 
   assert.equal(
     files.logged.filter(([kind]) => kind !== "log"),
     [
-      ["line", runId, "info", "said", { n: 1 }],
+      ["line", runId, "info", "logged", { n: 1 }],
       ["progress", runId, 0.5, undefined],
     ],
   );
@@ -161,7 +161,7 @@ test("a native crash in a module takes down only its host", async () => {
 test("terminates the thread of an infinite loop without restarting the host", async () => {
   const hosts = createHosts({ threads: 2 });
   const loop = startAttempt(hosts, files.spec(endless, { isolate: "thread" }));
-  await files.waitForLog("begun");
+  await files.waitForLog("started");
   const [host] = pidsOf(hosts);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
@@ -187,7 +187,7 @@ test("unusable modules have the same errors as in a thread", async () => {
   await files.waitForLog("Cannot load a module");
 });
 
-test("retries a host that fails to start immediately, then with exponential backoff", async () => {
+test("a host that fails to start is retried immediately, then with exponential backoff", async () => {
   const waits: number[] = [];
   const wakeAfter: typeof clock.wakeAfter = (ms, wake) => {
     if (ms > 30_000) return () => undefined;
@@ -236,7 +236,7 @@ else {
 test("close() stops a host that's stuck in a loop", async () => {
   const hosts = createHosts();
   const loop = startAttempt(hosts, files.spec(endless, { isolate: "process" }));
-  await files.waitForLog("begun");
+  await files.waitForLog("started");
   const pids = pidsOf(hosts);
   await hosts.close();
   assert.match(formatResult(await loop.end), "lost KRON_STOPPED");

@@ -52,7 +52,7 @@ const hashed = (name: string, token: string, overrides: object = {}): object => 
 test("authenticate() returns the caller or the reason for rejection", () => {
   const rig = new TokenFileRig();
   rig.write([hashed("a", "token-a", { tenant_id: "t" }), { name: "b", token: "token-b", role: "worker" }]);
-  const file = rig.open("cluster");
+  const authenticator = rig.open("cluster");
   const cases: readonly (readonly [string | undefined, unknown])[] = [
     ["Bearer token-a", { actor: "a", role: "reader", tenant: "t" }],
     ["bearer  token-b", { actor: "b", role: "worker", tenant: null }],
@@ -67,7 +67,7 @@ test("authenticate() returns the caller or the reason for rejection", () => {
     ["Bearer token-ä", { failure: "missing bearer token" }],
     ["Basic dG9rZW4tYQ==", { failure: "missing bearer token" }],
   ];
-  for (const [header, expected] of cases) assert.equal(file.authenticate(header), expected, String(header));
+  for (const [header, expected] of cases) assert.equal(authenticator.authenticate(header), expected, String(header));
 });
 
 test("authenticate() honors validity periods, even when two tokens share a secret", async () => {
@@ -77,11 +77,11 @@ test("authenticate() honors validity periods, even when two tokens share a secre
     hashed("old", "x", { not_before: at(1_000), expires_at: at(2_000) }),
     hashed("new", "x", { not_before: at(3_000) }),
   ]);
-  const file = rig.open();
+  const authenticator = rig.open();
   const actors: unknown[] = [];
   for (const ms of [0, 999, 1, 999, 1, 1_000]) {
     await rig.clock.advance(ms);
-    const caller = file.authenticate("Bearer x");
+    const caller = authenticator.authenticate("Bearer x");
     actors.push("actor" in caller ? caller.actor : caller.failure);
   }
   assert.equal(actors, ["unknown token", "unknown token", "old", "old", "unknown token", "new"]);
