@@ -43,7 +43,7 @@ const waits = files.write(
   "waits.mjs",
   "export default ({ signal, log }) => new Promise((_, reject) => { log.info('waiting'); signal.addEventListener('abort', () => reject(signal.reason)); });",
 );
-const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('started'); for (;;); };");
+const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('looping'); for (;;); };");
 
 async function run(hosts: TargetRunner, path: string, options: Parameters<ModuleFiles["spec"]>[1] = {}) {
   return formatResult(await startAttempt(hosts, files.spec(path, { isolate: "process", ...options })).end);
@@ -161,7 +161,7 @@ test("a native crash in a module takes down only its host", async () => {
 test("terminates the thread of an infinite loop without restarting the host", async () => {
   const hosts = createHosts({ threads: 2 });
   const loop = startAttempt(hosts, files.spec(endless, { isolate: "thread" }));
-  await files.waitForLog("started");
+  await files.waitForLog("looping");
   const [host] = pidsOf(hosts);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
@@ -236,7 +236,7 @@ else {
 test("close() stops a host that's stuck in a loop", async () => {
   const hosts = createHosts();
   const loop = startAttempt(hosts, files.spec(endless, { isolate: "process" }));
-  await files.waitForLog("started");
+  await files.waitForLog("looping");
   const pids = pidsOf(hosts);
   await hosts.close();
   assert.match(formatResult(await loop.end), "lost KRON_STOPPED");

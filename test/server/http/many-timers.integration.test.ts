@@ -90,7 +90,7 @@ test("updating a finished timer requires a new schedule, since it would otherwis
 });
 
 test("a follower responds with not_leader rather than not found", async () => {
-  const notLeader = new KronError("KRON_NOT_LEADER", "Another one leads");
+  const notLeader = new KronError("KRON_NOT_LEADER", "This node isn't the leader");
   const follower = await startRig({ api: { ...rig.api, call: () => Promise.reject(notLeader) } });
   const { status, json } = await follower.send("PATCH", "/v1/timers/none", { token: "operator", body: { payload: 1 } });
   assert.equal([status, (json as { error: string }).error], [409, "not_leader"]);
