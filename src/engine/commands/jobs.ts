@@ -193,15 +193,17 @@ export class Jobs {
   }
 
   /**
-   * Restores the evicted jobs that are about to get another run at a fixed time, so that its idempotency key differs from their last one.
-   * Returns undefined if there are none.
+   * Restores the evicted jobs that are about to get another run, if their past matters: a run at a fixed time needs a key that differs from
+   * the last one, and a dead job must stop counting as dead. Returns undefined if there are none.
    */
   #restoreReused(jobs: readonly Registration[]): Promise<unknown> | undefined {
     const { data, finishedTimers } = this.#engine;
     const ids = jobs.flatMap((job) => {
-      const isCandidate = job.atMs !== undefined && !this.#restoreTried.has(job) && isEvicted(data, job.id);
-      if (!isCandidate || (job.intent !== "coalesce" && data.tombstones.get(job.id)?.status !== Status.CANCELLED))
-        return [];
+      const mayReuse = job.atMs !== undefined || job.intent === "coalesce";
+      if (!mayReuse || this.#restoreTried.has(job) || !isEvicted(data, job.id)) return [];
+      const status = data.tombstones.get(job.id)?.status;
+      const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
+      if (!getsRun || (job.atMs === undefined && status !== Status.DEAD)) return [];
       this.#restoreTried.add(job);
       return job.id;
     });
