@@ -217,7 +217,7 @@ function addRunCommands(program: KronCommand): void {
 function addEnqueue(program: KronCommand): void {
   const enqueue = addWaitOptions(program.command("enqueue <task> [payload]"), "job")
     .description("Enqueue a job, with an optional JSON payload")
-    .option("--id <id>", "Job ID; without --unique waiting, reusing an ID does nothing (default: generated)")
+    .option("--id <id>", "Job ID, for deduplication; see --unique (default: generated)")
     .note("The job waits until a process registers a handler for the task.")
     .example(`kron enqueue remind '{"to":"ada"}'`, "Enqueue a job with a payload")
     .example(

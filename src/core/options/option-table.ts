@@ -154,7 +154,7 @@ export const uniqueModes = ["ever", "waiting"] as const;
 export const jobOptions: OptionSpecs = {
   unique: {
     type: oneOf("mode", uniqueModes),
-    help: "skip the job if its ID was ever used, or merge it into a job with its ID that's still waiting (default: ever)",
+    help: "ever (default) ignores a job whose ID exists; waiting only merges it with one that hasn't started",
   },
   after: scheduleOptions.after,
   at: scheduleOptions.at,
