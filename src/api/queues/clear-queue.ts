@@ -13,7 +13,7 @@ import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
-import type { QueueClearResult } from "../contract/queue-schemas.ts";
+import type { QueueClearResult, QueueView } from "../contract/queue-schemas.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { type Phase, phaseOf } from "./job-counts.ts";
 import { getQueue } from "./queue-handlers.ts";
@@ -23,17 +23,28 @@ const batchSize = 1_000;
 
 /** Cancels a queue's pending jobs, or removes its dead ones. Running jobs, recurring timers, and jobs enqueued since the call are left alone. */
 export async function clearQueue(context: QueryContext, input: InputOf<"queue.clear">): Promise<QueueClearResult> {
-  const { engine, commands, history } = context;
-  const { data, clock, queues } = engine;
-  const { timers } = data;
   const phases = input.state ?? pendingPhases;
   if (phases.length === 0) throw optionError("state", "Expected at least one state, got an empty array");
-  const { name, tenant } = await getQueue(context, input);
+  const queue = await getQueue(context, input);
+  const isDryRun = input.dryRun === true;
+  const clear = () => clearJobs(context, queue, phases, isDryRun);
+  // A prefetched job looks like a running one, so it would be left alone and then start after the call.
+  return isDryRun || !phases.includes("waiting") ? clear() : context.engine.dispatcher.prefetch.whileDisabled(clear);
+}
+
+async function clearJobs(
+  { engine, commands, history }: QueryContext,
+  { name, tenant }: QueueView,
+  phases: readonly Phase[],
+  isDryRun: boolean,
+): Promise<QueueClearResult> {
+  const { data, clock, queues } = engine;
+  const { timers } = data;
   await commands.settled();
   const { recordCount, historyCount } = data;
   const isInQueue = (task: string, owner: Tenant): boolean =>
     (tenant === null || owner === tenant) && queues.of(task, owner).name === name;
-  const batch = new Batch(engine, input.dryRun === true);
+  const batch = new Batch(engine, isDryRun);
   const timeSlice = new TimeSlice(systemClock());
   const nowMs = clock.nowMs();
   // A dead job that's evicted during the scan below is found in the history afterward.
@@ -60,7 +71,7 @@ export async function clearQueue(context: QueryContext, input: InputOf<"queue.cl
     }
     await batch.write();
   }
-  return { changedCount: batch.changedCount, isDryRun: input.dryRun === true };
+  return { changedCount: batch.changedCount, isDryRun };
 }
 
 /** Collects records, and counts those that take effect. `apply` rejects the record for a job that has started in the meantime. */

@@ -19,6 +19,8 @@ interface Members {
   readonly counts: TaskCounts[];
   /** The worker numbers of the live processes that handle its tasks. */
   readonly workers: Set<number>;
+  /** Jobs that `counts` has as running, but that are still waiting for a slot. */
+  prefetchedCount: number;
 }
 
 /** The limit on paused queues and, separately, on overridden ones, since every snapshot stores them all. */
@@ -113,7 +115,7 @@ async function findQueues({ engine, history }: QueryContext, tenant: Tenant): Pr
   const allCounts = await jobCountsOf(data).read(history, () => clock.nowMs());
   const found = new Map<string, Members>();
   const membersOf = (name: string): Members => {
-    const members = found.get(name) ?? { tasks: new Set(), counts: [], workers: new Set() };
+    const members = found.get(name) ?? { tasks: new Set(), counts: [], workers: new Set(), prefetchedCount: 0 };
     found.set(name, members);
     return members;
   };
@@ -125,6 +127,12 @@ async function findQueues({ engine, history }: QueryContext, tenant: Tenant): Pr
   const isVisible = (owner: Tenant): boolean => tenant === null || owner === null || owner === tenant;
   for (const counts of allCounts) {
     if (tenant === null || counts.tenant === tenant) addTask(counts.task, counts.tenant).counts.push(counts);
+  }
+  for (const { timerIndex } of engine.dispatcher.prefetch.runs()) {
+    const { target } = data.definitionOf(timerIndex);
+    const owner = data.timers.tenantOf(timerIndex);
+    if (target.kind === "task" && (tenant === null || owner === tenant))
+      addTask(target.task, owner).prefetchedCount += 1;
   }
   for (const [owner, declared] of queues.declared) {
     if (!isVisible(owner)) continue;
@@ -161,6 +169,8 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, members: Member
   const pause = pauseFor(data.queues, name, tenant);
   const sum = (countOf: (each: TaskCounts) => number): number =>
     counts.reduce((total, each) => total + countOf(each), 0);
+  const running = sum(({ running }) => running);
+  const prefetched = Math.min(running, members?.prefetchedCount ?? 0);
   const nowMs = clock.nowMs();
   const oldestDueMs = counts.reduce((oldestMs, { waiting }) => Math.min(oldestMs, waiting.peekDueMs()), nowMs);
   let ownSlots = 0;
@@ -170,9 +180,9 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, members: Member
     name,
     tenant,
     tasks,
-    waiting: sum(({ waiting }) => waiting.size),
+    waiting: sum(({ waiting }) => waiting.size) + prefetched,
     scheduled: sum(({ scheduled }) => scheduled.size),
-    running: sum(({ running }) => running),
+    running: running - prefetched,
     retrying: sum(({ retrying }) => retrying.size),
     dead: sum(({ dead, evictedDead }) => dead + evictedDead),
     oldestWaitingMs: nowMs - oldestDueMs,

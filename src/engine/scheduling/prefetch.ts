@@ -74,6 +74,8 @@ export class PrefetchBuffer {
   /** Stays true while `dispatch` is yielding to the event loop. */
   #isDispatching = false;
   #isPaused = false;
+  /** The number of `whileDisabled` calls in progress. */
+  #disabledCount = 0;
 
   constructor(deps: PrefetchDeps) {
     this.#deps = deps;
@@ -86,6 +88,12 @@ export class PrefetchBuffer {
     return size;
   }
 
+  /** The jobs that the log shows as running, although they're still waiting for a slot. */
+  *runs(): Generator<Run> {
+    for (const { run } of this.#all()) yield run;
+    for (const { run } of this.#releasing.values()) if (run !== undefined) yield run;
+  }
+
   has(run: Run): boolean {
     return this.#releasing.has(run.id) || this.#find(run) !== undefined;
   }
@@ -95,6 +103,7 @@ export class PrefetchBuffer {
    * burst of short jobs, whichever is more. Jobs already in the buffer are not subtracted.
    */
   targetDepth({ averageJobMs }: Pool, slots: number): number {
+    if (this.#disabledCount > 0) return 0;
     const jobsPerSlot = Math.max(
       this.#deps.logWriter.writeMs / averageJobMs,
       averageJobMs < shortJobMs ? burstFraction : 0,
@@ -121,7 +130,7 @@ export class PrefetchBuffer {
   /** Accepts a job whose start has just committed. */
   add(run: Run, slot: Slot): void {
     const { pool } = slot;
-    if (slot.isRecalled || pool === undefined || !this.#deps.canBuffer()) {
+    if (slot.isRecalled || pool === undefined || this.#disabledCount > 0 || !this.#deps.canBuffer()) {
       this.#proposeRelease(run, slot);
       return;
     }
@@ -223,6 +232,21 @@ export class PrefetchBuffer {
 
   releaseAll(): void {
     for (const { run } of this.#all()) this.release(run);
+  }
+
+  /** Releases every job and calls `action`. Until it settles, nothing is prefetched, so the log only shows a job as running if it is. */
+  async whileDisabled<Result>(action: () => Promise<Result>): Promise<Result> {
+    const { logWriter } = this.#deps;
+    this.#disabledCount += 1;
+    try {
+      this.releaseAll();
+      await logWriter.caughtUp();
+      // Starts that were still being written have only now been released.
+      if (this.size > 0) await logWriter.caughtUp();
+      return await action();
+    } finally {
+      this.#disabledCount -= 1;
+    }
   }
 
   /** Call when a timer is cancelled or updated, since its buffered jobs may no longer be allowed to start. */

@@ -1,8 +1,11 @@
 import * as assert from "uvu/assert";
+import { clearQueue } from "../../../src/api/queues/clear-queue.ts";
+import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { kindName } from "../../../src/core/model/record.ts";
 import { formatRunId, type Run } from "../../../src/core/model/run.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import { dispatchBudgetMs, maxPrefetchWaitMs, PrefetchBuffer } from "../../../src/engine/scheduling/prefetch.ts";
 import { Pool, type Slot } from "../../../src/engine/scheduling/slots.ts";
@@ -66,6 +69,26 @@ test("prefetched jobs keep slots busy during a log write", async () => {
   await rig.clock.advance("1s");
   assert.equal([work.startedAt.length, work.peakExecuting], [100, 2]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
+});
+
+function queryContextOf({ engine, commands, source }: EngineRig) {
+  return { engine, commands, history: source, events: new EventHub({ has: () => false, emit: () => undefined }) };
+}
+
+test("a queue counts its prefetched jobs as waiting", async () => {
+  const { rig } = await rigWithJobs(50);
+  assert.is(startedCount(rig), 2 + 20);
+  const { running, waiting } = await getQueue(queryContextOf(rig), { queue: "work" });
+  assert.equal({ running, waiting }, { running: 2, waiting: 98 });
+});
+
+test("clearing a queue cancels its prefetched jobs too", async () => {
+  const { rig, work } = await rigWithJobs(50);
+  assert.is(startedCount(rig), 2 + 20);
+  rig.log.release();
+  const { changedCount } = await clearQueue(queryContextOf(rig), { queue: "work" });
+  await rig.clock.advance("1s");
+  assert.equal([changedCount, work.startedAt.length], [98, 2]);
 });
 
 test("doesn't prefetch jobs that can't afford an interruption", async () => {
