@@ -190,7 +190,7 @@ test("update() changes only the given options on every transport", async () => {
       await codeOf(() => (transport as Client).schedule("t", { task: "t", after: 0, tags: "a" as never })),
       "KRON_OPTION_INVALID",
     );
-    errorCodes.push(await codeOf(() => transport.update("t", { timeout: "1s" })));
+    errorCodes.push(await codeOf(() => transport.update("t", { after: "1s" })));
     equal(errorCodes, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);
   }
   await embedded.shutdown();

@@ -71,23 +71,25 @@ test("schedule() converts options to snake_case but leaves the payload untouched
 test("schedule() serializes dates and sends ifAbsent as a query parameter", async () => {
   const options = { at: new Date(0), task: "mail" };
   const { line, body } = await capture(timer, () => client.schedule("once", options, { ifAbsent: true }));
-  assert.is(line, "PUT /v1/timers/once?if_absent=true");
+  assert.match(line, /^PUT \/v1\/timers\/once\?if_absent=true&request_id=\w+$/);
   assert.equal(body, { at: "1970-01-01T00:00:00.000Z", task: "mail" });
 });
 
 test("pause(), resume(), cancel() and update() send the right requests and report whether anything changed", async () => {
   const changed = { timer_id: "a", changed: true };
-  assert.equal(await capture(changed, () => client.pause("a")), {
-    result: { timerId: "a", changed: true },
-    line: "POST /v1/timers/a/pause",
-    body: undefined,
-  });
+  const paused = await capture(changed, () => client.pause("a"));
+  assert.equal(
+    [paused.result, paused.line, Object.keys(paused.body as object)],
+    [{ timerId: "a", changed: true }, "POST /v1/timers/a/pause", ["request_id"]],
+  );
   assert.equal((await capture({ ...changed, changed: false }, () => client.resume("a"))).result, {
     timerId: "a",
     changed: false,
   });
-  assert.equal((await capture(changed, () => client.resume("a", { catchUp: true }))).body, { catch_up: true });
-  assert.is((await capture(changed, () => client.cancel("a", { abort: true }))).line, "DELETE /v1/timers/a?abort=true");
+  const resumed = await capture(changed, () => client.resume("a", { catchUp: true }));
+  assert.is((resumed.body as { catch_up?: boolean }).catch_up, true);
+  const cancelled = await capture(changed, () => client.cancel("a", { abort: true }));
+  assert.match(cancelled.line, /^DELETE \/v1\/timers\/a\?abort=true&request_id=\w+$/);
   const { line, body } = await capture(timer, () => client.update("a", { every: "1m", timeout: null }));
   assert.match(line, /^PATCH \/v1\/timers\/a\?request_id=/);
   assert.equal(body, { every: "1m", timeout: null });

@@ -165,7 +165,7 @@ export class Stats {
   /** Returns the current gauges and cumulative counters. */
   read(): ApiMetrics {
     const { data, scheduler, workerRegistry, logWriter, clock } = this.#runtime.engine;
-    const { dead, missed, skipped } = this.#counters.totals;
+    const { dead, missed, skipped, cancelled } = this.#counters.totals;
     const events: Record<string, number> = {};
     this.#records.forEach((count, kind) => {
       events[kindName(kind) as KindName] = count;
@@ -177,7 +177,7 @@ export class Stats {
       waiting: scheduler.waitingCount + scheduler.dueCount(clock.nowMs()),
       workersAlive: data.workers.aliveCount,
       workersWaiting: workerRegistry.monitor.waitingCount,
-      events: { ...events, RUN_DEAD: dead },
+      events: { ...events, RUN_DEAD: dead, RUN_CANCELLED: cancelled },
       missedOccurrences: missed + skipped,
       latenessSeconds: this.#lateness.read(),
       attemptSeconds: this.#attempts.read(),

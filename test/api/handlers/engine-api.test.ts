@@ -360,7 +360,8 @@ test("metrics() and status() count past and current runs", async () => {
     api.report("w", undefined, [{ ...last, outcome: "failed", error: { name: "Error", message: "no" } }]),
   );
   // The run would have been retried if its timer hadn't been cancelled.
-  assert.equal([api.metrics().events.RUN_FAILED, api.metrics().events.RUN_DEAD], [1, 1]);
+  const { RUN_FAILED, RUN_DEAD, RUN_CANCELLED } = api.metrics().events;
+  assert.equal([RUN_FAILED, RUN_DEAD, RUN_CANCELLED], [1, 0, 1]);
 });
 
 test("rejects a time filter that is neither a string nor a number", async () => {

@@ -95,12 +95,12 @@ test("timer.retry starts the next attempt early", async () => {
   const service = await withThreeRuns();
   const [, retrying] = await runs(service);
   const response = await service.call("timer.retry", { id: "flaky" });
-  equal(response, { timerId: "flaky", runId: retrying?.runId, state: "running", isNewRun: false });
+  equal(response, { timerId: "flaky", runId: retrying?.runId, state: "waiting", isNewRun: false });
   await service.rig.clock.settle();
   is(service.rig.history("flaky")[0]?.outcome, "DEAD", "the second attempt was the last");
 });
 
-test("timer.retry starts a new run only if the last one is dead", async () => {
+test("timer.retry reopens a dead run, and rejects if nothing has failed", async () => {
   const service = new ServiceRig();
   let calls = 0;
   await service.rig.add("once", { after: "1m", retry: false }, () => {
@@ -112,14 +112,13 @@ test("timer.retry starts a new run only if the last one is dead", async () => {
   await service.rig.clock.advance("61s");
   is(service.rig.view("once").state, "dead");
   const response = (await service.call("timer.retry", { id: "once" })) as Record<string, unknown>;
-  equal([response.timerId, response.state, response.isNewRun], ["once", "running", true]);
+  equal([response.timerId, response.state, response.isNewRun], ["once", "waiting", true]);
   await service.rig.clock.settle();
   is(service.rig.history("once")[0]?.outcome, "SUCCEEDED");
-  const error = await assertRejects(service.call("timer.retry", { id: "fine" }), "KRON_TIMER_STATE");
-  match(error.hint ?? "", /kron timer trigger/);
+  await assertRejects(service.call("timer.retry", { id: "fine" }), "KRON_TIMER_STATE");
 });
 
-test("timer.retry rejects when every slot is busy", async () => {
+test("timer.retry makes the run due even if every slot is busy", async () => {
   const service = new ServiceRig({ concurrency: 1 });
   await service.rig.add("flaky", { every: "1m", retry: { base: "1h", jitter: false } }, () => {
     throw new Error("boom");
@@ -127,8 +126,9 @@ test("timer.retry rejects when every slot is busy", async () => {
   await service.rig.clock.advance("61s");
   await service.rig.add("long", { after: "1s" }, () => new Promise(() => undefined));
   await service.rig.clock.advance("2s");
-  await assertRejects(service.call("timer.retry", { id: "flaky" }), "KRON_TIMER_STATE");
-  is(service.rig.view("flaky").state, "retrying");
+  await service.call("timer.retry", { id: "flaky" });
+  const { state, nextRetryAtMs } = service.rig.view("flaky");
+  equal([state, nextRetryAtMs], ["retrying", service.rig.clock.nowMs()]);
 });
 
 test("run.wait returns the result whether it's called before or after the run finishes", async () => {

@@ -42,13 +42,13 @@ test("the change is also rejected if the trigger is still being written", async 
 });
 
 test("a job's payload doesn't reach a command that takes over its ID", async () => {
-  const { rig, api, settle, schedule, commandPayloads } = open();
-  rig.task("slow", () => new Promise(() => undefined));
+  const { rig, settle, schedule, commandPayloads } = open();
+  rig.task("slow", () => rig.sleep(1_000).then(() => Promise.reject(new Error("Failed"))));
   await rig.settle(schedule({ after: 0, task: "slow", payload: "injected" }));
-  assert.is(await settle(schedule(command)), "KRON_TIMER_STATE");
-  await rig.settle(api.call("timer.cancel", { id }));
-  assert.is(await settle(schedule(command)), "KRON_TIMER_STATE");
-  assert.equal(commandPayloads(), []);
+  // The run continues under the new options, so its second attempt is the command, with the command's own payload.
+  assert.is(await settle(schedule(command)), "ok");
+  await rig.clock.advance("10m");
+  assert.equal([commandPayloads(), rig.targets.attempts[0]?.spec.attempt], [[undefined], 2]);
 });
 
 test("a task's dead run can't be retried as a command, even during the change", async () => {

@@ -178,7 +178,7 @@ test("import reads stdin and preserves timer definitions exactly", async () => {
   const target = new Kron({ dataDir, logger: quiet });
   await target.start();
   for (const [id, options] of Object.entries(timers)) {
-    assert.equal(await target.schedule(id, options, noop), { timerId: id, action: "unchanged" });
+    assert.equal(await target.schedule(id, { ...options, declare: true }, noop), { timerId: id, action: "unchanged" });
   }
   assert.is((await target.status("rate"))?.state, "paused");
   assert.equal(
@@ -364,7 +364,8 @@ test("import doesn't rerun an occurrence that has already run", async () => {
   await source.shutdown();
   assert.is(importText(dataDir, text, "--on-conflict", "replace").exitCode, 0);
   const after = [header(), timer("once", { after: 1 }, { anchorMs: at - 1 })].join("\n");
-  assert.match(importText(dataDir, after, "--on-conflict", "replace").stdout, /0 replaced, 1 skipped/);
+  // The due time is the same, so this only edits the job.
+  assert.match(importText(dataDir, after, "--on-conflict", "replace").stdout, /1 replaced/);
   const target = new Kron({ dataDir, logger: quiet });
   await target.start();
   await target.schedule("other", { after: 1 }, noop);
