@@ -586,6 +586,8 @@ export class Commands {
       if (timerIndex !== undefined) {
         this.#heldTimers.delete(id);
         this.#engine.scheduler.endChange(timerIndex);
+        // `change` may not write anything, and then nothing else would wake the scheduler.
+        this.#engine.rearm();
       }
       return this.#engine.finishedTimers.restore(id)?.then(change) ?? change();
     });
