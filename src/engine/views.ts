@@ -152,10 +152,9 @@ export function stateOf(state: State, timerIndex: number, blockedReason: Blocked
   if (blockedReason === "orphaned") return "orphaned";
   const runs = timers.liveRuns.get(timerIndex) > waiting ? state.runs.ofTimer(timerIndex) : [];
   if (runs.some(isBackingOff)) return "retrying";
-  // Any run that's waiting is behind this snoozed or moved one.
-  const current = runs.find((run) => run.state === "retrying");
-  const isDue = current === undefined ? waiting > 0 : current.retryAtMs <= state.atMs;
-  return isDue || blockedReason === "unclaimed" ? "waiting" : "scheduled";
+  // Any run that's waiting is behind a snoozed or moved one, which `blockedReason` covers once it's due.
+  const isDue = blockedReason === "unclaimed" || (waiting > 0 && !runs.some((run) => run.state === "retrying"));
+  return isDue ? "waiting" : "scheduled";
 }
 
 /** Whether the schedule has no more due times, and no remaining run could set one. */

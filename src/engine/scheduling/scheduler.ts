@@ -491,10 +491,10 @@ export class Scheduler {
     }
   }
 
-  /** A retry goes to the back of its lane, but an interrupted run keeps its place. */
+  /** A retry or snooze goes to the back of its lane, but an interrupted run keeps its place. */
   #addRunToLane(run: Run): void {
-    const hasFailed = run.state === "retrying" && run.failures?.at(-1)?.outcome !== "LOST";
-    this.#addToLane(run.timerIndex, run, hasFailed ? run.retryAtMs : run.scheduledAtMs);
+    const goesToBack = run.state === "retrying" && (run.isSnoozed || run.failures?.at(-1)?.outcome !== "LOST");
+    this.#addToLane(run.timerIndex, run, goesToBack ? run.retryAtMs : run.scheduledAtMs);
   }
 
   #addToLane(timerIndex: number, run: Run | undefined, dueMs: number): void {
@@ -755,13 +755,24 @@ export class Scheduler {
   blockedReasonOf(timerIndex: number): BlockedReason {
     const isOrphaned = !this.#deps.canRun(timerIndex) || this.tasks.isOrphaned(timerIndex);
     if (isOrphaned && !this.#deps.orphanDeadlines.has(timerIndex)) return "orphaned";
-    const isDueInPause = this.isInPause(timerIndex) && this.#isDue(timerIndex);
-    return isDueInPause || this.lanes.laneOf(timerIndex) !== undefined ? "unclaimed" : undefined;
+    if (this.lanes.laneOf(timerIndex) !== undefined) return "unclaimed";
+    const delayed = this.#delayedRunsOf(timerIndex);
+    // An occurrence that's due is behind these runs, so it's their time that counts.
+    if (delayed.length > 0)
+      return delayed.some((run) => run.retryAtMs <= this.#deps.clock.nowMs()) ? "unclaimed" : undefined;
+    return this.isInPause(timerIndex) && this.#isDue(timerIndex) ? "unclaimed" : undefined;
   }
 
   /** Whether `pauseAll` applies to the timer, globally or through its tenant. */
   isInPause(timerIndex: number): boolean {
     return this.#state.pauseOf(timerIndex) !== undefined;
+  }
+
+  /** Returns the timer's runs that are retrying, or were snoozed or moved. */
+  #delayedRunsOf(timerIndex: number): readonly Run[] {
+    const { liveRuns, runningRuns, waitingRuns } = this.#state.timers;
+    if (liveRuns.get(timerIndex) === runningRuns.get(timerIndex) + waitingRuns.get(timerIndex)) return [];
+    return this.#state.runs.ofTimer(timerIndex).filter(({ state }) => state === "retrying");
   }
 
   #isDue(timerIndex: number): boolean {
