@@ -1,0 +1,147 @@
+/** The deployment modes that the lifecycle sequences run in. All of their nodes live in this process, so that they can share a clock. */
+
+import { renameSync, rmSync } from "node:fs";
+import { Kron, type KronOptions } from "../../src/index.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
+import { quiet } from "../support/quiet.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { checkWithDoctor } from "../torture/doctor-check.ts";
+import { type Api, task } from "./driver.ts";
+import { type Ledger, tickMs } from "./ledger.ts";
+
+/** How a fault interrupted the running attempts, or undefined if they're still running. */
+export type Interruption = "stop" | "crash" | undefined;
+
+/** A running Kron, in any mode. */
+export interface Deployment {
+  /** When the first tick starts. Always a whole minute. */
+  readonly zeroMs: number;
+  /** Whether a handler can ignore its signal for as long as its `grace` option allows. */
+  readonly canHang: boolean;
+  readonly api: Api;
+  start(ledger: Ledger): Promise<void>;
+  /** Moves the clock forward by one tick. */
+  advance(): Promise<void>;
+  /** Resolves once Kron is idle. Only a virtual clock can tell. */
+  settle?(): Promise<void>;
+  /** Restarts the process that runs the handlers. */
+  restart(): Promise<Interruption>;
+  /** Restarts the leader without letting it write anything more. */
+  crash(): Promise<Interruption>;
+  /** Replaces the leader gracefully. */
+  failover(): Promise<Interruption>;
+  stop(): Promise<void>;
+  /** Returns the problems that `kron doctor` finds after `stop`. */
+  doctor(): Promise<string[]>;
+}
+
+/** Handlers wait for the test, so this clock doesn't wait for them. */
+class ImpatientClock extends VirtualClock {
+  constructor() {
+    super(undefined, { workTimeout: 0, idleTurns: 3 });
+  }
+
+  override watch(start: () => void): () => boolean {
+    start();
+    return () => true;
+  }
+}
+
+/** One process on a virtual clock. */
+export class Embedded implements Deployment {
+  readonly #clock = new ImpatientClock();
+  readonly #dataDir = freshDirectory();
+  readonly zeroMs = this.#clock.nowMs();
+  readonly canHang = true;
+  #app: App | undefined;
+
+  get api(): Api {
+    return (this.#app as App).kron;
+  }
+
+  async start(ledger: Ledger): Promise<void> {
+    this.#app = new App({ dataDir: this.#dataDir, clock: this.#clock, ipc: false }, ledger);
+    await this.#app.start();
+  }
+
+  advance(): Promise<void> {
+    return this.#clock.advance(tickMs);
+  }
+
+  /** Leaves enough time for a few attempts in a row to time out. */
+  settle(): Promise<void> {
+    return this.#clock.advance("1s");
+  }
+
+  async restart(): Promise<Interruption> {
+    await this.stop();
+    await this.#app?.start();
+    return "stop";
+  }
+
+  async crash(): Promise<Interruption> {
+    await stopAsIfKilled(this.#dataDir, () => this.stop());
+    await this.#app?.start();
+    return "crash";
+  }
+
+  /** There's no other process to fail over to, so this tests recovery from a snapshot instead. */
+  async failover(): Promise<Interruption> {
+    await this.#app?.kron.checkpoint();
+    return this.crash();
+  }
+
+  async stop(): Promise<void> {
+    await this.#app?.stop();
+  }
+
+  doctor(): Promise<string[]> {
+    return checkDirectory(this.#dataDir);
+  }
+}
+
+/** An app that can be restarted. It only has the handler if it's given a ledger. */
+export class App {
+  readonly #options: KronOptions;
+  readonly #ledger: Ledger | undefined;
+  #kron: Kron | undefined;
+
+  constructor(options: KronOptions, ledger?: Ledger) {
+    this.#options = options;
+    this.#ledger = ledger;
+  }
+
+  get kron(): Kron {
+    return this.#kron as Kron;
+  }
+
+  async start(options: { readonly attach?: boolean } = {}): Promise<void> {
+    this.#kron = new Kron({ logger: quiet, snapshot: "file", ...this.#options });
+    if (this.#ledger !== undefined) this.#kron.task(task, this.#ledger.handler);
+    await this.#kron.start(options);
+  }
+
+  async stop(): Promise<void> {
+    const stop = async (): Promise<void> => this.#kron?.shutdown({ drain: 0 });
+    await (this.#ledger?.whileStopping(stop) ?? stop());
+  }
+}
+
+/** Calls `stop`, then reverts the directory to what it held beforehand, which is what `kill -9` would have left. */
+export async function stopAsIfKilled(dataDir: string, stop: () => Promise<void>): Promise<void> {
+  const copy = freshDirectory();
+  copyDirectory(dataDir, copy);
+  await stop();
+  rmSync(dataDir, { recursive: true });
+  renameSync(copy, dataDir);
+}
+
+/** Returns the problems that `kron doctor` finds in a data directory. */
+export function checkDirectory(dataDir: string): Promise<string[]> {
+  return checkWithDoctor(
+    ["--data-dir", dataDir],
+    { mayBeEmpty: false, mayHaveFailedSync: false, isSettled: false },
+    true,
+  );
+}

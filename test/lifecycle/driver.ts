@@ -1,0 +1,152 @@
+/** Translates a sequence's calls to Kron's public API, and Kron's responses to the model's terms. */
+
+import { type Client, isKronError, type Kron, type RunOutcome, type ScheduleOptions } from "../../src/index.ts";
+import { type Ledger, tickMs } from "./ledger.ts";
+import type { BoundCall } from "./model.ts";
+import { ids, type Settings, type When } from "./sequence.ts";
+import type { Observation, Result } from "./timer-model.ts";
+
+/** Either way to call Kron. */
+export type Api = Kron | Client;
+
+/** The task that every job and timer runs. */
+export const task = "work";
+
+/** Drives one deployment. */
+export class Driver {
+  /** The current tick. */
+  now = 0;
+  readonly #api: () => Api;
+  readonly #ledger: Ledger;
+  readonly #zeroMs: number;
+  /** The latest `finished` call for each ID. */
+  readonly #waiters = new Map<string, { result: string; readonly controller: AbortController }>();
+
+  constructor(api: () => Api, ledger: Ledger, zeroMs: number) {
+    this.#api = api;
+    this.#ledger = ledger;
+    this.#zeroMs = zeroMs;
+  }
+
+  async call(call: BoundCall): Promise<Result> {
+    const result = await this.#call(call).catch(codeOf);
+    if (call.op === "remove" && result === "changed") this.#ledger.recordRemoval(call.id, call.latestAttempt);
+    return result;
+  }
+
+  /** Calls `finished`, unless an earlier call is still waiting. */
+  wait(id: string): void {
+    if (this.#waiters.get(id)?.result === "pending") return;
+    const waiter = { result: "pending", controller: new AbortController() };
+    this.#waiters.set(id, waiter);
+    this.#api()
+      .finished(id, { signal: waiter.controller.signal })
+      .then(
+        ({ outcome }) => Object.assign(waiter, { result: withoutSkips(outcome) }),
+        (error: unknown) => Object.assign(waiter, { result: isKronError(error) ? error.code : String(error) }),
+      );
+  }
+
+  stopWaiting(): void {
+    for (const { controller } of this.#waiters.values()) controller.abort();
+    this.#waiters.clear();
+  }
+
+  async observe(): Promise<Record<string, Observation>> {
+    const observe = async (id: string): Promise<[string, Observation]> => {
+      const [timer, history] = await Promise.all([this.#api().status(id), this.#history(id)]);
+      const finished = this.#waiters.get(id)?.result;
+      return [id, { state: timer?.state, payload: timer?.payload, history, finished, ...this.#ledger.observe(id) }];
+    };
+    return Object.fromEntries(await Promise.all(ids.map(observe)));
+  }
+
+  async #history(id: string): Promise<Observation["history"]> {
+    try {
+      const entries = await this.#api().history(id, { limit: 1_000 });
+      return entries
+        .reverse()
+        .flatMap(({ outcome, count }) => Array.from({ length: count }, () => withoutSkips(outcome)));
+    } catch (error) {
+      if (isKronError(error, "KRON_TIMER_NOT_FOUND")) return "KRON_TIMER_NOT_FOUND";
+      throw error;
+    }
+  }
+
+  async #call(call: BoundCall): Promise<Result> {
+    const api = this.#api();
+    const { id } = call;
+    switch (call.op) {
+      case "enqueue": {
+        const { payload, ...options } = this.#options(call.when, call.settings);
+        return resultOf(
+          await api.enqueue(task, payload, {
+            ...options,
+            id,
+            ...(call.unique === "waiting" && { unique: call.unique }),
+          }),
+        );
+      }
+      case "schedule": {
+        const options = { ...this.#options(call.when, call.settings), task, ...(call.declare && { declare: true }) };
+        return resultOf(await (api as Client).schedule(id, options as ScheduleOptions));
+      }
+      case "update":
+        await api.update(id, { ...call.settings, ...(call.when && this.#schedule(call.when)) });
+        return "accepted";
+      case "cancelRun":
+        await api.cancelRun(this.#ledger.runIdOf(id, call.latestAttempt));
+        return "accepted";
+      case "end":
+        this.#ledger.end(id, call.latestAttempt, call.ending);
+        return "accepted";
+      default: {
+        const { op, bulk, abort, payload } = call;
+        if (bulk !== undefined) {
+          const selection = bulk === "ids" ? { ids: [id] } : { prefix: id };
+          const { changedCount, timers } = await api.changeSelection(op, selection, { abort });
+          const code = bulk === "ids" ? (timers[0]?.code as Result | undefined) : undefined;
+          return code ?? resultOf({ changed: changedCount > 0 });
+        }
+        if (op === "cancel") return resultOf(await api.cancel(id, { abort }));
+        return resultOf(await (op === "trigger" ? api.trigger(id, { payload }) : api[op](id)));
+      }
+    }
+  }
+
+  #options(when: When, { payload, maxAttempts, timesOut, hasCutoff }: Settings) {
+    return {
+      ...this.#schedule(when),
+      payload,
+      retry: { maxAttempts, maxInterruptions: 1_000, backoff: "fixed", base: tickMs, maxDelay: tickMs } as const,
+      timeout: timesOut ? 20 : 0,
+      // Long enough that Kron never abandons a hanging handler.
+      grace: 100 * tickMs,
+      ...(hasCutoff && { misfire: { within: tickMs / 2 } }),
+    };
+  }
+
+  #schedule(when: When): { after: number } | { at: number } | { every: number } | { cron: string; timezone: string } {
+    if ("after" in when) return { after: when.after * tickMs };
+    if ("every" in when) return { every: when.every * tickMs };
+    if ("at" in when) return { at: this.#zeroMs + (this.now + when.at) * tickMs };
+    return { cron: `${new Date(this.#zeroMs).getUTCMinutes()} * * * *`, timezone: "UTC" };
+  }
+}
+
+/** Whether an occurrence that didn't run is missed or skipped is up to the overlap policy, which has its own tests. */
+function withoutSkips(outcome: RunOutcome): RunOutcome {
+  return outcome === "SKIPPED_OVERLAP" ? "MISSED" : outcome;
+}
+
+function resultOf(response: object): Result {
+  const { changed, action } = response as { readonly changed?: boolean; readonly action?: string };
+  // A later `schedule` call took the place of this one.
+  if (action === "replaced") return "accepted";
+  return changed === false || action === "unchanged" ? "unchanged" : "changed";
+}
+
+function codeOf(error: unknown): Result {
+  if (isKronError(error)) return error.code;
+  throw error;
+}

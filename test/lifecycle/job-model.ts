@@ -1,0 +1,179 @@
+/** The "Jobs" table in docs/guide/lifecycle.md, as code. */
+
+import type { RunOutcome, TimerState } from "../../src/index.ts";
+import type { Settings, When } from "./sequence.ts";
+import { isSame, type Result, type Run, TimerModel, type Work, wrongState } from "./timer-model.ts";
+
+const noWork: Work = { scheduledAt: -1_000 };
+const finishedStates: Partial<Record<RunOutcome, TimerState>> = {
+  SUCCEEDED: "completed",
+  DEAD: "dead",
+  MISSED: "missed",
+};
+
+/** A job, which has at most one active run and one pending run. */
+export class JobModel extends TimerModel {
+  /** The pending run, if there is one. */
+  protected readonly queue: Run[] = [];
+  protected declaration: When | undefined;
+  /** No run is scheduled for a time before an earlier run's, which keeps their keys apart. */
+  protected latest: Work = noWork;
+
+  get #pending(): Run | undefined {
+    return this.queue[0];
+  }
+
+  get state(): TimerState {
+    if (this.isPaused) return "paused";
+    if (this.active !== undefined) return "running";
+    if (this.#pending !== undefined) return this.pendingState(this.#pending);
+    return finishedStates[this.last?.outcome ?? "CANCELLED"] ?? "cancelled";
+  }
+
+  protected get isSuperseded(): boolean {
+    return this.#pending !== undefined;
+  }
+
+  protected get isBusy(): boolean {
+    return this.active !== undefined || this.#pending !== undefined;
+  }
+
+  /** After `cancel`, the ID can be reused even while the last attempt is still running. */
+  get #isIdFree(): boolean {
+    return this.#pending === undefined && (this.state === "cancelled" || this.active?.run.isCancelled === true);
+  }
+
+  enqueue(when: When, settings: Settings, unique: "ever" | "waiting"): Result {
+    if (unique === "ever" && !this.#isIdFree) return "unchanged";
+    if (this.#pending?.isKeyUsed !== false) return this.#request(when, settings);
+    this.#edit(settings);
+    return "accepted";
+  }
+
+  schedule(when: When, settings: Settings, isDeclaration: boolean): Result {
+    const isSameTime = isDeclaration
+      ? [this.when, this.declaration, this.latest.isExact && { at: this.latest.scheduledAt }].some((other) =>
+          isSame(when, other),
+        )
+      : "at" in when && isSame(when, this.when) && !this.#isIdFree;
+    if (isDeclaration) this.when = this.declaration = when;
+    return isSameTime ? this.#edit(settings) : this.#request(when, settings);
+  }
+
+  update(when: When | undefined, changes: Partial<Settings>): Result {
+    if (when === undefined ? this.state === "completed" : this.#pending === undefined) return wrongState;
+    this.settings &&= { ...this.settings, ...changes };
+    if (when !== undefined) this.#move(when);
+    this.when = when ?? this.when;
+    return "accepted";
+  }
+
+  promote(): Result {
+    if (this.isFinished) return wrongState;
+    return this.#move({ after: 0 });
+  }
+
+  trigger(payload: string | undefined): Result {
+    if (!this.isFinished) {
+      if (payload !== undefined) return wrongState;
+      const result = this.promote();
+      const run = this.#pending;
+      if (run === undefined || this.active !== undefined || run.isKeyUsed) return result;
+      // The caller gets a run ID, which fixes the run's `scheduledAt`.
+      this.#useTime(run);
+      run.isScheduled = false;
+      return "accepted";
+    }
+    if (payload !== undefined) this.settings &&= { ...this.settings, payload };
+    this.queue.push(this.createRun(this.world.now, false));
+    return "changed";
+  }
+
+  retry(): Result {
+    const { last, world } = this;
+    if (this.isRetrying(this.#pending)) this.#move({ after: 0 });
+    else if (last === undefined || !this.isFinished || last.outcome === "SUCCEEDED") return wrongState;
+    // A job that was cancelled before it was due has no key to keep.
+    else this.queue.push(this.createRun(world.now, false, last.work.scheduledAt > world.now ? undefined : last.work));
+    return "accepted";
+  }
+
+  cancel(abort: boolean): Result {
+    const pending = this.#pending;
+    const isChange = pending !== undefined || this.active?.run.isCancelled === false;
+    if (pending !== undefined) this.cancelQueued(pending);
+    this.cancelActive(abort);
+    return isChange ? "changed" : abort && this.active !== undefined ? "accepted" : "unchanged";
+  }
+
+  override remove(): Result {
+    const result = super.remove();
+    if (result === "changed") Object.assign(this, { declaration: undefined, latest: noWork });
+    return result;
+  }
+
+  protected takeDueRun(): Run | undefined {
+    const run = this.#pending;
+    if (run === undefined || this.isPaused || run.dueAt > this.world.now) return undefined;
+    this.queue.pop();
+    this.#useTime(run);
+    const isTooLate =
+      this.settings?.hasCutoff && run.isScheduled && run.attempts.length === 0 && run.dueAt < this.world.now;
+    if (!isTooLate) return run;
+    this.finish(run, "MISSED");
+    return undefined;
+  }
+
+  protected override finish(run: Run, outcome: RunOutcome): void {
+    this.#useTime(run);
+    super.finish(run, outcome);
+    if (!this.isBusy) this.isPaused = false;
+  }
+
+  #useTime({ isScheduled, work: { scheduledAt, isExact = false }, isKeyUsed }: Run): void {
+    if (isScheduled && !isKeyUsed && scheduledAt <= this.world.now) this.latest = { scheduledAt, isExact };
+  }
+
+  #edit(settings: Settings): Result {
+    const isChange = !isSame(settings, this.settings);
+    this.settings = settings;
+    return isChange ? "changed" : "unchanged";
+  }
+
+  /** Asks for a run. A pending run is moved if it hasn't started, and replaced if it has. */
+  #request(when: When, settings: Settings): Result {
+    const older = this.#pending;
+    this.when = when;
+    this.settings = settings;
+    if (older?.isKeyUsed === false) {
+      this.#move(when);
+      return "accepted";
+    }
+    const run = this.createRun(this.#dueAt(when), true);
+    run.work.isExact = this.#isExact(when);
+    this.queue.push(run);
+    if (older !== undefined) this.cancelQueued(older);
+    return "changed";
+  }
+
+  #move(when: When): Result {
+    const dueAt = this.#dueAt(when);
+    const run = this.#pending;
+    // A run that stays due keeps its place in line.
+    if (run === undefined || Math.max(run.dueAt, dueAt) <= this.world.now) return "unchanged";
+    run.dueAt = dueAt;
+    if (run.isScheduled && run.attempts.length === 0)
+      Object.assign(run.work, { scheduledAt: dueAt, isExact: this.#isExact(when) });
+    return "changed";
+  }
+
+  #isExact(when: When): boolean {
+    return "at" in when && when.at > this.latest.scheduledAt;
+  }
+
+  #dueAt(when: When): number {
+    return "at" in when
+      ? Math.max(when.at, this.latest.scheduledAt)
+      : this.world.now + ("after" in when ? when.after : 0);
+  }
+}

@@ -1,0 +1,122 @@
+/** The test's own record of attempts, independent of Kron's history. Each handler keeps running until the test ends it. */
+
+import { NonRetriableError, type RunContext, SnoozeError } from "../../src/index.ts";
+import type { Ending } from "./sequence.ts";
+import type { Attempt, Observation } from "./timer-model.ts";
+
+/** The length of a tick. */
+export const tickMs = 3_600_000;
+
+interface Entry {
+  readonly context: RunContext;
+  /** Undefined once the handler has ended. */
+  end: ((ending: Ending) => void) | undefined;
+}
+
+/** Provides the handler, and records its calls. */
+export class Ledger {
+  /** The invariants that handlers have seen broken. */
+  readonly violations: string[] = [];
+  /** Whether handlers keep running after their signal is aborted. */
+  hangs: boolean;
+  readonly #entries = new Map<string, Entry[]>();
+  /** For each ID, the index of the first attempt after each removal. */
+  readonly #removals = new Map<string, number[]>();
+  readonly #starts: string[] = [];
+  readonly #zeroMs: number;
+
+  /** `zeroMs` is when the first tick starts. */
+  constructor(zeroMs: number, hangs: boolean) {
+    this.#zeroMs = zeroMs;
+    this.hangs = hangs;
+  }
+
+  readonly handler = (context: RunContext): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const entry: Entry = { context, end: undefined };
+      this.#checkInvariants(context);
+      entry.end = (ending) => {
+        entry.end = undefined;
+        if (ending === "succeed") resolve();
+        else if (ending === "snooze") reject(new SnoozeError(tickMs));
+        else reject(ending === "die" ? new NonRetriableError("Died") : new Error("Failed"));
+      };
+      this.#entriesOf(context.timerId).push(entry);
+      this.#starts.push(context.timerId);
+      const onAbort = (): void => (this.hangs ? undefined : entry.end?.("fail"));
+      if (context.signal.aborted) onAbort();
+      else context.signal.addEventListener("abort", onAbort);
+    });
+
+  /** Returns the index of the timer's latest attempt, or -1 if it has had none. */
+  latestAttempt(id: string): number {
+    return this.#entriesOf(id).length - 1;
+  }
+
+  /** Returns the IDs of the jobs that have started since the last call, in order. */
+  takeStarts(): string[] {
+    return this.#starts.splice(0);
+  }
+
+  runIdOf(id: string, attempt: number): string {
+    return this.#entriesOf(id)[attempt]?.context.runId ?? "run_none";
+  }
+
+  /** Ends an attempt if it's still running. */
+  end(id: string, attempt: number, ending: Ending): void {
+    this.#entriesOf(id)[attempt]?.end?.(ending);
+  }
+
+  /** Reports progress for every running attempt. */
+  reportProgress(): void {
+    for (const { context, end } of [...this.#entries.values()].flat()) if (end !== undefined) context.progress(0);
+  }
+
+  /** Runs `stop`, during which every handler obeys its signal. */
+  async whileStopping(stop: () => Promise<void>): Promise<void> {
+    const { hangs } = this;
+    this.hangs = false;
+    const stopped = stop();
+    for (const entry of [...this.#entries.values()].flat()) if (entry.context.signal.aborted) entry.end?.("fail");
+    await stopped;
+    this.hangs = hangs;
+  }
+
+  observe(id: string): Pick<Observation, "attempts" | "handler"> {
+    const entries = this.#entriesOf(id);
+    const running = entries.find(({ end }) => end !== undefined);
+    const handler = running === undefined ? "idle" : running.context.signal.aborted ? "aborted" : "running";
+    const removals = this.#removals.get(id) ?? [];
+    const keys = entries.map(
+      ({ context }, index) => `${removals.findLast((first) => first <= index)} ${context.idempotencyKey}`,
+    );
+    const distinctKeys = [...new Set(keys)];
+    const attempts = entries.map(({ context: { payload, scheduledAtMs, attempt, snoozeCount } }, index): Attempt => {
+      const scheduledAt = Math.floor((scheduledAtMs - this.#zeroMs) / tickMs);
+      return { payload, key: distinctKeys.indexOf(keys[index] as string), scheduledAt, attempt, snoozeCount };
+    });
+    return { attempts, handler };
+  }
+
+  /** Records that the timer was removed after this attempt. A later timer with its ID may reuse its keys. */
+  recordRemoval(id: string, latestAttempt: number): void {
+    this.#removals.set(id, [...(this.#removals.get(id) ?? []), latestAttempt + 1]);
+  }
+
+  #checkInvariants({ timerId, idempotencyKey, scheduledAtMs }: RunContext): void {
+    const earlier = this.#entriesOf(timerId);
+    if (earlier.some(({ end }) => end !== undefined)) this.violations.push(`${timerId}: two attempts overlap`);
+    if (
+      earlier.some(
+        ({ context }) => context.idempotencyKey === idempotencyKey && context.scheduledAtMs !== scheduledAtMs,
+      )
+    )
+      this.violations.push(`${timerId}: the scheduledAt of ${idempotencyKey} changed`);
+  }
+
+  #entriesOf(id: string): Entry[] {
+    const entries = this.#entries.get(id) ?? [];
+    this.#entries.set(id, entries);
+    return entries;
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * A reference model of docs/guide/lifecycle.md. It shares no code with Kron, and knows nothing about logs, processes, or records.
+ *
+ * Concurrent calls can take effect in any order, with attempts starting and stopping in between, so `race` returns every model that could
+ * result. The test passes as long as one of them agrees with Kron.
+ */
+
+import { JobModel } from "./job-model.ts";
+import { RecurringModel } from "./recurring-model.ts";
+import { type Call, ids, isRecurring, type When } from "./sequence.ts";
+import type { Observation, Result, TimerModel, World } from "./timer-model.ts";
+
+/** A call, along with the index of its timer's latest attempt at the time. */
+export type BoundCall = Call & { readonly latestAttempt: number };
+
+/** The expected state of a deployment. */
+export class Model {
+  readonly world: World = { now: 0, isPaused: false };
+  readonly timers: Record<string, TimerModel> = Object.fromEntries(
+    ids.map((id) => [id, isRecurring(id) ? new RecurringModel(this.world) : new JobModel(this.world)]),
+  );
+  readonly hangs: boolean;
+
+  /** `hangs` is whether handlers ignore their abort signal. */
+  constructor(hangs: boolean) {
+    this.hangs = hangs;
+  }
+
+  timer(id: string): TimerModel {
+    return this.timers[id] as TimerModel;
+  }
+
+  /** Returns the models that `calls` can lead to, with the results that each one expects. */
+  race(
+    calls: readonly BoundCall[],
+    results: readonly (Result | undefined)[] = [],
+  ): [Model, readonly (Result | undefined)[]][] {
+    const remaining = [...calls.entries()].filter(([index]) => results[index] === undefined);
+    if (remaining.length === 0) return [[this.settle(), results]];
+    const outcomes = remaining.flatMap(([index, call]) => {
+      const model = clone(this);
+      return model.race(calls, Object.assign([...results], { [index]: model.#call(call) }));
+    });
+    const later = clone(this);
+    return later.#progress() ? [...outcomes, ...later.race(calls, results)] : outcomes;
+  }
+
+  /** Makes every change that needs no call. */
+  settle(): this {
+    while (this.#progress());
+    return this;
+  }
+
+  observe(): Record<string, Observation> {
+    return Object.fromEntries(ids.map((id) => [id, this.timer(id).observe()]));
+  }
+
+  #progress(): boolean {
+    return Object.values(this.timers).some((timer) => timer.progress(this.hangs));
+  }
+
+  #call(call: BoundCall): Result {
+    const timer = this.timer(call.id);
+    const absolute = (when: When): When => ("at" in when ? { at: this.world.now + when.at } : when);
+    switch (call.op) {
+      case "enqueue":
+        return (timer as JobModel).enqueue(absolute(call.when), call.settings, call.unique);
+      case "schedule":
+        return timer.schedule(absolute(call.when), call.settings, call.declare);
+      case "update":
+        if (timer.settings === undefined) return "KRON_TIMER_NOT_FOUND";
+        return timer.update(call.when && absolute(call.when), call.settings ?? {});
+      case "cancelRun":
+        return timer.cancelRun(call.latestAttempt);
+      case "end":
+        if (timer.attempts.length - 1 === call.latestAttempt) timer.end(call.ending);
+        return "accepted";
+      default: {
+        const act = (): Result =>
+          call.op === "cancel" ? timer.cancel(call.abort === true) : timer[call.op](call.payload);
+        if (call.bulk !== "filter") return timer.settings === undefined ? "KRON_TIMER_NOT_FOUND" : act();
+        // A filter skips finished jobs, except dead ones for `retry`, and doesn't report the timers that the action doesn't apply to.
+        const isSkipped =
+          timer.settings === undefined || (timer.isFinished && !(call.op === "retry" && timer.state === "dead"));
+        const result = isSkipped ? "unchanged" : act();
+        return result.startsWith("KRON_") ? "unchanged" : result;
+      }
+    }
+  }
+}
+
+/** Copies a model. `#private` fields would be lost, so the model classes only have private methods. */
+function clone(model: Model): Model {
+  const copy = new Model(model.hangs);
+  Object.assign(copy.world, model.world);
+  for (const id of ids) Object.assign(copy.timer(id), structuredClone({ ...model.timer(id) }), { world: copy.world });
+  return copy;
+}

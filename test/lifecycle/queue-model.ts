@@ -1,0 +1,113 @@
+/**
+ * A reference model of one queue's ordering and limits. The rules leave some choices open, such as where a returning group joins the round,
+ * so instead of predicting each start, the model is told about it and throws if it breaks a rule.
+ */
+
+import type { Ending } from "./sequence.ts";
+
+/** A queue's limits, where null means none. */
+export interface Limits {
+  readonly concurrency: number | null;
+  readonly globalConcurrency: number | null;
+  readonly groupConcurrency: number | null;
+}
+
+/** An unfinished job. */
+export interface QueuedJob {
+  readonly id: string;
+  readonly group: string | undefined;
+  priority: number;
+  state: "scheduled" | "retrying" | "waiting" | "running";
+  /** Orders jobs by when they became due. */
+  place: number;
+  /** Whether its last attempt was interrupted. */
+  keepsPlace: boolean;
+  interruptions: number;
+}
+
+/** The expected state of a queue whose jobs all run in one process. */
+export class QueueModel {
+  limits: Limits = { concurrency: null, globalConcurrency: null, groupConcurrency: null };
+  isPaused = false;
+  jobs: QueuedJob[] = [];
+  #deadCount = 0;
+  #lastPlace = 0;
+  /** For each group, the other groups that have started a job since its last start, while it could have gone instead. */
+  readonly #passedBy = new Map<string | undefined, Set<string | undefined>>();
+
+  /** What `counts()` should return. */
+  get counts(): Record<QueuedJob["state"] | "dead", number> {
+    const counts = { scheduled: 0, retrying: 0, waiting: 0, running: 0, dead: this.#deadCount };
+    for (const { state } of this.jobs) counts[state] += 1;
+    return counts;
+  }
+
+  /** The jobs that may start next: for each group that has room and the most urgent priority, the job that was due first. */
+  get candidates(): QueuedJob[] {
+    const { concurrency, globalConcurrency, groupConcurrency } = this.limits;
+    const running = this.jobs.filter(({ state }) => state === "running");
+    const hasRoom = (count: number, limit: number | null): boolean => limit === null || count < limit;
+    if (this.isPaused || !hasRoom(running.length, concurrency) || !hasRoom(running.length, globalConcurrency))
+      return [];
+    const open = this.jobs
+      .filter(({ state }) => state === "waiting")
+      .filter((job) => hasRoom(running.filter(({ group }) => group === job.group).length, groupConcurrency))
+      .sort((a, b) => a.priority - b.priority || a.place - b.place);
+    return open.filter(
+      (job) => job.priority === open[0]?.priority && job === open.find(({ group }) => group === job.group),
+    );
+  }
+
+  enqueue(id: string, priority: number, group: string | undefined, isDelayed: boolean): void {
+    const state = isDelayed ? "scheduled" : "waiting";
+    this.jobs.push({ id, priority, group, state, place: ++this.#lastPlace, keepsPlace: false, interruptions: 0 });
+  }
+
+  promote(job: QueuedJob): void {
+    if (job.state === "waiting") return;
+    job.state = "waiting";
+    if (!job.keepsPlace) job.place = ++this.#lastPlace;
+  }
+
+  cancel(job: QueuedJob): void {
+    this.jobs = this.jobs.filter((other) => other !== job);
+  }
+
+  /** Records that a job has started, or throws if it shouldn't have. */
+  start(id: string): void {
+    const { candidates } = this;
+    const job = candidates.find((candidate) => candidate.id === id);
+    if (job === undefined)
+      throw new Error(`${id} started, but the candidates were [${candidates.map((other) => other.id).join(", ")}]`);
+    const rivals = candidates.filter((other) => other !== job).map(({ group }) => group);
+    for (const group of this.#passedBy.keys()) if (!rivals.includes(group)) this.#passedBy.delete(group);
+    for (const group of rivals) {
+      const passedBy = this.#passedBy.get(group) ?? new Set();
+      if (passedBy.has(job.group))
+        throw new Error(`With ${id}, group ${job.group} has had two turns before group ${group} had one`);
+      this.#passedBy.set(group, passedBy.add(job.group));
+    }
+    job.state = "running";
+  }
+
+  /** Call after a step that can reorder the round, such as a change of priority or of leader. */
+  forgetTurns(): void {
+    this.#passedBy.clear();
+  }
+
+  end(job: QueuedJob, ending: Ending): void {
+    if (ending === "fail" || ending === "snooze") job.state = ending === "fail" ? "retrying" : "scheduled";
+    else this.cancel(job);
+    job.keepsPlace = false;
+    if (ending === "die") this.#deadCount += 1;
+  }
+
+  /** Returns the running jobs to their places in line. A job that keeps crashing backs off instead. */
+  interrupt(how: "stop" | "crash"): void {
+    for (const job of this.jobs.filter(({ state }) => state === "running")) {
+      job.interruptions += 1;
+      job.keepsPlace = true;
+      job.state = how === "crash" && job.interruptions > 2 ? "retrying" : "waiting";
+    }
+  }
+}

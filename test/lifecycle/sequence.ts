@@ -1,0 +1,144 @@
+/**
+ * Random sequences of lifecycle operations. A step never depends on the steps before it, so any subset of a sequence is valid too, which
+ * is what makes shrinking possible.
+ *
+ * Time is counted in ticks of one hour. Every delay is a whole number of ticks, so the seconds that a sequence takes to run don't matter.
+ */
+
+import { Seeded } from "../support/seeded.ts";
+
+/** When a job or recurring timer is due, in ticks. `at` is relative to the current tick, and `cron` is due on every tick. */
+export type When =
+  | { readonly after: number }
+  | { readonly at: number }
+  | { readonly every: number }
+  | { readonly cron: true };
+
+/** The payload and options that a call sets. */
+export interface Settings {
+  readonly payload: string;
+  readonly maxAttempts: number;
+  /** Whether the timeout is so short that every attempt exceeds it. */
+  readonly timesOut: boolean;
+  /** Whether `misfire.within` is half a tick. */
+  readonly hasCutoff: boolean;
+}
+
+/** How a handler ends. `die` throws `NonRetriableError`. */
+export type Ending = "succeed" | "fail" | "die" | "snooze";
+
+/** The operations that `changeSelection` offers too. */
+export type Action = "pause" | "resume" | "cancel" | "trigger" | "retry" | "promote" | "remove";
+
+/** Something that happens to one job or timer. */
+export type Call = { readonly id: string } & (
+  | { readonly op: "enqueue"; readonly when: When; readonly settings: Settings; readonly unique: "ever" | "waiting" }
+  | { readonly op: "schedule"; readonly when: When; readonly settings: Settings; readonly declare: boolean }
+  | { readonly op: "update"; readonly when?: When; readonly settings?: Partial<Settings> }
+  | {
+      readonly op: Action;
+      /** Goes through `changeSelection`, selecting by ID or with a filter. */
+      readonly bulk?: "ids" | "filter";
+      readonly abort?: true;
+      readonly payload?: string;
+    }
+  /** These two apply to the latest attempt that started before the step. */
+  | { readonly op: "cancelRun" }
+  | { readonly op: "end"; readonly ending: Ending }
+);
+
+/** A fault. Each deployment decides what it means there. */
+export type Fault = "restart" | "crash" | "failover";
+
+/** One step of a sequence. `calls` are made concurrently. */
+export type Step =
+  | { readonly op: "calls"; readonly calls: readonly Call[] }
+  | { readonly op: "finished"; readonly id: string }
+  | { readonly op: "advance" | "pauseAll" | "resumeAll" | Fault };
+
+/** A test case. */
+export interface Sequence {
+  readonly seed: number;
+  /** Whether handlers keep running after their signal is aborted. */
+  readonly hangs: boolean;
+  /** Whether every restart evicts the finished jobs to the history. */
+  readonly evicts: boolean;
+  readonly steps: readonly Step[];
+}
+
+/** The IDs that sequences use. */
+export const ids = ["job-1", "job-2", "timer"] as const;
+
+/** Whether this ID belongs to a recurring timer rather than a job. */
+export function isRecurring(id: string): boolean {
+  return id === "timer";
+}
+
+/** Generates the sequence for a seed. */
+export function generateSequence(seed: number, length: number): Sequence {
+  const random = new Seeded(seed);
+  const evicts = seed % 3 === 0;
+  // An evicted recurring timer is gone, so only jobs have a lifecycle after eviction.
+  const pickId = (): string => random.pick(ids.filter((id) => !(evicts && isRecurring(id))));
+  const calls = (count: number): Step => {
+    const id = pickId();
+    return { op: "calls", calls: Array.from({ length: count }, () => generateCall(random, id)) };
+  };
+  const steps = Array.from({ length }, () =>
+    choose<Step>(random, [
+      [60, () => calls(1)],
+      [12, () => calls(random.int(2, 3))],
+      [7, () => ({ op: "finished", id: pickId() })],
+      [9, () => ({ op: "advance" })],
+      [2, () => ({ op: "pauseAll" })],
+      [5, () => ({ op: "resumeAll" })],
+      [evicts ? 10 : 5, () => ({ op: random.pick(["restart", "crash", "failover"] as const) })],
+    ]),
+  );
+  return { seed, hangs: seed % 2 === 0, evicts, steps };
+}
+
+function generateCall(random: Seeded, id: string): Call {
+  const payload = (): string => random.pick(["a", "b", "c"]);
+  const when = (): When =>
+    isRecurring(id)
+      ? random.pick([{ cron: true }, { cron: true }, { every: 1 }, { every: 2 }])
+      : random.pick([{ after: 0 }, { after: 0 }, { after: 1 }, { after: 2 }, { at: -1 }, { at: 0 }, { at: 1 }]);
+  const request = (): { when: When; settings: Settings } => {
+    const time = when();
+    const maxAttempts = random.pick([1, 2, 2, 3]);
+    // A job that's already past its cutoff is missed either right away or when it could start, and the lifecycle doesn't say which.
+    const hasCutoff = !isRecurring(id) && !("at" in time && time.at < 0) && random.chance(0.25);
+    return { when: time, settings: { payload: payload(), maxAttempts, timesOut: random.chance(0.1), hasCutoff } };
+  };
+  const action = (op: Action): Call =>
+    random.chance(0.25) ? { id, op, bulk: random.pick(["ids", "filter"] as const) } : { id, op };
+  const jobsOnly = (weight: number): number => (isRecurring(id) ? 0 : weight);
+  return choose<Call>(random, [
+    [jobsOnly(5), () => ({ id, op: "enqueue", ...request(), unique: "ever" })],
+    [jobsOnly(6), () => ({ id, op: "enqueue", ...request(), unique: "waiting" })],
+    [12, () => ({ id, op: "schedule", ...request(), declare: random.chance(0.35) })],
+    [3, () => ({ id, op: "update", when: when() })],
+    [3, () => ({ id, op: "update", settings: { payload: payload() } })],
+    [2, () => ({ id, op: "update", settings: { maxAttempts: random.int(1, 3) } })],
+    [isRecurring(id) ? 1 : 4, () => action("promote")],
+    [5, () => action("trigger")],
+    [1, () => ({ id, op: "trigger", payload: payload() })],
+    [7, () => action("retry")],
+    [3, () => action("pause")],
+    [4, () => action("resume")],
+    [3, () => action("cancel")],
+    [2, () => ({ ...action("cancel"), abort: true })],
+    [2, () => ({ id, op: "cancelRun" })],
+    [2, () => action("remove")],
+    [
+      28,
+      () => ({ id, op: "end", ending: random.pick(["succeed", "succeed", "fail", "fail", "die", "snooze"] as const) }),
+    ],
+  ]);
+}
+
+/** Calls one of `choices`, picked with a probability proportional to its weight. */
+export function choose<T>(random: Seeded, choices: readonly (readonly [weight: number, create: () => T])[]): T {
+  return random.pick(choices.flatMap(([weight, create]) => Array.from({ length: weight }, () => create)))();
+}

@@ -1,0 +1,267 @@
+/** What the models of jobs and recurring timers share: runs, their attempts, and how an attempt's ending decides a run's outcome. */
+
+import type { RunOutcome, TimerState } from "../../src/index.ts";
+import type { Ending, Settings, When } from "./sequence.ts";
+
+/** A call's result. `accepted` means that it succeeds, but doesn't have to say whether it changed anything. */
+export type Result = "changed" | "unchanged" | "accepted" | `KRON_${string}`;
+
+/** The result of an operation that doesn't apply in the current state. */
+export const wrongState = "KRON_TIMER_STATE";
+
+/** The state that all timers share. */
+export interface World {
+  now: number;
+  isPaused: boolean;
+}
+
+/** A unit of work. It outlives its run if `retry` reopens it. */
+export interface Work {
+  scheduledAt: number;
+  /** Whether `scheduledAt` is the very start of the tick, as only an `at` can be. */
+  isExact?: boolean;
+  /** Numbers the timer's idempotency keys in the order that handlers first see them. */
+  key?: number;
+  /** Overrides the timer's payload. */
+  payload?: string | undefined;
+}
+
+/** An unfinished run. */
+export interface Run {
+  readonly work: Work;
+  /** The run's attempts, as indexes into `TimerModel.attempts`. */
+  readonly attempts: number[];
+  /** Whether the schedule decides its `scheduledAt`, which it doesn't after `trigger` or `retry`. */
+  isScheduled: boolean;
+  /** Whether a handler may have seen the run's key, in which case a new request can't use the run. */
+  isKeyUsed: boolean;
+  dueAt: number;
+  failures: number;
+  interruptions: number;
+  snoozes: number;
+  isSnoozed: boolean;
+  isCancelled: boolean;
+}
+
+/** An attempt, as its handler sees it. */
+export interface Attempt {
+  readonly payload: unknown;
+  readonly key: number;
+  readonly scheduledAt: number;
+  readonly attempt: number;
+  readonly snoozeCount: number;
+}
+
+/** Everything that the test can see of one job or timer. */
+export interface Observation {
+  readonly state: TimerState | undefined;
+  readonly payload: unknown;
+  /** Oldest first. Skipped occurrences count as `MISSED`. */
+  readonly history: readonly RunOutcome[] | "KRON_TIMER_NOT_FOUND";
+  /** What the latest `finished` call returned: an outcome, an error code, or `pending`. */
+  readonly finished: string | undefined;
+  readonly attempts: readonly Attempt[];
+  readonly handler: "idle" | "running" | "aborted";
+}
+
+/** A job or recurring timer. Subclasses implement the operations, which are only called if the timer exists, except for those that create it. */
+export abstract class TimerModel {
+  readonly attempts: Attempt[] = [];
+  /** Undefined while the ID is unknown. */
+  settings: Settings | undefined;
+  when: When | undefined;
+  isPaused = false;
+  active: { readonly run: Run; readonly timesOut: boolean; abortedBy?: "timeout" | "cancel" } | undefined;
+  /** Outlives `remove`, so it's visible again if the ID is reused. */
+  readonly history: RunOutcome[] = [];
+  /** The run that finished last. */
+  last: { readonly work: Work; readonly outcome: RunOutcome } | undefined;
+  finished: string | undefined;
+  /** What `finished` returns once it has nothing to wait for. */
+  protected lastResult: RunOutcome | "KRON_RUN_NOT_FOUND" = "KRON_RUN_NOT_FOUND";
+  protected readonly world: World;
+
+  constructor(world: World) {
+    this.world = world;
+  }
+
+  /** The state that `status` reports for a timer that exists. */
+  abstract get state(): TimerState;
+  abstract schedule(when: When, settings: Settings, isDeclaration: boolean): Result;
+  abstract update(when: When | undefined, settings: Partial<Settings>): Result;
+  abstract promote(): Result;
+  abstract trigger(payload: string | undefined): Result;
+  abstract retry(): Result;
+  abstract cancel(abort: boolean): Result;
+  /** Takes the next run if it's due and nothing about the timer holds it back. Records any occurrences that it's too late for. */
+  protected abstract takeDueRun(): Run | undefined;
+  /** The unfinished runs other than the active one. */
+  protected abstract get queue(): Run[];
+  /** Whether a newer run replaces the active run's retries. */
+  protected abstract get isSuperseded(): boolean;
+  /** Whether `finished` has to wait. */
+  protected abstract get isBusy(): boolean;
+
+  get isFinished(): boolean {
+    return ["completed", "dead", "missed", "cancelled"].includes(this.state);
+  }
+
+  pause(): Result {
+    return this.#setPaused(true);
+  }
+
+  resume(): Result {
+    return this.#setPaused(false);
+  }
+
+  #setPaused(isPaused: boolean): Result {
+    if (this.isFinished) return wrongState;
+    if (this.isPaused === isPaused) return "unchanged";
+    this.isPaused = isPaused;
+    return "changed";
+  }
+
+  remove(): Result {
+    if (this.active !== undefined) return wrongState;
+    this.cancel(false);
+    this.settings = this.when = this.last = undefined;
+    this.lastResult = "KRON_RUN_NOT_FOUND";
+    return "changed";
+  }
+
+  /** Cancels the run that the attempt with this index belongs to. */
+  cancelRun(attempt: number): Result {
+    const run = [this.active?.run, ...this.queue].find((other) => other?.attempts.includes(attempt));
+    if (run === undefined) return "KRON_RUN_NOT_FOUND";
+    if (run === this.active?.run) this.cancelActive(true);
+    else this.cancelQueued(run);
+    return "accepted";
+  }
+
+  /** Calls `finished`, unless an earlier call is still waiting. */
+  wait(): void {
+    if (this.settings === undefined) this.finished = "KRON_TIMER_NOT_FOUND";
+    else if (this.finished !== "pending") this.finished = this.isBusy ? "pending" : this.lastResult;
+  }
+
+  /** Makes one change that needs no call: an attempt starts, times out, or obeys its signal. Returns false if there's none to make. */
+  progress(hangs: boolean): boolean {
+    const { active } = this;
+    if (active === undefined) return this.#start();
+    if (active.abortedBy === undefined && active.timesOut) active.abortedBy = "timeout";
+    else if (active.abortedBy !== undefined && !hangs) this.end("fail");
+    else return false;
+    return true;
+  }
+
+  #start(): boolean {
+    const { settings, attempts } = this;
+    const run = settings === undefined || this.world.isPaused ? undefined : this.takeDueRun();
+    if (settings === undefined || run === undefined) return false;
+    run.work.key ??= new Set(attempts.map(({ key }) => key)).size;
+    run.attempts.push(attempts.length);
+    run.isKeyUsed = true;
+    const { key, scheduledAt, payload = settings.payload } = run.work;
+    attempts.push({
+      payload,
+      key,
+      scheduledAt,
+      attempt: 1 + run.failures + run.interruptions,
+      snoozeCount: run.snoozes,
+    });
+    this.active = { run, timesOut: settings.timesOut };
+    return true;
+  }
+
+  /** Ends the active attempt. `stop` and `crash` are interruptions, by a graceful shutdown or otherwise. */
+  end(ending: Ending | "stop" | "crash"): void {
+    if (this.active === undefined || this.settings === undefined) return;
+    const { run, abortedBy } = this.active;
+    this.active = undefined;
+    // After its timeout, an attempt can only fail.
+    const how = abortedBy === "timeout" && ending !== "crash" && ending !== "die" ? "fail" : ending;
+    if (how === "fail") run.failures += 1;
+    else if (how === "snooze") run.snoozes += 1;
+    else if (how === "stop" || how === "crash") run.interruptions += 1;
+
+    if (how === "succeed") this.finish(run, "SUCCEEDED");
+    else if (run.isCancelled || this.isSuperseded) this.finish(run, "CANCELLED");
+    else if (how === "die" || (how === "fail" && run.failures >= this.settings.maxAttempts)) this.finish(run, "DEAD");
+    else {
+      const isImmediate = how === "stop" || (how === "crash" && run.interruptions <= 2);
+      run.dueAt = this.world.now + (isImmediate ? 0 : 1);
+      run.isSnoozed = how === "snooze";
+      this.queue.unshift(run);
+    }
+  }
+
+  observe(): Observation {
+    const { settings, active, attempts, finished } = this;
+    return {
+      state: settings && this.state,
+      payload: settings?.payload,
+      history: settings === undefined ? "KRON_TIMER_NOT_FOUND" : this.history,
+      finished,
+      attempts,
+      handler: active === undefined ? "idle" : active.abortedBy === undefined ? "running" : "aborted",
+    };
+  }
+
+  /** Pass `reopened` to run earlier work again. */
+  protected createRun(dueAt: number, isScheduled: boolean, reopened?: Work): Run {
+    const work = reopened ?? { scheduledAt: dueAt };
+    const counts = { failures: 0, interruptions: 0, snoozes: 0 };
+    return {
+      work,
+      attempts: [],
+      isScheduled,
+      isKeyUsed: reopened !== undefined,
+      dueAt,
+      ...counts,
+      isSnoozed: false,
+      isCancelled: false,
+    };
+  }
+
+  /** Whether a run that isn't active is between attempts because the last one failed or was interrupted. */
+  protected isRetrying(run: Run | undefined): boolean {
+    return run !== undefined && run.attempts.length > 0 && !run.isSnoozed;
+  }
+
+  protected pendingState(run: Run): TimerState {
+    if (this.isRetrying(run)) return "retrying";
+    return run.dueAt <= this.world.now ? "waiting" : "scheduled";
+  }
+
+  protected cancelActive(abort: boolean): void {
+    if (this.active === undefined) return;
+    this.active.run.isCancelled = true;
+    if (abort) this.active.abortedBy ??= "cancel";
+  }
+
+  protected cancelQueued(run: Run): void {
+    this.queue.splice(this.queue.indexOf(run), 1);
+    this.finish(run, "CANCELLED");
+  }
+
+  protected record(outcome: RunOutcome): void {
+    this.history.push(outcome);
+    this.lastResult = outcome;
+  }
+
+  protected finish(run: Run, outcome: RunOutcome): void {
+    this.record(outcome);
+    this.last = { work: run.work, outcome };
+    this.notify();
+  }
+
+  /** Resolves a pending `finished` call if it has nothing left to wait for. */
+  protected notify(): void {
+    if (this.finished === "pending" && !this.isBusy) this.finished = this.lastResult;
+  }
+}
+
+/** Compares two values of plain data whose properties are in the same order. */
+export function isSame(a: unknown, b: unknown): boolean {
+  return JSON.stringify(a) === JSON.stringify(b);
+}
