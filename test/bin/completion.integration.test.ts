@@ -104,7 +104,7 @@ async function expectCompletions(
 
 const cases: readonly Case[] = [
   ["kron ti", ["timer"]],
-  ["kron job re", ["resume", "retry"]],
+  ["kron job re", ["remove", "resume", "retry"]],
   ["kron --json job hi", ["history"]],
   ["kron --data-dir x job hi", ["history"]],
   ["kron timer list --sta", ["--state"]],
