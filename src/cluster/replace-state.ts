@@ -2,10 +2,10 @@
  * Replaces a node's files with the leader's state. Used by new nodes, nodes too far behind to catch up from the log (see
  * `clustered-journal.ts`), and nodes with damaged files.
  *
- *     kron.fetched      the downloaded snapshot, possibly partial (an interrupted transfer resumes)
- *     history/….fetched the downloaded history, up to the snapshot or beyond
- *     kron.needs-snapshot       marks a node that needs the state. Empty until the download completes, then holds the backend kind,
- *                       at which point the old files can be deleted. After a crash, the same steps are repeated.
+ *     kron.fetched         the downloaded snapshot, possibly partial (an interrupted transfer resumes)
+ *     history/….fetched    the downloaded history, up to the snapshot or beyond
+ *     kron.needs-snapshot  marks a node that needs the state. Empty until the download completes, then holds the backend kind,
+ *                          at which point the old files can be deleted. After a crash, the same steps are repeated.
  *
  * **Why this is safe.** A damaged node must not vote until it has regained every entry it acknowledged. So it first requests the leader's
  * last index, which the leader returns only after a majority confirms its leadership. Every entry that the node acknowledged and that might

@@ -23,7 +23,7 @@ export class HistoryWriter implements CheckpointedHistory {
   readonly #report: ReportSnapshotNotice;
   /** The write in progress, if any. */
   #writing: Promise<void> | undefined;
-  /** False while `History.pruneRecord`, the record of pruned rows, has changes that aren't in the archive yet. */
+  /** False while `History.pruneRecord` has changes that aren't in the archive yet. */
   #isPruneRecordSaved = true;
   /** The size of the archive after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;

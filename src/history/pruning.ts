@@ -37,7 +37,7 @@ export interface PruneRecord {
   readonly lostRows: number;
 }
 
-/** The note for an archive that has never dropped anything. */
+/** The prune record for an archive that has never dropped anything. */
 export const emptyPruneRecord: PruneRecord = { dropped: [], ranges: [], lostRows: 0 };
 
 const busyShare = 1 / 8;
@@ -118,7 +118,7 @@ export function removedRowsOf({ dropped, lostRows }: PruneRecord): number {
   return dropped.reduce((sum, { rows }) => sum + rows, lostRows);
 }
 
-/** Reads an archive's note. A corrupt note counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
+/** Reads an archive's prune record. A corrupt one counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
 export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
   const text = await archive.readDropped();
   if (text === undefined) return emptyPruneRecord;

@@ -5,7 +5,7 @@
  * ```
  * 0x1E {"attempt":1,"at":1774746000000} LF      precedes an attempt's first output
  * …                                             the output
- * 0x1E {"truncated":1048576} LF                       the file reached its size limit, and nothing follows
+ * 0x1E {"truncated":1048576} LF                 the file reached its size limit, and nothing follows
  * 0x1E {"lost":4096} LF                         4,096 bytes of output couldn't be written
  * ```
  *

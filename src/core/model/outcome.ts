@@ -5,8 +5,8 @@ export type RunOutcome = "SUCCEEDED" | "DEAD" | "CANCELLED" | "MISSED" | "SKIPPE
 export type AttemptOutcome = "SUCCEEDED" | "FAILED" | "TIMED_OUT" | "LOST" | "CANCELLED";
 
 /**
- * How an attempt was stopped after it ignored the abort signal. `abandoned` means that it couldn't be stopped, as with most callbacks, and
- * was abandoned.
+ * How an attempt was stopped after it ignored the abort signal. `abandoned` means that it couldn't be stopped, as with most callbacks, so
+ * Kron stopped waiting for it.
  */
 export type Termination = "thread-terminated" | "process-terminated" | "process-killed" | "abandoned";
 
@@ -17,7 +17,7 @@ const terminations: ReadonlySet<unknown> = new Set<Termination>([
   "abandoned",
 ]);
 
-/** Whether a value read from the log is an `Termination`. */
+/** Whether a value read from the log is a `Termination`. */
 export function isTermination(value: unknown): value is Termination {
   return terminations.has(value);
 }

@@ -35,7 +35,7 @@ export interface UntrustedClock {
   readonly runs: Set<number>;
 }
 
-/** A `UntrustedClock` as snapshots store it. */
+/** An `UntrustedClock` as snapshots store it. */
 export type UntrustedClockFields = readonly [untilMs: number, shiftMs: number, timers: number[], runs: number[]];
 
 /** Returns a copy that later records don't change. */

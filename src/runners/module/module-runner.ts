@@ -108,7 +108,7 @@ export class ModuleRunner implements TargetRunner {
     return closed;
   }
 
-  /** Call when the pool is gone. Attempts that were being terminated fail with `termination`. The rest are interrupted with `error`. */
+  /** Call when the pool is gone. Attempts being terminated fail and report `termination`. The rest are interrupted with `error`. */
   onPoolLost(error: Error, termination: Termination): void {
     this.#isClosed = true;
     const sent = Array.from(this.#tasks.values(), ({ attempt }) => attempt);
