@@ -217,9 +217,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Creates or updates a timer, and resolves once it's durable. Scheduling an identical definition again is a no-op, so it's safe to call
    * on every boot. Pass the handler as the third argument, or set exactly one of `fn`, `module`, `command`, `http`, or `task` in `options`.
    *
-   * With `after` or `at`, it schedules a job, and asks for a run only if it names a new time. `after` counts from the call, which makes it a
-   * debounce, and `at` is new if it differs from the job's. Otherwise the call only edits the job. It rejects with `KRON_ID_TAKEN` if the ID
-   * belongs to another task.
+   * With `after` or `at`, it schedules a job, and asks for a run only if it names a new time. `after` counts from the call, which makes it
+   * a debounce, and `at` is new if it differs from the job's. Otherwise the call only edits the job. It rejects with `KRON_ID_TAKEN` if the
+   * ID belongs to another task.
    *
    * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` is the same time, so it never runs
    * the job again. See the [job lifecycle](docs/guide/lifecycle.md).
@@ -322,8 +322,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Returns a handle for inspecting and operating a queue. With `options`, it also defines the queue: the limits that its tasks share, and
-   * their defaults. Define it once, before those tasks, every time your app starts. A task that doesn't name a queue has one of its own, with
-   * the same name. See [Queues, priorities, and fairness](docs/guide/queues.md).
+   * their defaults. Define it once, before those tasks, every time your app starts. A task that doesn't name a queue has one of its own,
+   * with the same name. See [Queues, priorities, and fairness](docs/guide/queues.md).
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`
    * @example
@@ -601,8 +601,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Runs a recurring timer now, without affecting its schedule, or gives a finished job a new run with a new idempotency key. A job that
-   * hasn't finished is promoted instead. Resolves once the run is durable, not when it finishes. `by` identifies the caller, and is recorded
-   * as the run's `startedBy`.
+   * hasn't finished is promoted instead. Resolves once the run is durable, not when it finishes. `by` identifies the caller, and is
+   * recorded as the run's `startedBy`.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
    * @example
@@ -668,9 +668,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Pauses, resumes, cancels, promotes, triggers, retries, or removes up to 10,000 timers atomically, so a crash leaves either all of them changed or none.
-   * The result lists any timers that the action didn't apply to. If one of `ids` doesn't exist, this rejects with `KRON_TIMER_NOT_FOUND`
-   * and changes nothing.
+   * Pauses, resumes, cancels, promotes, triggers, retries, or removes up to 10,000 timers atomically, so a crash leaves either all of them
+   * changed or none. The result lists any timers that the action didn't apply to. If one of `ids` doesn't exist, this rejects with
+   * `KRON_TIMER_NOT_FOUND` and changes nothing.
    */
   async changeSelection(
     action: SelectionAction,
@@ -689,7 +689,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Makes a retrying run's next attempt due now, skipping its backoff. Rejects with `KRON_TIMER_STATE` if the run isn't waiting for a retry.
+   * Makes a retrying run's next attempt due now, skipping its backoff. Rejects with `KRON_TIMER_STATE` if the run isn't waiting for a
+   * retry.
    *
    * @throws `KRON_RUN_NOT_FOUND`, `KRON_TIMER_STATE`
    */

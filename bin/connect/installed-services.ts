@@ -49,8 +49,8 @@ export function withServiceDirectory(context: CommandContext, isQuiet = false): 
 }
 
 /**
- * Picks the service whose working directory is `directory`. If `directory` has no data directory of its own, falls back to the service in the
- * nearest ancestor, and then to any service. A tie goes to the one named `kron`. Returns undefined if it's still ambiguous.
+ * Picks the service whose working directory is `directory`. If `directory` has no data directory of its own, falls back to the service in
+ * the nearest ancestor, and then to any service. A tie goes to the one named `kron`. Returns undefined if it's still ambiguous.
  */
 export function chooseService(
   services: readonly InstalledService[],

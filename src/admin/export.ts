@@ -85,7 +85,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
   };
 }
 
-/** A pending job may have been promoted or have kept an earlier due time, and an import derives the due time from the anchor. */
+/** An import derives the due time from the anchor, so work back from a pending job's actual due time, which may have moved. */
 function exportedAnchorMs(state: State, timerIndex: number): number {
   const { schedule } = state.definitionOf(timerIndex);
   const dueMs = state.timers.nextAtMs.get(timerIndex);

@@ -374,7 +374,10 @@ export class Client implements Disposable {
     return this.#call("timer.retry", { id: validateId(id), requestId: randomId(this.#random) });
   }
 
-  /** Applies an action, such as `pause`, `promote` or `retry`, to up to 10,000 timers atomically. The client's own retries never create extra runs. */
+  /**
+   * Applies an action, such as `pause`, `promote` or `retry`, to up to 10,000 timers atomically. The client's own retries never create
+   * extra runs.
+   */
   async changeSelection(
     action: SelectionAction,
     selection: Selection,

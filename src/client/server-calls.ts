@@ -183,7 +183,7 @@ function fieldOf(block: string, name: string): string | undefined {
 const deadlineMs = 10_000;
 /** With several servers, one that takes longer than this to respond may be suspended or disconnected, so we try the next. */
 const maxResponseTimeoutMs = 5_000;
-/** A short lease shortens that timeout, so that there's time to find the new leader and renew the lease. */
+/** Caps the response timeout at a fraction of the lease, which leaves time to find the new leader and renew the lease. */
 const responseTimeoutsPerLease = 6;
 
 /** A worker's HTTP transport. */

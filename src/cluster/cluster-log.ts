@@ -66,7 +66,7 @@ export class ClusterLog implements Log, ClusterControl {
   readonly #transport: Transport;
   readonly #credentials: Credentials;
   readonly #handlers = new Map<string, RequestHandler>();
-  /** Whether `roles` has been told that this node leads. */
+  /** Whether `roles` has been notified that this node is the leader. */
   #isLeading = false;
   #admitApp: ((socket: Socket) => void) | undefined;
   #onLeaderChange: () => void = () => undefined;

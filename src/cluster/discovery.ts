@@ -2,10 +2,10 @@
  * Decides what a node with an empty data directory should do: join a cluster or bootstrap one. Getting this wrong creates a second cluster
  * that runs every timer again.
  *
- * With a peer list, a node joins as soon as any peer is a member. It bootstraps only if every peer says that it's new too, and only if it's
- * the one they'd all pick. Silence never counts as new, so the first start needs every node, and later ones need a majority.
+ * With a peer list, a node joins as soon as any peer is a member. It bootstraps only if every peer reports being new too, and it ranks
+ * first among them. An unresponsive peer never counts as new, so the first start needs every node, and later ones need a majority.
  *
- * Without a list, bootstrapping is what the operator asked for. The node still listens for a moment, in case it has lost its disk and its
+ * Without a peer list, the node is expected to bootstrap. It still listens for a moment, in case it has lost its disk and its
  * old cluster is dialing it.
  */
 
@@ -22,7 +22,7 @@ type DiscoveryContext = Omit<HandshakeContext, "credentials">;
 /** The response to the `describe` RPC. `cluster` is empty for a new node, and `instance` tells apart two processes with the same name. */
 type Description = readonly [name: string, cluster: string, peers: string, hasData: boolean, instance: string];
 
-/** What a peer turned out to be. A `conflict` is a peer that can't be in a cluster with this node as they're both configured. */
+/** The result of probing a peer. `conflict` means that its configuration is incompatible with this node's. */
 type Peer = { readonly name: string; readonly address: string } & (
   | { readonly kind: "member"; readonly cluster: string }
   | { readonly kind: "new"; readonly hasData: boolean }
@@ -130,7 +130,7 @@ export async function waitForQuorum(
   }
 }
 
-/** Asks each peer what it is. Throws if this node is the misconfigured one, which we assume once half of the cluster disagrees with it. */
+/** Probes each peer. Throws if this node is the misconfigured one, which we assume once half of the cluster disagrees with it. */
 async function surveyPeers(
   settings: ClusterSettings,
   context: DiscoveryContext,

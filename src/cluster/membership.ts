@@ -97,8 +97,8 @@ export class Membership {
   }
 
   /**
-   * Adds a node as a learner. Idempotent. An existing member with the same address or name must have lost its disk, so we remove it first rather
-   * than keep counting it as a voter that's down.
+   * Adds a node as a learner. Idempotent. An existing member with the same address or name must have lost its disk, so we remove it first
+   * rather than keep counting it as a voter that's down.
    */
   async addLearner(node: Omit<Member, "id">): Promise<Member> {
     this.#requireLeadership();
@@ -301,7 +301,7 @@ export interface ClusterSettings {
   readonly http: string;
   /** The cluster's shared secret, at least 32 bytes. */
   readonly key: Uint8Array;
-  /** Addresses of existing nodes, used if the directory doesn't belong to a cluster yet. See `discovery.ts` for when it is empty. */
+  /** Addresses of existing nodes, used if the directory doesn't belong to a cluster yet. If there are none, see `discovery.ts`. */
   readonly join: readonly string[];
   /** Certificates for connections between nodes. If undefined, the TLS key is derived from `key`. */
   readonly tls: NodeTls | undefined;

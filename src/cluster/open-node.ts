@@ -74,7 +74,7 @@ async function joinUnlessFirst(directory: string, settings: ClusterSettings, con
   if (hasData && settings.peers === undefined) return;
   for (let lastLoggedReason = ""; ; ) {
     const addresses = await discoverCluster(settings, context, hasData);
-    // Having seen a cluster once, don't take its silence as permission to bootstrap.
+    // Once we've seen a cluster, never bootstrap just because it has stopped responding.
     if (addresses.length === 0 && lastLoggedReason !== "" && settings.peers === undefined) continue;
     if (addresses.length === 0) return;
     try {

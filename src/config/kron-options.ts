@@ -278,7 +278,7 @@ function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
   throw optionError("store", "Pass either dataDir or store, not both", hint);
 }
 
-/** `cluster: undefined` is an error for the same reason. A custom clock or disk can't be shared with the node's thread. */
+/** Like `store: undefined`, `cluster: undefined` is an error. A custom clock or disk can't be shared with the node's thread. */
 function parseExclusiveCluster(raw: RawOptions): EmbeddedNodeSettings {
   const other = ["store", "clock", "disk"].find((name) => raw[name] !== undefined);
   if (other !== undefined) throw optionError("cluster", `Pass either cluster or ${other}, not both`);

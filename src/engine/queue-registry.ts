@@ -1,5 +1,5 @@
 /**
- * Answers which queue a task is in, and what its limits and pause are right now. See `core/policy/queue.ts`.
+ * Resolves a task's queue, along with the queue's current limits and pause. See `core/policy/queue.ts`.
  *
  * The declarations of live processes take effect immediately, without waiting for the log. The leader then logs a merged copy, which covers
  * the tasks and queues that no live process knows about. That's how followers and offline commands see queues, too.
@@ -192,7 +192,7 @@ export class QueueRegistry {
   }
 }
 
-/** Returns the parts of the logged declarations that no live process has anything to say about. */
+/** Returns the parts of the logged declarations that no live process has superseded. */
 function withoutSuperseded(logged: readonly QueueDeclaration[], processes: readonly TaskProcess[]): QueueDeclaration[] {
   const liveTasks = new Set(processes.flatMap(({ tasks }) => tasks));
   const liveQueues = new Set(processes.flatMap(({ queues }) => queues.map(([name]) => name)));

@@ -309,7 +309,8 @@ class JournalScan {
   }
 
   /**
-   * Classifies the end of the journal using `endTable`. `tailDamage` is damage at the end of the last sealed segment, if no frame follows it.
+   * Classifies the end of the journal using `endTable`. `tailDamage` is damage at the end of the last sealed segment, if no frame follows
+   * it.
    */
   #classifyEnd(chain: Chain, active: ActiveSegmentScan | undefined, tailDamage: Damage | undefined): ScanResult {
     const { syncMarker } = this.#layout;

@@ -84,8 +84,8 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   /**
-   * Acquires the log and downloads the latest snapshot into the directory. `exitedEpoch` is the epoch of a leader known to have exited, whose
-   * lease can be ignored. See `LogTable.acquire` for `address`.
+   * Acquires the log and downloads the latest snapshot into the directory. `exitedEpoch` is the epoch of a leader known to have exited,
+   * whose lease can be ignored. See `LogTable.acquire` for `address`.
    *
    * Rejects with `KRON_STORE_LOCKED` while another node is the leader, with `KRON_STORE_FAILED`, or with an error from loading the state.
    */

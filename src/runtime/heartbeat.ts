@@ -81,7 +81,9 @@ export function startLeaderHeartbeat(
   return connection === undefined ? () => undefined : start({ kind: "leader", connection, ...lease.shared }, logger);
 }
 
-/** Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that stops the heartbeat. */
+/**
+ * Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that stops the heartbeat.
+ */
 export function startAppHeartbeat(appId: string, route: Route, logger: Logger): () => void {
   const { ticks, stop: stopTicking } = startTicking();
   const stop = start({ kind: "app", appId, route, ticks }, logger);

@@ -33,7 +33,9 @@ export interface EventsQuery {
 /** The polled queries. Each method's parameter is the query, and its return type is the response. */
 export interface Queries {
   timers(query: TimersQuery): TimersWindow;
-  /** The outcomes of each timer's latest runs, oldest first. Reading history is slow, so this is polled separately, for visible rows only. */
+  /**
+   * The outcomes of each timer's latest runs, oldest first. Reading history is slow, so this is polled separately, for visible rows only.
+   */
   outcomes(timerIds: readonly string[]): ReadonlyMap<string, readonly RunOutcome[]>;
   /** The timers that failed most recently, newest first. */
   failures(count: number): { readonly failures: readonly FailureInfo[]; readonly scanMs: number };

@@ -270,8 +270,8 @@ const crontabTimeoutMs = 30_000;
 const standardInput = 0;
 
 /**
- * Reads the given crontabs, or the current user's if `files` is empty. A file that was imported from a directory before (per `importedSources`) and
- * has since been deleted is treated as empty. Throws `CommandError`.
+ * Reads the given crontabs, or the current user's if `files` is empty. A file that was imported from a directory before (per
+ * `importedSources`) and has since been deleted is treated as empty. Throws `CommandError`.
  */
 function readCrontabSources(
   files: readonly string[],

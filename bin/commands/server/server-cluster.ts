@@ -106,7 +106,7 @@ export function serverLeave(context: CommandContext, node?: string): Promise<voi
   });
 }
 
-/** Resolves a node's name, or else its number. */
+/** Returns the Raft ID for `text`, which is a node's name or number. */
 function findNodeId({ nodes }: ClusterView, text: string): number {
   const node = nodes.find(({ name }) => name === text)?.id ?? Number(text);
   if (Number.isSafeInteger(node) && node > 0) return node;

@@ -102,7 +102,7 @@ export async function timerTrigger(
     const line = (status: string): string => `${printable(id)}: ${prefix}${triggered.runId} ${status}`;
     if (timeoutMs !== undefined && !context.output.options.isJson)
       context.output.message(line(formatStartState(triggered)));
-    // What was promoted may be a follow-up that has no run ID yet.
+    // A promoted run may be queued behind the active one and have no run ID yet.
     const run = { timerId: id, ...(triggered.action === undefined && { runId: triggered.runId }) };
     const finishedRun = timeoutMs === undefined ? undefined : await waitForResult(context, connection, run, timeoutMs);
     const text = line(finishedRun === undefined ? formatStartState(triggered) : formatRunResult(finishedRun));

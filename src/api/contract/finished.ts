@@ -80,7 +80,7 @@ export function toEnqueuedJobs(jobs: readonly ScheduleResult[], waitForResult: W
 
 /** Adds `finished()` to the result of `trigger`. */
 export function toTriggeredRun(run: TriggerResult, waitForResult: WaitForResult): TriggeredRun {
-  // What was promoted may be a follow-up that has no run ID yet.
+  // A promoted run may be queued behind the active one and have no run ID yet.
   const runId = run.action === undefined ? run.runId : undefined;
   return withFinished(run, (options = {}) => waitForResult(run.timerId, { runId, signal: options.signal }));
 }

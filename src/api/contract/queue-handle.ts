@@ -43,8 +43,9 @@ export interface Queue {
    */
   update(limits: QueueChanges): Promise<QueueChangeResult>;
   /**
-   * Cancels every pending job, recording each in the history. With `state: "dead"`, it removes the dead jobs instead, which frees their IDs.
-   * Running jobs and recurring timers aren't affected. It works in batches, so pause the queue first if no job may start in the meantime.
+   * Cancels every pending job, recording each in the history. With `state: "dead"`, it removes the dead jobs instead, which frees their
+   * IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause the queue first if no job may start in the
+   * meantime.
    */
   clear(options?: QueueClearOptions): Promise<QueueClearResult>;
 }

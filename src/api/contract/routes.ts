@@ -1,8 +1,8 @@
 /**
  * Each operation's HTTP request and response. The server, the client and the OpenAPI document all use this table.
  *
- * Routes are derived from the operations table. `routeSchemas` overrides the ones whose shape differs from the socket's: lists, worker routes, and
- * routes that Kron for Python clients depend on.
+ * Routes are derived from the operations table. `routeSchemas` overrides the ones whose shape differs from the socket's: lists, worker
+ * routes, and routes that Kron for Python clients depend on.
  */
 
 import { KronError } from "../../primitives/errors.ts";

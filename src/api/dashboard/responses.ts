@@ -381,7 +381,8 @@ export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   /** The last 200 lines of a command's or module's output. */
   readonly output: readonly string[];
   /**
-   * For a dead run: the runs with the same error in the last 24 hours, or in the 24 hours around it if it's older. Only set if `isComplete`.
+   * For a dead run: the runs with the same error in the last 24 hours, or in the 24 hours around it if it's older. Only set if
+   * `isComplete`.
    */
   readonly group?: FailureGroup | undefined;
   /** The timer's success streak before this run, capped at 100. */

@@ -285,7 +285,7 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
   });
 }
 
-/** A job that didn't succeed can be edited before it's retried. Only `schedule` brings a finished job or cancelled timer back. */
+/** A job that didn't succeed can be edited before it's retried. An update can't reschedule a finished job or revive a cancelled timer. */
 function requireUpdatable(state: State, timerIndex: number, hasSchedule: boolean): void {
   const status = state.timers.status.get(timerIndex);
   if (!isFinishedStatus(status) || (state.isJob(timerIndex) && status !== Status.COMPLETED && !hasSchedule)) return;

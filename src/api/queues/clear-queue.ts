@@ -21,7 +21,10 @@ import { getQueue } from "./queue-handlers.ts";
 const pendingPhases: readonly Phase[] = ["waiting", "scheduled", "retrying", "paused"];
 const batchSize = 1_000;
 
-/** Cancels a queue's pending jobs, or removes its dead ones. Running jobs, recurring timers, and jobs enqueued since the call are left alone. */
+/**
+ * Cancels a queue's pending jobs, or removes its dead ones. Running jobs, recurring timers, and jobs enqueued since the call are left
+ * alone.
+ */
 export async function clearQueue(context: QueryContext, input: InputOf<"queue.clear">): Promise<QueueClearResult> {
   const phases = input.state ?? pendingPhases;
   if (phases.length === 0) throw optionError("state", "Expected at least one state, got an empty array");

@@ -2,8 +2,8 @@
  * Counts jobs by task, tenant, and state, so that reading a queue's counts doesn't depend on how many jobs it has.
  *
  * The counters are built on first use, so an app that never reads them pays nothing. From then on, only the timers that change are
- * recounted. Pending jobs sit in heaps ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have come
- * due since the last one.
+ * recounted. Pending jobs sit in heaps ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have
+ * come due since the last one.
  */
 
 import type { HistorySource } from "../../core/model/history.ts";
@@ -161,7 +161,7 @@ export class JobCounts {
     }
   }
 
-  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. Only those beyond the newest 10,000 are evicted. */
+  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. The newest 10,000 aren't evicted. */
   #countEvicted(history: HistorySource): Promise<void> {
     const count = async (): Promise<void> => {
       const { tombstones, timers } = this.#state;

@@ -383,7 +383,10 @@ async function timerMetrics(
 /** Each engine's cache for `LastRuns`, keyed by outcome and timer or task. */
 const lastRunCaches = new WeakMap<Stats, Map<string, { readonly count: number; readonly atMs: number }>>();
 
-/** Finds the latest successful or dead runs for one response. The state has only a timer's last result, so earlier ones come from the history. */
+/**
+ * Finds the latest successful or dead runs for one response. The state has only a timer's last result, so earlier ones come from the
+ * history.
+ */
 class LastRuns {
   readonly #context: QueryContext;
   readonly #cache: Map<string, { readonly count: number; readonly atMs: number }>;

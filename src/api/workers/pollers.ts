@@ -340,7 +340,7 @@ class Waiters<Item extends Waiter> {
 
   /** Returns the scopes in which workers are waiting for a task. The scope of all tenants comes last. */
   scopesOf(task: string): TenantScope[] {
-    // Sorting moves undefined to the end.
+    // `sort` always moves undefined (all tenants) to the end, even with a no-op comparator.
     return [...(this.#byTask.get(task)?.keys() ?? [])].sort(() => 0);
   }
 

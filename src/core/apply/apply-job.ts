@@ -41,7 +41,7 @@ function pendingRunOf({ runs }: State, timerIndex: number): Run | undefined {
 }
 
 /**
- * Asks for a run at `dueMs`. A pending run that hasn't started serves the request, and moves unless `keepsTime` is set. Otherwise the job
+ * Requests a run at `dueMs`. A pending run that hasn't started is reused, and rescheduled unless `keepsTime` is set. Otherwise the job
  * gets a new pending run. Returns the runs that it supersedes.
  */
 export function requestRun(job: TimerChange, dueMs: number, keepsTime: boolean): readonly Run[] {
@@ -119,7 +119,8 @@ export function cancelJob(job: TimerChange, abort: boolean): readonly Run[] {
   const dueMs = timers.nextAtMs.get(timerIndex);
   if (dueMs !== 0) {
     cancelUnstartedRun(job, "timer-cancelled");
-    // Reserving a future due time would let later requests share an earlier one, so such a run gets a fresh key if it's retried.
+    // Only a past due time is marked as used, since a future one would hide the last time that really was. A run that's cancelled
+    // before it's due therefore gets a fresh idempotency key if it's retried.
     const usedMs = dueMs <= atMs ? dueMs : 0;
     setReopenable(state, timerIndex, usedMs, 0);
     timers.lastScheduledAtMs.set(timerIndex, Math.max(usedMs, timers.lastScheduledAtMs.get(timerIndex)));

@@ -2,9 +2,9 @@
  * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
  * A *subject* is what gets a line in a message: a timer, all of a tenant's jobs for one task, or a cluster node. A *group* is a series of
- * notifications about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `batchWindow`,
- * and later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither hidden nor
- * delayed.
+ * notifications about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's
+ * `batchWindow`, and later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither
+ * hidden nor delayed.
  *
  * Invariants:
  * - Rules don't share groups or incidents, so one rule can't delay another.

@@ -310,7 +310,7 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
   return run;
 }
 
-/** Records which process is running the new attempt, and a first attempt's start delay if it wasn't due at the run's scheduled time. */
+/** Records which process is running the new attempt. Also stores a first attempt's start delay if its due time isn't `scheduledAtMs`. */
 function recordStart(state: State, run: Run, movedToMs: number): void {
   run.process = run.worker === 0 ? state.process : (state.workers.get(run.worker)?.process ?? "");
   if (run.attempt > 1 || run.metadata?.snoozeCount !== undefined) return;

@@ -33,7 +33,7 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunEnd, app
   timers.lastFinishedAtMs.set(timerIndex, atMs);
   if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
   timers.lastTookUs.set(timerIndex, tookUs);
-  // A job's run only has its own payload if it was superseded, and then a retry is for the newer work.
+  // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run instead.
   const isSuperseded = run.payload !== null && state.isJob(timerIndex);
   if (outcome !== "SUCCEEDED" && !isSuperseded) setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
   const row: HistoryRow = {
@@ -85,7 +85,7 @@ function advanceTimer(state: State, atMs: number, { timerIndex, isManual }: Run,
 }
 
 /**
- * Makes sure that these runs start no more attempts. A run that isn't running finishes now. One that is finishes when its attempt does, as
+ * Makes sure that these runs start no more attempts. A pending run finishes now. An active one finishes along with its attempt, as
  * `SUCCEEDED` or `CANCELLED`. Returns the runs that this changed.
  */
 export function cancelRuns(

@@ -40,7 +40,7 @@ export class TimerVerifier {
   /** Per timer index: the due time that must be consumed next (0 for none), and the last one consumed. */
   readonly #expectedMs = floatColumn();
   readonly #lastMs = floatColumn();
-  /** Per timer index: 1 if it was a job as of its last record, and how many history rows it had. */
+  /** These two are by timer index, as of the timer's last record: 1 if it was a job, and its number of history rows. */
   readonly #wasJob = byteColumn();
   readonly #rowCount = floatColumn();
   /** Indexes of timers whose time zone is unknown here, or has different rules than on the machine that wrote the log. */

@@ -1,4 +1,4 @@
-/** A group is whatever a queue should be fair between, such as a customer, a host, or an account. */
+/** A group is the unit of fairness within a queue, such as a customer, a host, or an account. */
 
 import { utf8Length } from "../../primitives/bytes.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";

@@ -153,7 +153,9 @@ export type RuntimeStarted = readonly [
 export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
 /** The wall clock jumped by `deltaMs` relative to the monotonic clock, because it was adjusted or the machine slept. */
 export type ClockStepped = readonly [kind: typeof Kind.CLOCK_STEPPED, deltaMs: number];
-/** The clock is earlier than `untilMs`, which is known to have passed. `shiftMs` is the running total of its steps; see `apply-clock.ts`. */
+/**
+ * The clock is earlier than `untilMs`, which is known to have passed. `shiftMs` is the running total of its steps; see `apply-clock.ts`.
+ */
 export type ClockDistrusted = readonly [kind: typeof Kind.CLOCK_DISTRUSTED, shiftMs: number, untilMs: number];
 /** The clock is trusted again, and provisional deadlines are final. */
 export type ClockTrusted = readonly [kind: typeof Kind.CLOCK_TRUSTED, shiftMs: number];
@@ -192,8 +194,8 @@ export const JobIntent = {
 /** One of the values of `JobIntent`. */
 export type JobIntent = (typeof JobIntent)[keyof typeof JobIntent];
 /**
- * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the due time and status, and an `anchorMs` of 0 then keeps the anchor.
- * Omitting `tags` keeps the current tags and group.
+ * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the due time and status, and an `anchorMs` of 0 then keeps the
+ * anchor. Omitting `tags` keeps the current tags and group.
  */
 export type TimerUpdated = readonly [
   kind: typeof Kind.TIMER_UPDATED,
@@ -476,7 +478,8 @@ export type DeadlinesPassed = readonly [
   runs: readonly number[],
 ];
 /**
- * Creates an access token. An unexpired token with the same name is a conflict, unless `keepOldMs` is set. It then expires within that time.
+ * Creates an access token. An unexpired token with the same name is a conflict, unless `keepOldMs` is set, in which case the old token
+ * expires within that time.
  */
 export type TokenCreated = readonly [kind: typeof Kind.TOKEN_CREATED, token: LoggedToken, keepOldMs?: number];
 /** Removes every access token with this name. */

@@ -73,7 +73,7 @@ export interface RunMetadata {
   readonly lateMs?: number;
   /** How many times the handler has snoozed. */
   readonly snoozeCount?: number;
-  /** Only set on a reopened run: the `keyRunOf` the run that it retries. */
+  /** Only set on a reopened run: the result of `keyRunOf` for the run that it retries. */
   readonly keyRun?: number;
   readonly log?: StoredLog;
   /** The most recently reported progress. */

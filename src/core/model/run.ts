@@ -143,7 +143,7 @@ export function parseRunId(text: string): number | undefined {
   return Number.isSafeInteger(id) && formatRunId(id) === text ? id : undefined;
 }
 
-/** Returns the number of the run that its idempotency key is named after, or 0 if the key comes from its scheduled time. */
+/** Returns the number of the run that its idempotency key is derived from, or 0 if the key comes from its scheduled time. */
 export function keyRunOf({ id, isManual, metadata }: Pick<Run, "id" | "isManual" | "metadata">): number {
   return metadata?.keyRun ?? (isManual ? id : 0);
 }

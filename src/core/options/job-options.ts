@@ -17,7 +17,9 @@ import { parseTaskName } from "./target-options.ts";
 export interface TaskOptions extends AttemptOptions {
   /** Tags added to each of the task's timers and jobs. Existing ones pick them up when their next attempt starts. */
   readonly tags?: readonly string[] | undefined;
-  /** The queue whose limits and defaults the task shares. Define it first. By default, a task has a queue of its own, with the same name. */
+  /**
+   * The queue whose limits and defaults the task shares. Define it first. By default, a task has a queue of its own, with the same name.
+   */
   readonly queue?: string | undefined;
   /** Short for the `concurrency` of the task's own queue: how many of its runs this process executes concurrently, from 1 to 10,000. */
   readonly concurrency?: number | undefined;
@@ -59,7 +61,7 @@ export interface JobOptions extends AttemptOptions {
   readonly tags?: readonly string[] | undefined;
   /**
    * Who the job is for, such as a customer ID, in up to 200 bytes. Groups take turns in their queue, and `groupConcurrency` limits each
-   * one. Jobs without a group share one per tenant.
+   * one. A tenant's ungrouped jobs count as a single group.
    */
   readonly group?: string | undefined;
 }

@@ -126,8 +126,8 @@ export interface ExpectOptions {
 /** How runs are executed. Timers, jobs, and tasks all accept these options. A timer or job inherits the ones it omits from its task. */
 export interface AttemptOptions {
   /**
-   * How to retry failed attempts, or `false` to disable retries. Defaults to three attempts. Each property is inherited separately, so a job
-   * that only sets `maxAttempts` keeps its task's backoff.
+   * How to retry failed attempts, or `false` to disable retries. Defaults to three attempts. Each property is inherited separately, so a
+   * job that only sets `maxAttempts` keeps its task's backoff.
    */
   readonly retry?: false | RetryOptions | undefined;
   /** Shorthand for `retry.maxAttempts`. It includes the first attempt, so 1 disables retries. */
@@ -186,7 +186,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
   readonly tags?: readonly string[] | undefined;
   /**
    * Who the work is for, such as a customer ID, in up to 200 bytes. Groups take turns in their queue, and `groupConcurrency` limits each
-   * one. Work without a group shares one per tenant.
+   * one. A tenant's ungrouped work counts as a single group.
    */
   readonly group?: string | undefined;
   /**

@@ -107,7 +107,7 @@ export function parseQueueOptions(options: unknown, isForWorker = false): QueueS
   return { limits: parseQueueLimits(raw), defaults };
 }
 
-/** Where a task asks to be: in a named queue, or else in its own, which it may give limits. */
+/** A task's queue: either a named one, or its own, with optional limits. */
 export interface TaskPlacement {
   readonly queue: string | undefined;
   readonly limits: QueueLimits | undefined;
@@ -118,7 +118,7 @@ export class QueueDefinitions {
   /** Includes the queues that tasks have to themselves. `settings` is undefined until the queue is given options. */
   readonly #byName = new Map<string, { settings: QueueSettings | undefined; readonly tasks: string[] }>();
 
-  /** Lets tasks refer to a queue, without saying anything about it. */
+  /** Registers a queue's name without any options, so that tasks can refer to it. */
   mention(name: string): void {
     if (!this.#byName.has(name)) this.#byName.set(name, { settings: undefined, tasks: [] });
   }

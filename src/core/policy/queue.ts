@@ -29,7 +29,7 @@ export type QueueLimits = readonly [
 /** The limits of a queue that has none. */
 export const noLimits: QueueLimits = [0, 0, 0, 0, 0];
 
-/** What one process says about a queue. A task that's alone in a queue of its own name, with no limits, needs no declaration. */
+/** One process's definition of a queue. A task that's alone in a queue of its own name, with no limits, needs no declaration. */
 export type QueueDeclaration = readonly [name: string, tasks: readonly string[], ...limits: QueueLimits];
 
 /** A period in which a queue starts no attempts. Times are in epoch milliseconds. */
@@ -154,7 +154,7 @@ export function mapLimits(limitAt: (at: 0 | 1 | 2 | 3 | 4) => number): QueueLimi
   return [limitAt(0), limitAt(1), limitAt(2), limitAt(3), limitAt(4)];
 }
 
-/** Returns a warning to log if a process's own `concurrency` keeps its queues from all reaching theirs. */
+/** Returns a warning to log if the queues' `concurrency` limits add up to more than the process's. */
 export function checkCeiling(
   declarations: Iterable<QueueDeclaration>,
   concurrency: number,

@@ -1,4 +1,4 @@
-/** The state that concerns running Kron rather than its timers, as plain data for snapshots and the digest. */
+/** Administrative state (tokens, sync marks, and lost nodes), as plain data for snapshots and the digest. */
 
 import type { State } from "./state.ts";
 import type { LoggedMark } from "./sync-marks.ts";
@@ -11,7 +11,7 @@ export type AdminLists = readonly [
   lostNodes: readonly (readonly [node: string, sinceMs: number])[],
 ];
 
-/** Copies that state. Returns undefined if there is none. */
+/** Copies the administrative state. Returns undefined if there is none. */
 export function adminListsOf({ tokens, syncMarks, lostNodes }: State): AdminLists | undefined {
   const marks = syncMarks.all;
   if (tokens === undefined && marks.length === 0 && lostNodes.size === 0) return undefined;

@@ -307,7 +307,7 @@ export class RequestTable {
 
 // Start times for rate-limited tasks, so that the count survives a restart or failover.
 
-/** One task's recent starts. */
+/** One queue's recent starts. */
 export interface Starts {
   /** The rate limit's window. */
   readonly withinMs: number;
@@ -315,7 +315,7 @@ export interface Starts {
   readonly timesMs: number[];
 }
 
-/** Recent starts by task. Only `apply` modifies this. */
+/** Recent starts by queue key, which defaults to the task's name. Only `apply` modifies this. */
 export class TaskStarts {
   /** Ordered from least to most recently started. */
   readonly #byTask = new Map<string, Starts>();

@@ -78,9 +78,9 @@ export class TimerTable {
   readonly longestMs = floatColumn();
   /** The sequence number of the record that last set the schedule or a job's due time. It breaks ties between equal due times. */
   readonly rank = floatColumn();
-  /** The `declaredTimeOf` a job's latest declaration, or 0 if it was never declared. */
+  /** The result of `declaredTimeOf` for a job's latest declaration, or 0 if it was never declared. */
   readonly declaredTime = floatColumn();
-  /** The scheduled time and `keyRunOf` the latest run that didn't succeed, which `retry` reuses. */
+  /** The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. */
   readonly reopenScheduledAtMs = floatColumn();
   readonly reopenKeyRun = floatColumn();
 

@@ -50,7 +50,7 @@ export interface ClusterHealth {
 /** Summarizes any node's view. Readiness, metrics and `kron doctor` all use this, so that they agree. */
 export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth {
   const unreachable = nodes.filter(({ health }) => health === "unresponsive");
-  // A learner never campaigns, so it goes on naming a leader that's gone.
+  // A learner never campaigns, so it keeps reporting a leader that's gone.
   const hasLeader = leaderId !== null && !unreachable.some(({ id }) => id === leaderId);
   const voterCount = nodes.filter(({ role }) => role !== "learner").length;
   return {

@@ -86,7 +86,10 @@ const primitiveTypes: ReadonlySet<string> = new Set(["number", "string", "boolea
 /** Caches parsed definitions by their options. Parsing is slow, and most jobs differ only in ID and payload. */
 const definitionCache = new Map<string, Pick<Registration, "definition" | "key">>();
 
-/** Builds a cache key from every option except task, payload, tags, and group. Returns undefined unless they're all primitives or flat objects. */
+/**
+ * Builds a cache key from every option except task, payload, tags, and group. Returns undefined unless they're all primitives or flat
+ * objects.
+ */
 function optionsKey(options: object, isNested = false): string | undefined {
   let key = "";
   for (const name of Object.keys(options)) {
@@ -131,7 +134,7 @@ export class Jobs {
     // Without the lock, an `update` could write back the payload that this call replaces, or a pending `cancel` could swallow the call.
     const mayChangeTimer = ({ id, intent }: Registration): boolean =>
       intent === "coalesce" || locks.whenUnlocked(id) !== undefined || data.timers.indexOf(id) !== undefined;
-    // A request with another priority waits its turn, because it's compared with the priority in the state.
+    // Only requests with the same priority share the lock, because each is compared with the job's stored priority.
     const modes = new Map(jobs.filter(mayChangeTimer).map(({ id, definition }) => [id, definition.priority]));
     return locks.share(modes, enqueue);
   }
@@ -193,8 +196,8 @@ export class Jobs {
   }
 
   /**
-   * Restores the evicted jobs that are about to get another run, if their past matters: a run at a fixed time needs a key that differs from
-   * the last one, and a dead job must stop counting as dead. Returns undefined if there are none.
+   * Restores the evicted jobs that are about to get another run, if their previous run matters: a run at a fixed time needs a key that
+   * differs from the last one, and a dead job must stop counting as dead. Returns undefined if there are none.
    */
   #restoreReused(jobs: readonly Registration[]): Promise<unknown> | undefined {
     const { data, finishedTimers } = this.#engine;

@@ -125,7 +125,7 @@ export class App {
   isOwn = false;
   /** The number of slots that the app contributes. */
   concurrency = 0;
-  /** Whether queues with a `concurrency` count toward them too. */
+  /** Whether queues with a `concurrency` count toward those slots too. */
   isConcurrencyCeiling = false;
   readonly tasks = new Set<string>();
   /** The app's queue declarations, by name. */
@@ -288,7 +288,7 @@ export class Apps {
     return this.#leases.get(run.id) !== undefined;
   }
 
-  /** Whether a ready app may be sent another run. Call it only when there is one, because it starts checking on the app. */
+  /** Whether a ready app may be sent another run. Only call it when a run is waiting, because it starts liveness checks on the app. */
   isResponsive(app: App): boolean {
     if (app.worker === 0) return false;
     if (!app.isWatched) {

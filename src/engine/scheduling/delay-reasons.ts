@@ -1,4 +1,4 @@
-/** Explains why due work is waiting, by asking the same gates that hold it up. */
+/** Explains why due work is waiting, by checking the same limits as the scheduler (see `Gate`). */
 
 import { parseRunId } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
@@ -60,7 +60,7 @@ function queueDelays({ tasks, slots }: Gates, queue: QueueState, address: Addres
   return reasons;
 }
 
-/** Returns the route with the oldest job among those that only lack a shared slot in a process that can run them. */
+/** Of a process's routes that are only waiting for a shared slot, returns the one with the oldest job. */
 export function oldestAwaitingSlot(
   { lanes, slots }: Gates,
   { routes, worker }: { readonly routes: readonly string[]; readonly worker: number },

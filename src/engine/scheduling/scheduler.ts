@@ -447,7 +447,7 @@ export class Scheduler {
     }
     const timerIndex = this.#timers.pop();
     if (this.#needsSlot(timerIndex)) this.#addToLane(timerIndex, undefined, dueMs);
-    // The end of the pause arms it again.
+    // A timer under `pauseAll` is rearmed when the pause ends.
     else if (!this.isInPause(timerIndex)) this.#queueOccurrence(timerIndex, nowMs);
   }
 
@@ -461,7 +461,7 @@ export class Scheduler {
 
   #onRunDue(run: Run): void {
     const { timerIndex } = run;
-    // `onCallbackRegistered` brings it back.
+    // `onCallbackRegistered` requeues the run.
     if (!this.#deps.canRun(timerIndex)) return;
     if (this.#blockedRuns.first(timerIndex) === undefined && this.#mayStart(run, 0)) this.#addRunToLane(run);
     else {

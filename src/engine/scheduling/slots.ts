@@ -350,7 +350,8 @@ export class Slots {
   #createPools(queue: QueueState, worker: number, own: Pool): Pools {
     const { apps, router, isConcurrencyCeiling } = this.#deps;
     const app = apps.byWorker(worker);
-    // An own app that takes no work holds the attempts that this process started under an earlier leader.
+    // The attempts that this process started under an earlier leader belong to an in-process app that takes no new work, so they count
+    // toward this process's pools.
     if (app?.isOwn === true && app.state !== "ready") return this.poolsOf(queue, 0);
     own.limit = router.concurrencyOf(queue.config, worker) || Number.POSITIVE_INFINITY;
     const isLocal = worker === 0 || app?.isOwn === true;

@@ -1,7 +1,7 @@
 /**
  * The handshake between two nodes. The dialer states who it is, which node it wants, and why. Both sides then prove that they know the
- * cluster key, as in docs/internals/ipc-protocol.md. Connections use TLS with a pre-shared key, or else with certificates, and each certificate must also name its node. See
- * docs/internals/raft-protocol.md for the frames.
+ * cluster key, as in docs/internals/ipc-protocol.md. Connections use TLS, with either a pre-shared key or certificates. A certificate must
+ * also name its node. See docs/internals/raft-protocol.md for the frames.
  */
 
 import type { Socket } from "node:net";
@@ -105,8 +105,8 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
 }
 
 /**
- * Runs the listener's side of the handshake. Once the dialer is authenticated, `authorize` gets its hello and the newest format it can read,
- * and can return an error to reject it. Rejects if the dialer isn't accepted.
+ * Runs the listener's side of the handshake. Once the dialer is authenticated, `authorize` gets its hello and the newest format it can
+ * read, and can return an error to reject it. Rejects if the dialer isn't accepted.
  */
 export async function serverHandshake(
   link: FrameSocket,

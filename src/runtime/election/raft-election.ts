@@ -78,7 +78,7 @@ class RaftElection implements Election {
       ]);
       return replayInChildProcess({ dataDir })(...args);
     };
-    // An `error` means that this instance has failed, and the leader's failure is no such thing.
+    // Don't forward the leader's `error` events. To a listener, `error` means that this instance has failed.
     const withoutErrors = new EventHub({
       has: (name, isRoutine) => name !== "error" && primary.has(name, isRoutine),
       emit: (name, event) => primary.emit(name, event),

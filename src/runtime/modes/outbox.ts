@@ -3,8 +3,8 @@
  * commits, Kron moves them into the log.
  *
  * If a process or connection fails midway, a row may be processed twice. That's harmless: jobs have IDs, and a row that asks for
- * another run is deduplicated like any other retried request. `after` counts from when the row was written, using the age that the database reports, so we
- * never compare two clocks.
+ * another run is deduplicated like any other retried request. `after` counts from when the row was written, using the age that the database
+ * reports, so we never compare two clocks.
  *
  * Any database user with insert rights can write rows, so they're untrusted. A row can only name a task, never a command, module, HTTP
  * request or callback, and can only modify that task's one-time timers. A rejected row doesn't block the others.
@@ -431,7 +431,7 @@ function oneShotKey(row: Row): string | undefined {
   return `${row.timer.id}\n${taskOf(row.timer.definition)}`;
 }
 
-/** Whether a row stands for `schedule`. A delayed job that has an ID looks the same, so it's marked by spelling out `unique`. */
+/** Whether a row stands for `schedule`. A delayed `enqueue` with an ID would look the same, so its row always sets `unique`. */
 function isScheduleRow(row: RawOptions): boolean {
   if (row.cron !== undefined || row.every !== undefined) return true;
   return (row.after ?? row.at) !== undefined && row.id !== undefined && row.unique === undefined;

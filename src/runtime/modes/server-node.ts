@@ -319,7 +319,7 @@ export class ServerNode {
   }
 }
 
-/** A server must not run without its audit log, so it exits once its timers have been restored. */
+/** A server must not run without its audit log, so if its directory is deleted, it restores the timers and then exits. */
 function filesLostError(dataDir: string): KronError {
   const message = `The data directory ${dataDir} was deleted. Its timers and tokens have been restored, but its audit log is gone`;
   return new KronError("KRON_DIR_LOST", message, { hint: "Restart the server" });

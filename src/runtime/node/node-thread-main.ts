@@ -113,7 +113,7 @@ async function openUntilClosed(): Promise<void> {
   };
   await node.serve().catch(onError);
   log?.onLeaderChange(reportLeader);
-  // After reopening, the app keeps its connection until this node has news.
+  // After reopening, the app keeps its connection until this node knows who the leader is.
   if (log?.leaderAddress !== undefined) reportLeader();
   const error = await Promise.race([failed, stopped]);
   phase = "draining";

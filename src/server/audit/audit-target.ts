@@ -3,7 +3,9 @@
 import { isPlainObject } from "../../core/options/option-parser.ts";
 import { truncateText } from "../../primitives/describe.ts";
 
-/** Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so they're never included. */
+/**
+ * Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so they're never included.
+ */
 const labels = {
   action: "action",
   dryRun: "dry_run",

@@ -1,6 +1,6 @@
 /**
- * Authenticates requests against the tokens in the log. Until the log has any, a server accepts those in `kron.tokens.json`, which it's about
- * to import, or else the cluster token.
+ * Authenticates requests against the tokens in the log. Until the log has any, a server accepts those in `kron.tokens.json`, which it's
+ * about to import, or else the cluster token.
  */
 
 import { timingSafeEqual } from "node:crypto";

@@ -187,7 +187,7 @@ export function readTokenFile(disk: Disk, directory: string): readonly Token[] |
 }
 
 /**
- * Moves the tokens from a data directory's token file into the log, and renames the file so that nobody goes on editing it. Resolves to a
+ * Moves the tokens from a data directory's token file into the log, and renames the file so that nobody keeps editing it. Resolves to a
  * warning if the file is ignored because the log already has other tokens. Rejects with `KRON_TOKEN_INVALID`, or with the call's error.
  */
 export async function importTokenFile(disk: Disk, directory: string, caller: Caller): Promise<string | undefined> {

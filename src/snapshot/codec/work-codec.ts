@@ -4,7 +4,7 @@
  *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), queues or null?, process or null?, tags?]
  *     [request, …]  [id, atMs, [run, token, …]]
  *     [span, …]     [fromMs, toMs], the wall-clock ranges during which the log was written
- *     [starts, …]   [task, withinMs, [atMs, …]], recent start times of rate-limited tasks
+ *     [starts, …]   [queue key, withinMs, [atMs, …]], recent start times in rate-limited queues
  *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
  *     alerts        the result of `Alerts.lists`, or null
  *     [stoppedAtMs, restart, …]   see `Restarts`

@@ -496,7 +496,8 @@ function pauseEntry(text: string): PaletteEntry | undefined {
 }
 
 /**
- * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `createDryRun` builds the action from their values.
+ * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `createDryRun` builds the action from their
+ * values.
  */
 function entryWithArgs(
   text: string,
