@@ -565,7 +565,7 @@ export class Engine implements LogWriterListener {
     this.wakeSoon();
   }
 
-  /** Call when a run's handler starts waiting in `finished()` for a timer or run ID or, with undefined, stops waiting. */
+  /** Call when a handler starts waiting in `finished()` for the timer or run `id`. Pass undefined when it stops waiting. */
   onAwaiting(run: Run, id: string | undefined): void {
     this.scheduler.slots.setAwaiting(run, id);
     if (id !== undefined) this.wakeSoon();

@@ -38,7 +38,7 @@ import { readMarks, withTimerStore } from "./timer-store.ts";
 /** If the directory service takes longer than this, the user is treated as unknown. */
 const getentTimeoutMs = 30_000;
 
-/** If neither `--prune` nor `--no-prune` is given, we prune unless the crontab came from standard input. */
+/** If neither `--prune` nor `--no-prune` is given, we prune, except for a crontab from standard input or on a cluster node. */
 type ImportCrontabOptions = SyncOptions &
   Options<"home" | "prefix", "user" | "system" | "skipInvalid" | "asConfig"> & { readonly users?: OtherUsersPolicy };
 
@@ -78,9 +78,9 @@ export async function importCrontab(
   for (const conversion of conversions) {
     const { source, timers, problems, differences } = conversion;
     const config = { ...parseConfigTimers(toConfigTimers(timers), undefined, recurrences), source: source.name };
-    // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
-    // On another node of a cluster, the same name refers to a different crontab.
+    // In a cluster, the same name may refer to a different crontab on each node.
     const isSameCrontab = source.hasStableName && !existsSync(join(context.dataDir, voteName));
+    // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
     const prune = (options.prune ?? isSameCrontab) && problems.length === 0;
     const fields = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
     if (conversions.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);

@@ -1,4 +1,4 @@
-/** Defines the commands for timers, jobs, runs and tasks. */
+/** Defines the commands for timers, jobs, runs, tasks and queues. */
 
 import { selectionActions, timerChanges } from "../../../src/api/contract/operations.ts";
 import { clearableStates } from "../../../src/api/contract/queue-schemas.ts";

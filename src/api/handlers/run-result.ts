@@ -126,7 +126,7 @@ async function findResultByRunId({ history }: AwaitedRuntime, id: string, run: n
 
 function toResultEntry(row: FinishedRun): HistoryEntry {
   const entry = viewRow(row.timerId, row);
-  // The history says that the occurrence was missed, but what the caller wants to know is that it was cancelled.
+  // Cancelling a recurring timer records its due occurrences as missed. Report that to the caller as a cancellation.
   return entry.outcome === "MISSED" && entry.reason === "cancelled" ? { ...entry, outcome: "CANCELLED" } : entry;
 }
 

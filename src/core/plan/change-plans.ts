@@ -88,7 +88,7 @@ export function planJobTrigger(context: PlanContext, timerIndex: number, record:
     const hint = "Update its payload and then promote it, or enqueue a separate job";
     throw stateError(state, timerIndex, "trigger", "it hasn't finished, so it can't run with another payload", hint);
   }
-  // Without a live run, the record turns the pending run into one, so that the caller gets a run ID.
+  // If the pending run is still only a due time, the record creates its `Run`, so that the caller gets a run ID.
   return state.timers.liveRuns.get(timerIndex) === 0 ? [record] : planPromote(context, timerIndex);
 }
 
@@ -96,7 +96,7 @@ function afterMissed(missed: LogRecord | undefined, change: LogRecord): readonly
   return missed === undefined ? [change] : [missed, change];
 }
 
-/** Returns the timer's status. */
+/** Returns the timer's status. Throws `KRON_TIMER_STATE` if it has finished. */
 function requireUnfinished(state: State, timerIndex: number, action: string): number {
   const status = state.timers.status.get(timerIndex);
   if (!isFinishedStatus(status)) return status;

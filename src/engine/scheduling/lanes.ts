@@ -25,7 +25,7 @@ import { Heap, type HeapItem } from "../../primitives/heap.ts";
 import { type Job, JobTable } from "./job-table.ts";
 import type { Address, Executor, TaskRouter, TenantScope } from "./task-router.ts";
 
-/** A larger job table is replaced once it's empty, to free its memory. */
+/** A job table with more rows than this is replaced once it's empty, to free its memory. */
 const maxRetainedRows = 2 ** 16;
 /** Empty tenants and routes are kept for reuse, and only swept once there are at least this many. */
 const minSweepCount = 256;
@@ -33,7 +33,7 @@ const minSweepCount = 256;
 /** A queue that has waiting or running jobs. */
 export interface QueueState {
   config: Queue;
-  /** Increases each time it starts a job, so the lowest is next. */
+  /** Its round-robin position. Starting a job moves it to the back, and the lowest value goes next. */
   turn: number;
   /** Attempts in all processes, including starts that aren't committed yet. */
   runningCount: number;
@@ -95,7 +95,7 @@ export interface Backlog {
   readonly oldestDueMs: number;
 }
 
-/** A group's jobs. `group` is undefined for its tenant's common group. */
+/** A group's jobs. `group` is undefined for a tenant's ungrouped jobs. */
 export interface GroupLoad {
   readonly tenant: Tenant;
   readonly group: string | undefined;
@@ -235,7 +235,7 @@ export class Lanes {
     return !this.#isPaused(tenant, address) && (group === undefined || !isGroupFull(group));
   }
 
-  /** Counts an attempt in its group and queue, until `leave`. If `isNew`, both go to the end of their rounds. */
+  /** Counts an attempt in its group and queue, until `leave`. If `isNew`, both move to the back of the round-robin order. */
   enter(address: Address, isNew: boolean): GroupState {
     const group = this.#groupFor(this.queueAt(address), address);
     group.runningCount += 1;
@@ -333,7 +333,7 @@ export class Lanes {
     return index?.byQueue.reduce((sum, { count }) => sum + count, 0) ?? 0;
   }
 
-  /** Yields the tenants that have jobs on a route, with a count and the time since which there have been any. */
+  /** Yields the tenants that have jobs on a route, each with its job count and the time its backlog started. */
   *tenantsOf(route: string): Generator<readonly [tenant: Tenant, count: number, sinceMs: number]> {
     for (const [tenant, { count, sinceMs }] of this.#routes.get(route)?.byTenant ?? [])
       if (count > 0) yield [tenant, count, sinceMs];
@@ -395,7 +395,7 @@ export class Lanes {
   }
 
   #isPaused(tenant: TenantLanes, { isNotification }: Address): boolean {
-    // Only its own queue's pause holds up a notification.
+    // Notifications ignore `pauseAll`, but not a pause of their own queue.
     return tenant.isPaused && (!isNotification || tenant.parent.queue.config.pause !== undefined);
   }
 

@@ -39,7 +39,7 @@ export function isTaskRoute(route: string): boolean {
 export interface Address {
   readonly route: string;
   readonly tenant: Tenant;
-  /** Undefined for the tenant's common group. */
+  /** Undefined for a tenant's ungrouped jobs. */
   readonly group: string | undefined;
   /** `pauseAll` doesn't apply to notifications. */
   readonly isNotification: boolean;
