@@ -1,0 +1,38 @@
+/** The sequences of `model.test.ts`, in every deployment mode that has more than one process. */
+
+import { Stores } from "../postgres/stores.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { roundsOf, seedFromEnvironment } from "../support/seeded.ts";
+import { suite } from "../support/suite.ts";
+import { checkSequence } from "./check.ts";
+import { checkQueue } from "./check-queue.ts";
+import type { Deployment } from "./deployments.ts";
+import { Attached, Replicas, Servers } from "./distributed.ts";
+import { generateSequence } from "./sequence.ts";
+
+const test = suite("lifecycle model");
+const stores = new Stores(test);
+
+function testMode(name: string, create: () => Deployment): void {
+  for (let round = 0; round < roundsOf(5); round++) {
+    const seed = seedFromEnvironment() + round;
+    test(`${name} follows the lifecycle (seed ${seed})`, () => checkSequence(generateSequence(seed, 100), create()));
+    test(`${name} starts jobs in order, within limits (seed ${seed})`, () => checkQueue(seed, 50, create()));
+  }
+}
+
+testMode("an attached app", () => new Attached());
+testMode("a server", () => new Servers(1));
+testMode("a cluster", () => new Servers(3));
+
+test.skipRest(postgresMissing);
+
+const disconnectAll =
+  "select pg_terminate_backend(pid) from pg_stat_activity where datname is not null and pid <> pg_backend_pid()";
+let schemaCount = 0;
+testMode(
+  "PostgreSQL",
+  () => new Replicas(stores.url, `model_${++schemaCount}`, () => stores.server.sql(disconnectAll)),
+);
+
+test.run();
