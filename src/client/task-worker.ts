@@ -556,5 +556,6 @@ function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun,
   };
   const retryOverride = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
   const bytes = baseBytes + message.length + (stack?.length ?? 0);
-  return [{ runId, fencingToken, outcome: "failed", error, ...retryOverride }, bytes];
+  const outcome = isKronError(abortReason, "KRON_STOPPED") ? "interrupted" : "failed";
+  return [{ runId, fencingToken, outcome, error, ...retryOverride }, bytes];
 }

@@ -368,6 +368,18 @@ test("stop() aborts runs at the drain timeout, then abandons them and rejects", 
   assert.is(clock.pendingTimeouts, 0);
 });
 
+test("stop() reports an attempt that it aborted as interrupted", async () => {
+  const { clock, server, started, worker } = rig();
+  worker.work();
+  server.offer("mail");
+  await clock.settle();
+  const stopping = worker.stop(10_000);
+  await clock.advance("10s");
+  started[0]?.done({ kind: "failed", error: started[0].aborted });
+  await stopping;
+  assert.is(server.reported[0]?.outcome, "interrupted");
+});
+
 test("stop() doesn't wait forever for an unreachable server", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();

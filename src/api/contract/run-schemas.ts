@@ -156,8 +156,8 @@ const report = object({
   runId: string(),
   fencingToken,
   outcome: oneOf(
-    ["succeeded", "failed", "snoozed", "released"],
-    "`released` means that the worker never started the attempt",
+    ["succeeded", "failed", "interrupted", "snoozed", "released"],
+    "`interrupted` means that the worker stopped the attempt to shut down, so it doesn't count. `released` means that the worker never started the attempt",
   ),
   result: optional(anything()),
   error: optional(

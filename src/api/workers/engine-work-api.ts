@@ -282,7 +282,7 @@ class ReportRecorder {
       kind: "failed",
       tookUs,
       error,
-      abortReason: stopReason,
+      abortReason: stopReason ?? (report.outcome === "interrupted" ? "shutdown" : undefined),
       isFinal,
     });
   }

@@ -309,6 +309,16 @@ test("a worker is told to stop a cancelled or timed-out run, and gets its grace 
   assert.is(rig.history("u")[0]?.outcome, "CANCELLED");
 });
 
+test("an attempt that a worker's shutdown interrupts is reassigned immediately, and doesn't count", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail", maxAttempts: 2 });
+  const claim = await work.claimOne("w");
+  assert.equal(await work.report("w", { ...attemptRefOf(claim), outcome: "interrupted" }), ["ok"]);
+  const { attempt, maxAttempts } = await work.claimOne("other");
+  assert.equal([attempt, maxAttempts], [2, 3]);
+});
+
 test("a cancelled run isn't reassigned when it's released", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
