@@ -49,7 +49,7 @@ export function parseJobRegistration(
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return intent === undefined ? registration : { ...registration, intent };
+    return { ...registration, intent };
   }
   const { definition, key } = cached;
   const timerId = parseNewTimerId(id);

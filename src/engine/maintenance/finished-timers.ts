@@ -229,8 +229,10 @@ export class FinishedTimers {
   }
 
   #proposeEviction(candidates: readonly number[]): void {
-    // A change in flight may be an edit, which the eviction would discard. A later scan finds the timer again.
-    const timerIndexes = candidates.filter((timerIndex) => !this.#deps.isChanging(timerIndex));
+    // A job's change in flight may be an edit, which the eviction would discard. A later scan finds the job again.
+    const timerIndexes = candidates.filter(
+      (timerIndex) => !(this.#deps.isChanging(timerIndex) && this.#state.isJob(timerIndex)),
+    );
     if (timerIndexes.length === 0) return;
     const timers = timerIndexes.map((timerIndex) => this.#state.timers.reference(timerIndex));
     const settled = new Promise<void>((resolve) => {

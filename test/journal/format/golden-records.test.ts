@@ -250,8 +250,8 @@ const entries: Entry[] = [
   // A job is declared, promoted, snoozed, cancelled, reopened, cancelled again, and removed.
   [4_200, [Kind.TIMER_CREATED, "job", oneShot, 9_000, 9_000, null], [Kind.TIMER_DECLARED, -1, 9_000]],
   [4_200, [Kind.TIMER_OPTIONS_INHERITED, 15, oneShot, 16], [Kind.TIMER_PROMOTED, 15]],
-  [4_200, [Kind.RUN_DUE, 15, 4_200, 0, 0, 1], [Kind.RUN_SNOOZED, 1_090, 1_090, 5_000]],
-  [4_200, [Kind.RUN_CANCEL_REQUESTED, 1_090, "requested", 1], [Kind.RUN_REOPENED, 15, null, "ada"]],
+  [4_200, [Kind.RUN_DUE, 15, 4_200, 0, 0, 1], [Kind.RUN_SNOOZED, 1_094, 1_094, 5_000]],
+  [4_200, [Kind.RUN_CANCEL_REQUESTED, 1_094, "requested", 1], [Kind.RUN_REOPENED, 15, null, "ada"]],
   [4_200, [Kind.TIMER_CANCELLED, 15, 2]],
   [4_200, [Kind.TIMER_REMOVED, "job"]],
   [4_201, [Kind.NODE_LOST, "n2"], [Kind.NODE_LOST, "n3"]],
