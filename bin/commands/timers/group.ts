@@ -260,7 +260,11 @@ function addQueueCommands(program: KronCommand): void {
     .example("kron queue update media --concurrency default", "Remove the override")
     .handler(loadQueues, "queueUpdate");
   add("clear <queue>", "Cancel a queue's pending jobs, or remove its dead ones")
-    .choice("--state <state>", "Only jobs in this state (default: all pending jobs)", clearableStates)
+    .choices(
+      "--state <states>",
+      "Only jobs in these states (comma-separated; default: all pending jobs)",
+      clearableStates,
+    )
     .option("--dry-run", "Count the jobs without changing anything")
     .note("Running jobs and recurring timers aren't affected.")
     .example("kron queue clear media --dry-run", "Count the jobs that would be cancelled")

@@ -90,17 +90,24 @@ export async function queueClear(
     tenant,
     state,
     dryRun = false,
-  }: Options<"tenant", "dryRun"> & { readonly state?: (typeof clearableStates)[number] },
+  }: Options<"tenant", "dryRun"> & { readonly state?: (typeof clearableStates)[number][] },
 ): Promise<void> {
-  const input = { queue, tenant, dryRun, state: state && [state] };
+  const input = { queue, tenant, dryRun, state };
   const result = await withConnection(context, dryRun ? "read" : "write", ({ client }) =>
     client.call("queue.clear", input, { deadlineMs: 0 }),
   );
   printResult(context, result, () => {
-    const [verb, past] = state === "dead" ? ["remove", "removed"] : ["cancel", "cancelled"];
+    const [verb, past] = clearVerbs(state);
     const jobs = `${pluralize(result.changedCount, "job")} in queue ${quote(queue)}`;
     context.output.line(dryRun ? `would ${verb} ${jobs} (dry run)` : `${past} ${jobs}`);
   });
+}
+
+/** Dead jobs are removed, and all others are cancelled. */
+function clearVerbs(states: readonly string[] = []): readonly [verb: string, past: string] {
+  if (!states.includes("dead")) return ["cancel", "cancelled"];
+  if (states.every((state) => state === "dead")) return ["remove", "removed"];
+  return ["cancel or remove", "cancelled or removed"];
 }
 
 /** A tenant's queue may still be paused after it's resumed, if it's also paused for everyone. */
