@@ -48,7 +48,11 @@ const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   ExpectOptions: (expect) => hourly({ expect }),
   NotifyOptions: (rule: object) => new Kron({ notify: [{ task: "t", ...rule }] }),
   TaskOptions: (options) => new Kron().task("t", options, () => undefined),
-  JobOptions: (options) => new Kron().enqueue("t", null, options),
+  // A Kron that hasn't been started rejects, but only after validating the job's options.
+  JobOptions: (options) =>
+    new Kron().enqueue("t", null, options).catch((error: KronError) => {
+      if (error.code !== "KRON_NOT_STARTED") throw error;
+    }),
   KronConfig: (exported) => validateConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
   ClientOptions: (options) => new Client(server, options),
   PauseAllOptions: (options) => parsePauseOptions("all.pause", options),
@@ -148,6 +152,7 @@ test("every duration and size flag uses the shared parser and is named in its er
     enqueue: ["t", "--wait"],
     supervise: [app],
     pause: ["--all"],
+    "queue pause": ["q"],
     "install-service": ["--app", app, "--dry-run"],
     "worker start": [app],
     "server join": ["127.0.0.1:1", "--raft", "127.0.0.1:2"],
@@ -261,7 +266,11 @@ test("numeric output fields use Ms or Bytes as their unit suffix", () => {
 
 test("the HTTP API uses ID aliases and seconds only for Kron for Python compatibility", () => {
   const found = JSON.stringify(routes).matchAll(/"(name|timer|\w+Seconds)":\{[^{}]*"description":"([^"]*)"/g);
-  const described = [...found].filter(([, name, text]) => name !== "name" || /\bid\b/.test(text ?? ""));
+  // A cluster node's `name` isn't an alias: it's a separate field from the integer `id`, set by options that have "id" in their names.
+  const nodeName = "The node's `--node-id` or `cluster.id`, if it has one";
+  const described = [...found].filter(
+    ([, name, text = ""]) => name !== "name" || (/\bid\b/.test(text) && text !== nodeName),
+  );
   assert.equal([...new Set(described.map(([, name]) => name))].sort(), ["leaseSeconds", "name", "timer"]);
   for (const [, , text] of described) assert.match(text ?? "", /^Kron for Python compatibility/);
 });
