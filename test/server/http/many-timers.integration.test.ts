@@ -81,12 +81,12 @@ test("an update doesn't overwrite a concurrent change", async () => {
   );
 });
 
-test("updating a finished timer requires a new schedule, since it would otherwise be due immediately", async () => {
+test("a cancelled job can be edited, but not given a new time", async () => {
   await put("operator", "ended", { every: null, at: "2099-01-01T00:00:00Z" });
   await rig.send("DELETE", "/v1/timers/ended", { token: "operator" });
   const path = "/v1/timers/ended";
-  assert.is(await statusOf("PATCH", path, { token: "operator", body: { payload: 1 } }), 409);
-  assert.is(await statusOf("PATCH", path, { token: "operator", body: { after: "1h" } }), 200);
+  assert.is(await statusOf("PATCH", path, { token: "operator", body: { payload: 1 } }), 200);
+  assert.is(await statusOf("PATCH", path, { token: "operator", body: { after: "1h" } }), 409);
 });
 
 test("a follower responds with not_leader rather than not found", async () => {
