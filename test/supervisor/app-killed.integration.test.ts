@@ -47,7 +47,7 @@ test("a run interrupted by process.exit() or SIGKILL is retried", async () => {
 test("an interrupted job runs in the next process, and finished() returns its result", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
-  const job = await attached.enqueue("job", { kind: "die" });
+  const job = await attached.enqueue("job", { what: "die" });
   assert.equal([job.action, (await job.finished()).result], ["created", "again in generation 1"]);
   await supervised.stop();
   supervised.assertHealthy();

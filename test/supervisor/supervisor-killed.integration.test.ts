@@ -14,9 +14,9 @@ const killDeadlineMs = 5_000 + 10_000;
 
 for (const { phase, way, what } of [
   { phase: "between two runs", way: "plain", what: undefined },
-  { phase: "during a run", way: "plain", kind: "wait" },
-  { phase: "during a run that never returns", way: "plain", kind: "loop" },
-  { phase: "during a run of an app that ignores SIGTERM", way: "stubborn", kind: "ignore" },
+  { phase: "during a run", way: "plain", what: "wait" },
+  { phase: "during a run that never returns", way: "plain", what: "loop" },
+  { phase: "during a run of an app that ignores SIGTERM", way: "stubborn", what: "ignore" },
 ]) {
   test(`killed ${phase}: the app exits in time, and the next supervisor accounts for every run`, async () => {
     const supervised = await Supervised.ready(way);
