@@ -50,8 +50,8 @@ test("usage errors exit with 2 and suggest a fix", () => {
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Quote any argument that contains spaces\n$/],
     [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer at a time/],
     [
-      ["enqueue", "mail", "--after", "1h"],
-      /hint: That option belongs to timers: kron timer add <id> --task <task> --after/,
+      ["enqueue", "mail", "--every", "1h"],
+      /hint: That option belongs to timers: kron timer add <id> --task <task> --every/,
     ],
     [["timer", "add", "a", "--expect", "1h"], /hint: Did you mean --expect-within\?/],
     [["timer", "list", "all"], /got 1\nhint: Run `kron help timer list` for usage\n$/],

@@ -45,7 +45,7 @@ test("tries the other addresses when a proxy in front of a dead node closes the 
     );
     equal(status, "done");
     await rejects(callLeaderAsNonMember(settingsFor([proxyAddress]), context, "lastIndex", []), {
-      code: "KRON_UNAUTHORIZED",
+      code: "KRON_UNREACHABLE",
     });
   } finally {
     proxy.close();
