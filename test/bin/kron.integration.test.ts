@@ -44,7 +44,10 @@ test("usage errors exit with 2 and suggest a fix", () => {
       ["show", "a"],
       /Did you mean `kron timer status`, `kron runtime status`, `kron server status`, or `kron store status`\?/,
     ],
-    [["list"], /hint: Did you mean `kron timer list`, `kron queue list`, `kron task list`, `kron run list`, or `kron token list`\?\n$/],
+    [
+      ["list"],
+      /hint: Did you mean `kron timer list`, `kron queue list`, `kron task list`, `kron run list`, or `kron token list`\?\n$/,
+    ],
     [["rm", "a"], /hint: Did you mean `kron timer cancel`\?\n$/],
     [["-v"], /Unknown option: -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Quote any argument that contains spaces\n$/],
