@@ -37,7 +37,7 @@ export const excluded: readonly Exclusion[] = [
   {
     page: "docs/migrate/crontab.md",
     what: "crontab -l >",
-    reason: "would delete the crontab of whoever runs the tests",
+    reason: "would delete the current user's crontab",
   },
   {
     page: "docs/guide/cli.md",

@@ -1,6 +1,6 @@
 /**
  * A reference model of one queue's ordering and limits. The rules leave some choices open, such as where a returning group joins the round,
- * so instead of predicting each start, the model is told about it and throws if it breaks a rule.
+ * so instead of predicting each start, the model checks the actual one and throws if it breaks a rule.
  */
 
 import type { Ending } from "./sequence.ts";

@@ -97,7 +97,7 @@ export class RecurringModel extends TimerModel {
     const wasCancelled = this.isCancelled;
     if (this.#dueCount > 0) {
       this.#skipDue(this.#dueCount);
-      // The occurrence is missed, but whoever is waiting for it is told why.
+      // The occurrence counts as missed, but `finished()` reports the cancellation.
       this.lastResult = "CANCELLED";
     }
     this.isCancelled = true;
