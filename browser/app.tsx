@@ -8,6 +8,7 @@
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
+import { formatRoughDuration } from "../src/text/prose.ts";
 import { formatApiError, type ScreenView } from "./components.tsx";
 import { type ApiError, connection, type Disconnection } from "./connection.ts";
 import { Header, tabs } from "./header.tsx";
@@ -25,7 +26,7 @@ import { searchScreen } from "./screens/search.tsx";
 import { timerScreen } from "./screens/timer.tsx";
 import { timersScreen } from "./screens/timers.tsx";
 import { readSetting } from "./storage.ts";
-import { formatRoughDuration, TimeFormatter, zones } from "./text.ts";
+import { TimeFormatter, zones } from "./text.ts";
 import { HatchPatterns } from "./timeline/legend.tsx";
 import { timelineScreen } from "./timeline/screen.tsx";
 

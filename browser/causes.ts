@@ -1,7 +1,8 @@
 /** Describes the context of a failure. Every sentence is derived from server data; nothing is guessed. */
 
 import type { FailureGroup, GroupKey, ProcessRow } from "../src/api/dashboard/responses.ts";
-import { describeStart, formatList, formatRoughDuration, type TimeFormatter, timerGroupName } from "./text.ts";
+import { formatList, formatRoughDuration } from "../src/text/prose.ts";
+import { describeStart, type TimeFormatter, timerGroupName } from "./text.ts";
 
 /** Returns text like `First seen at 14:19, 17 min after shop-web started.`, or undefined if the error didn't follow a process start. */
 export function describeAfterStart({ afterStart, firstAtMs }: FailureGroup, times: TimeFormatter): string | undefined {

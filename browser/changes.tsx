@@ -3,19 +3,12 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RunExplanation } from "../src/api/dashboard/responses.ts";
+import { bidiIsolate, formatDurationLabel, sentence, sentences, shortId } from "../src/text/prose.ts";
 import { formatApiError, type WithChildren } from "./components.tsx";
 import { callApi, toApiError } from "./connection.ts";
 import { refreshAfter, useLive, usePageState } from "./live.ts";
 import { runHref } from "./route.ts";
-import {
-  bidiIsolate,
-  formatDurationLabel,
-  outcomeLabels,
-  sentence,
-  sentences,
-  shortId,
-  type TimeFormatter,
-} from "./text.ts";
+import { outcomeLabels, type TimeFormatter } from "./text.ts";
 
 interface ButtonProps extends WithChildren {
   readonly variant?: "main" | "bare" | undefined;

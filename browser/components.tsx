@@ -3,10 +3,10 @@
 import { type ComponentChildren, Fragment, type VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { formatCount } from "../src/text/format.ts";
+import { sentence, sentences } from "../src/text/prose.ts";
 import type { ApiError } from "./connection.ts";
 import { useForceUpdate, usePageState } from "./live.ts";
 import { currentRoute, hrefWithQuery, replaceQuery } from "./route.ts";
-import { sentence, sentences } from "./text.ts";
 
 /**
  * A loaded screen. Each screen is an async function that fetches its data and returns this, so the previous screen stays up while it loads.

@@ -6,12 +6,13 @@ import type { PauseResult } from "../src/api/contract/results.ts";
 import type { Pause } from "../src/core/state/pauses.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import { formatCount } from "../src/text/format.ts";
+import { bidiIsolate, pluralize, sentence, sentences } from "../src/text/prose.ts";
 import { ConfirmDialog, DialogButton, type DialogProps } from "./changes.tsx";
 import { formatApiError } from "./components.tsx";
 import { callApi } from "./connection.ts";
 import { type Live, useLive, usePageState } from "./live.ts";
 import { currentRoute } from "./route.ts";
-import { bidiIsolate, pluralize, sentence, sentences, type TimeFormatter } from "./text.ts";
+import type { TimeFormatter } from "./text.ts";
 
 /** Shown on every screen while everything is paused. */
 export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {

@@ -5,9 +5,10 @@ import type { LastRun } from "../src/api/dashboard/responses.ts";
 import type { AttemptOutcome } from "../src/core/model/outcome.ts";
 import { dayMs, minuteMs } from "../src/core/time/units.ts";
 import type { HistoryEntry } from "../src/core/views/views.ts";
+import { formatDurationLabel, formatList, pluralize, sentence } from "../src/text/prose.ts";
 import { usePageState, useWidth } from "./live.ts";
 import { runHref } from "./route.ts";
-import { formatDurationLabel, formatList, outcomeLabels, pluralize, sentence } from "./text.ts";
+import { outcomeLabels } from "./text.ts";
 import { textWidth } from "./timeline/shapes.tsx";
 
 /** A sparkline of the last 20 runs. Color shows the outcome, and height shows a successful run's duration. */

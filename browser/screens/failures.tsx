@@ -4,6 +4,7 @@ import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { FailureGroup, FailureList } from "../../src/api/dashboard/responses.ts";
 import { formatCount } from "../../src/text/format.ts";
+import { pluralize, sentences } from "../../src/text/prose.ts";
 import { describeAfterStart, formatNames } from "../causes.ts";
 import { ConfirmDialog, DialogButton } from "../changes.tsx";
 import { Icon, type ScreenView, StableList, Title } from "../components.tsx";
@@ -12,7 +13,7 @@ import { usePageState } from "../live.ts";
 import { runHref, searchHref, searchTerm, timerGroupSearchTerm } from "../route.ts";
 import { FailureCounts } from "../small-charts.tsx";
 import { mutedKeys, setMuted } from "../storage.ts";
-import { pluralize, sentences, type TimeFormatter } from "../text.ts";
+import type { TimeFormatter } from "../text.ts";
 
 /** Route: `#/failures`. */
 export async function failuresScreen(): Promise<ScreenView> {

@@ -6,6 +6,16 @@ import { truncateWithEllipsis } from "../../src/core/apply/error-pattern.ts";
 import { zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
+import {
+  bidiIsolate,
+  formatDurationLabel,
+  formatList,
+  formatRoughDuration,
+  pluralize,
+  sentence,
+  sentences,
+  shortId,
+} from "../../src/text/prose.ts";
 import { describeAfterStart, describeSameError, formatProcessState } from "../causes.ts";
 import { ActionButton, ActionResult, useTriggeredRun } from "../changes.tsx";
 import {
@@ -23,21 +33,7 @@ import { usePageState } from "../live.ts";
 import { href, runHref, searchHref, timerGroupHref, timerGroupSearchTerm } from "../route.ts";
 import { clockChangesFor, describeZoneChange, findZone } from "../schedule-text.ts";
 import { mutedKeys } from "../storage.ts";
-import {
-  bidiIsolate,
-  describeTimerGroup,
-  formatDurationLabel,
-  formatList,
-  formatLocalClock,
-  formatRoughDuration,
-  pluralize,
-  sentence,
-  sentences,
-  shortId,
-  type TimeFormatter,
-  timerGroupName,
-  zoneCity,
-} from "../text.ts";
+import { describeTimerGroup, formatLocalClock, type TimeFormatter, timerGroupName, zoneCity } from "../text.ts";
 
 /** Route: `#/now`. */
 export async function overviewScreen(): Promise<ScreenView> {

@@ -4,12 +4,13 @@ import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
 import type { ClusterView, NodeView } from "../../src/core/views/cluster-view.ts";
 import { formatCount } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, pluralize, sentences } from "../../src/text/prose.ts";
 import { formatProcessState } from "../causes.ts";
 import { Icon, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { currentRoute } from "../route.ts";
-import { capitalize, describeStart, formatDurationLabel, pluralize, sentences } from "../text.ts";
+import { describeStart } from "../text.ts";
 
 /** Route: `#/processes`. */
 export async function processesScreen(): Promise<ScreenView> {

@@ -5,7 +5,15 @@ import { useState } from "preact/hooks";
 import type { RunExplanation } from "../../src/api/dashboard/responses.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
-
+import {
+  bidiIsolate,
+  capitalize,
+  formatDurationLabel,
+  pluralize,
+  sentence,
+  sentences,
+  shortId,
+} from "../../src/text/prose.ts";
 import { describeAfterStart, otherTimerGroups } from "../causes.ts";
 import {
   ActionButton,
@@ -33,18 +41,7 @@ import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { currentRoute, href, type Route, replaceQuery, runHref, timerGroupHref, timerHref } from "../route.ts";
 import { type Attempt, Attempts } from "../small-charts.tsx";
-import {
-  bidiIsolate,
-  capitalize,
-  formatDurationLabel,
-  outcomeLabels,
-  pluralize,
-  sentence,
-  sentences,
-  shortId,
-  type TimeFormatter,
-  timerGroupName,
-} from "../text.ts";
+import { outcomeLabels, type TimeFormatter, timerGroupName } from "../text.ts";
 import { groupHref } from "./failures.tsx";
 
 /** Route: `#/run/report?run=…`. Shows the latest run if `run` is omitted. */

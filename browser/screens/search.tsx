@@ -4,20 +4,20 @@ import { Fragment, type VNode } from "preact";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
 import { formatCount } from "../../src/text/format.ts";
-import { Icon, type IconName, iconTone, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
-import { callApi } from "../connection.ts";
-import { usePageState } from "../live.ts";
-import { hrefWithQuery, type Route, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
 import {
   bidiIsolate,
   capitalize,
   formatDurationLabel,
   formatList,
-  outcomeLabels,
   pluralize,
   sentence,
   sentences,
-} from "../text.ts";
+} from "../../src/text/prose.ts";
+import { Icon, type IconName, iconTone, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
+import { callApi } from "../connection.ts";
+import { usePageState } from "../live.ts";
+import { hrefWithQuery, type Route, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
+import { outcomeLabels } from "../text.ts";
 
 const pageSize = 50;
 /** Each search call has a time budget and returns a cursor. This limits how many calls the screen makes to fill one page. */

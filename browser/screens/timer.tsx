@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { CronSpec, TargetSpec } from "../../src/core/model/definition.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
+import { bidiIsolate, capitalize, formatDurationLabel, pluralize, sentence, shortId } from "../../src/text/prose.ts";
 import {
   ActionButton,
   ActionResult,
@@ -31,7 +32,7 @@ import { usePageState } from "../live.ts";
 import { href, type Route, runHref, searchHref, searchTerm } from "../route.ts";
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
-import { bidiIsolate, capitalize, formatDurationLabel, outcomeLabels, pluralize, sentence, shortId } from "../text.ts";
+import { outcomeLabels } from "../text.ts";
 import { CronField, NextRuns, nextDueTimes, tryParseCron } from "./cron.tsx";
 
 const historyCount = 30;

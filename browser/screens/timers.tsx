@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/api/dashboard/responses.ts";
 import { formatCount } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, pluralize, sentence, sentences } from "../../src/text/prose.ts";
 import {
   Filter,
   Icon,
@@ -18,7 +19,7 @@ import { usePageState } from "../live.ts";
 import { hrefWithQuery, type Route, timerGroupHref, timerHref } from "../route.ts";
 import { describeSchedule } from "../schedule-text.ts";
 import { LastRuns } from "../small-charts.tsx";
-import { capitalize, formatDurationLabel, pluralize, sentence, sentences, timerGroupName } from "../text.ts";
+import { timerGroupName } from "../text.ts";
 
 const stateFilters = ["dead", "running", "paused"] as const;
 const filterLabels = { dead: "failed", running: "running", paused: "paused" };

@@ -4,17 +4,10 @@ import type { VNode } from "preact";
 import type { Mark, TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, pluralize, sentence, sentences } from "../../src/text/prose.ts";
 import { runHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { clockChangesFor, describeSchedule } from "../schedule-text.ts";
-import {
-  capitalize,
-  formatDurationLabel,
-  outcomeLabels,
-  pluralize,
-  sentence,
-  sentences,
-  type TimeFormatter,
-} from "../text.ts";
+import { outcomeLabels, type TimeFormatter } from "../text.ts";
 import type { Bucket, Scale } from "./scale.ts";
 import {
   bar,

@@ -5,20 +5,12 @@ import { useMemo, useState } from "preact/hooks";
 import type { TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
+import { bidiIsolate, capitalize, pluralize, sentence, sentences } from "../../src/text/prose.ts";
 import { Filter, type ScreenView, SegmentedControl, StableList, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { useLive, usePageState, useWidth } from "../live.ts";
 import { type Route, timerGroupHref } from "../route.ts";
-import {
-  bidiIsolate,
-  capitalize,
-  pluralize,
-  sentence,
-  sentences,
-  type TimeFormatter,
-  timerGroupName,
-  zoneCity,
-} from "../text.ts";
+import { type TimeFormatter, timerGroupName, zoneCity } from "../text.ts";
 import { Axis, Background, NowLine, zoneChangesInView } from "./axis.tsx";
 import { Legend } from "./legend.tsx";
 import { type DrawnRow, drawRow, type Hotspot } from "./row.tsx";
