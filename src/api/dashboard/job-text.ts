@@ -1,0 +1,333 @@
+/**
+ * What the dashboard and the terminal UI say about jobs, and which actions they offer in each state. It's pure, so the browser can import
+ * it. The text includes user data, such as IDs and errors, so escape it for display.
+ */
+
+import { formatCount } from "../../text/format.ts";
+import {
+  bidiIsolate,
+  formatDurationLabel,
+  formatList,
+  formatRoughDuration,
+  pluralize,
+  sentence,
+  sentences,
+  shortId,
+} from "../../text/prose.ts";
+import type { JobDetails, JobRow, JobState, StartCondition } from "../contract/job-views.ts";
+
+/** Formats timestamps in the viewer's time zone. */
+export interface Times {
+  readonly nowMs: number;
+  /** Returns text like `02:00` or `tomorrow 02:00`. */
+  when(atMs: number): string;
+  /** Returns text like `at 02:00` or `tomorrow at 02:00`. */
+  at(atMs: number): string;
+}
+
+interface ActionText {
+  readonly label: string;
+  /** The `selection.change` input. Add the job's state as a filter, so that a job that has moved on is skipped. */
+  readonly change: { readonly action: string; readonly abort?: true };
+  /** Whether it needs confirmation even for a single job. Bulk actions always do. */
+  readonly needsConfirmation: boolean;
+  /** The verb for its result, as in "Queued 3 jobs." */
+  readonly past: string;
+}
+
+/** The actions on jobs. None of them adds a run, so none can repeat work that succeeded. */
+export const jobActions = {
+  cancel: { label: "Cancel", change: { action: "cancel", abort: true }, needsConfirmation: true, past: "Cancelled" },
+  prioritize: { label: "Move to front", change: { action: "prioritize" }, needsConfirmation: false, past: "Moved up" },
+  runNow: { label: "Run now", change: { action: "promote" }, needsConfirmation: false, past: "Queued" },
+  retryNow: { label: "Retry now", change: { action: "promote" }, needsConfirmation: false, past: "Queued" },
+  resume: { label: "Resume", change: { action: "resume" }, needsConfirmation: false, past: "Resumed" },
+  retry: { label: "Retry", change: { action: "retry" }, needsConfirmation: true, past: "Queued" },
+  dismiss: { label: "Dismiss", change: { action: "dismiss" }, needsConfirmation: false, past: "Dismissed" },
+} as const satisfies Readonly<Record<string, ActionText>>;
+
+/** One of `jobActions`. */
+export type JobAction = keyof typeof jobActions;
+
+/** How to present the jobs in one state. */
+export interface StateText {
+  /** How `job.list` sorts them. */
+  readonly order: string;
+  /** The headings for the two values that `describeJobRow` returns. */
+  readonly detail: string;
+  readonly time: string;
+  readonly primary?: JobAction;
+  readonly secondary?: JobAction;
+}
+
+const newestFirst = "Newest first";
+
+/** Each state's list headings and actions. The actions follow docs/guide/lifecycle.md. */
+export const jobStateText: Readonly<Record<JobState, StateText>> = {
+  waiting: {
+    order: "By priority, then oldest first",
+    detail: "Held up by",
+    time: "Age",
+    primary: "prioritize",
+    secondary: "cancel",
+  },
+  running: { order: "Longest running first", detail: "Process", time: "Running for", secondary: "cancel" },
+  retrying: {
+    order: "Next retry first",
+    detail: "Last error",
+    time: "Next retry",
+    primary: "retryNow",
+    secondary: "cancel",
+  },
+  scheduled: { order: "Soonest first", detail: "Reason", time: "Due", primary: "runNow", secondary: "cancel" },
+  paused: { order: "Soonest first", detail: "Last error", time: "Due", primary: "resume", secondary: "cancel" },
+  dead: { order: newestFirst, detail: "Error", time: "Failed", primary: "retry", secondary: "dismiss" },
+  dismissed: { order: newestFirst, detail: "Error", time: "Failed", primary: "retry" },
+  completed: { order: newestFirst, detail: "Duration", time: "Finished" },
+  cancelled: { order: newestFirst, detail: "Last error", time: "Cancelled" },
+  missed: { order: newestFirst, detail: "Reason", time: "Missed", primary: "retry", secondary: "dismiss" },
+};
+
+/** Returns the actions that apply in a state, with the primary one last. */
+export function actionsFor(state: JobState): readonly JobAction[] {
+  const { primary, secondary } = jobStateText[state];
+  return [secondary, primary].filter((action) => action !== undefined);
+}
+
+/** Canceling this many jobs also requires typing the queue's name. */
+export const minCountForTypedConfirmation = 1_000;
+
+/** The text of a confirmation. */
+export interface Confirmation {
+  readonly title: string;
+  readonly description: string;
+  readonly confirmLabel: string;
+  readonly closeLabel: string;
+}
+
+/** Returns the confirmation for an action on `jobs`, which is one job's ID or a count. */
+export function confirmJobAction(action: JobAction, state: JobState, jobs: string | number): Confirmation {
+  const isOne = typeof jobs === "string" || jobs === 1;
+  const subject = nameJobs(jobs);
+  const object = typeof jobs === "string" ? "job" : subject;
+  const [they, them, their] = isOne ? ["It", "it", "its"] : ["They", "them", "their"];
+  const each = isOne ? "It" : "Each job";
+  const cancelled =
+    state === "running"
+      ? `Kron signals ${them} to stop and won't retry ${them}.`
+      : `${they} won't run${state === "retrying" ? " again" : ""}.`;
+  const [verb, suffix, description] = {
+    cancel: ["Cancel", "", `${cancelled} This can't be undone.`],
+    prioritize: ["Move", " to the front", `Changes ${their} priority to go ahead of the other waiting jobs.`],
+    runNow: ["Run", " now", `${they} will run now instead of at the scheduled time, not in addition to it.`],
+    retryNow: ["Retry", " now", `${each} skips its backoff and uses one of its remaining attempts.`],
+    resume: ["Resume", "", `${they} will start when due.`],
+    retry: ["Retry", "", `${each} gets a fresh set of attempts, with the same payload and idempotency key.`],
+    dismiss: ["Dismiss", "", `${they} will no longer count as an issue, for anyone. You can still retry ${them}.`],
+  }[action] as [string, string, string];
+  return {
+    title: `${verb} ${subject}${suffix}?`,
+    description,
+    confirmLabel: `${verb} ${object}`,
+    closeLabel: action === "cancel" ? `Keep ${isOne ? "job" : "jobs"}` : "Close",
+  };
+}
+
+/** Reports what an action did. `jobs` is the ID or count that was confirmed, which is more than `changedCount` if some had moved on. */
+export function describeJobResult(
+  action: JobAction,
+  state: JobState,
+  jobs: string | number,
+  changedCount: number,
+): string {
+  const done = (subject: string): string =>
+    action === "cancel" && state === "running"
+      ? `Signaled ${subject} to stop.`
+      : `${jobActions[action].past} ${subject}.`;
+  if (typeof jobs === "string") {
+    if (changedCount > 0) return done(nameJobs(jobs));
+    if (action === "prioritize") return "Nothing changed. This job is already at the front, or has started.";
+    if (action === "dismiss" && state === "missed")
+      return "Nothing changed. This job was already dismissed or retried.";
+    return `This job was no longer ${state}, so nothing changed.`;
+  }
+  const skippedCount = jobs - changedCount;
+  return sentences(
+    done(nameJobs(changedCount)),
+    skippedCount > 0 && `${pluralize(skippedCount, "was", "were")} no longer ${state}.`,
+  );
+}
+
+function nameJobs(jobs: string | number): string {
+  return typeof jobs === "string" ? shortId(jobs) : pluralize(jobs, "job");
+}
+
+/** Returns the values for a job's last two columns, whose headings are in `jobStateText`. */
+export function describeJobRow(job: JobRow, times: Times): readonly [detail: string, time: string] {
+  const { atMs, error } = job;
+  const age = formatRoughDuration(times.nowMs - atMs);
+  const message = error === undefined ? "" : error.message || error.name;
+  switch (job.state) {
+    case "waiting":
+      return [job.delayedBy?.replace(/^concurrency$/, "concurrency limit") ?? "", age];
+    case "running":
+      return [job.process ?? "", age];
+    case "retrying":
+      return [message, formatCountdown(atMs, times)];
+    case "scheduled":
+      return [
+        job.isRecurring ? "Recurring timer" : job.isSnoozed ? "Snoozed" : "Delayed",
+        formatCountdown(atMs, times),
+      ];
+    case "completed":
+      return [formatDurationLabel(job.durationMs ?? 0), times.when(atMs)];
+    case "missed":
+      return ["Didn't start in time", times.when(atMs)];
+    default:
+      return [message, times.when(atMs)];
+  }
+}
+
+function formatCountdown(atMs: number, { nowMs }: Times): string {
+  return atMs <= nowMs ? "now" : `in ${formatRoughDuration(atMs - nowMs)}`;
+}
+
+/** Explains a job's state in a sentence or two. `waitMs` is the result of `estimateWaitMs`. */
+export function explainJob({ job, conditions, history }: JobDetails, times: Times, waitMs?: number): string {
+  const { atMs, attempt, maxAttempts } = job;
+  const next = `${formatCountdown(atMs, times)}, ${times.at(atMs)}`;
+  switch (job.state) {
+    case "waiting":
+      return explainWait(job, conditions, times, waitMs);
+    case "running":
+      return `Running${job.process ? ` on ${bidiIsolate(job.process)}` : ""} for ${formatRoughDuration(times.nowMs - atMs)}.`;
+    case "retrying":
+      return `Attempt ${attempt} of ${maxAttempts} failed. The next one is due ${next}.`;
+    case "scheduled":
+      return `${job.isSnoozed ? "Snoozed. It's due again" : "Due"} ${next}.`;
+    case "paused":
+      return "It won't start until you resume it.";
+    case "completed":
+      return `Completed ${times.at(atMs)} in ${formatDurationLabel(job.durationMs ?? 0)}${attempt > 1 ? `, on attempt ${attempt}` : ""}.`;
+    case "cancelled":
+      return `Cancelled ${times.at(atMs)}${attempt === 0 ? ", before it started" : ""}.`;
+    case "missed":
+      return `Missed ${times.at(atMs)}, because it couldn't start in time. It won't run unless you retry it.`;
+    default: {
+      const count = history[0]?.attempts ?? attempt;
+      const failed = count > 1 ? `Failed after ${count} attempts, most recently` : "Failed";
+      return `${failed} ${times.at(atMs)}. It won't run again unless you retry it.`;
+    }
+  }
+}
+
+function explainWait(job: JobRow, conditions: readonly StartCondition[], times: Times, waitMs?: number): string {
+  const blocker = conditions.find(({ kind, isBlocking }) => isBlocking && kind !== "position");
+  const aheadCount = aheadCountOf(conditions);
+  const estimate = waitMs !== undefined && `which is about ${formatRoughDuration(waitMs)} of work at the current rate`;
+  return sentences(
+    blocker === undefined ? `Due since ${times.when(job.atMs)}.` : describeBlocker(blocker, job),
+    aheadCount === 0 && "It's next in line.",
+    aheadCount !== undefined &&
+      aheadCount > 0 &&
+      sentence(`${pluralize(aheadCount, "job is", "jobs are")} ahead of it`, estimate),
+  );
+}
+
+function describeBlocker({ kind }: StartCondition, { group }: JobRow): string {
+  return {
+    dueTime: "It isn't due yet.",
+    jobPause: "It's paused.",
+    pauseAll: "Everything is paused.",
+    queuePause: "Its queue is paused.",
+    process: "No running process has a handler for it.",
+    concurrency: "Its queue is at its concurrency limit.",
+    globalConcurrency: "Its queue is at its global concurrency limit.",
+    groupConcurrency: `${group === undefined ? "Its group" : `Group ${bidiIsolate(group)}`} is at its concurrency limit.`,
+    sharedSlots: "Every slot is busy.",
+    rate: "Its queue is at its rate limit.",
+    position: "",
+  }[kind];
+}
+
+function aheadCountOf(conditions: readonly StartCondition[]): number | undefined {
+  return conditions.find((condition) => condition.kind === "position")?.aheadCount;
+}
+
+/**
+ * Estimates how long the jobs ahead of a waiting job will take. It's a lower bound, since other groups get their turns too. Undefined if
+ * the line isn't moving.
+ */
+export function estimateWaitMs({ conditions }: JobDetails, completedPerMinute: number | undefined): number | undefined {
+  const aheadCount = aheadCountOf(conditions);
+  const isStopped = conditions.some(
+    ({ kind, isBlocking }) => isBlocking && (kind === "pauseAll" || kind === "queuePause" || kind === "process"),
+  );
+  return !aheadCount || !completedPerMinute || isStopped ? undefined : (aheadCount / completedPerMinute) * 60_000;
+}
+
+/** Returns a start condition's name and its current value. */
+export function describeCondition(
+  condition: StartCondition,
+  job: JobRow,
+  times: Times,
+): readonly [name: string, value: string] {
+  const inGroup = job.group === undefined ? "" : ` in ${bidiIsolate(job.group)}`;
+  switch (condition.kind) {
+    case "dueTime": {
+      const { isBlocking, dueAtMs } = condition;
+      return ["Due time", isBlocking ? `Due ${times.at(dueAtMs)}` : `Due since ${times.when(dueAtMs)}`];
+    }
+    case "jobPause":
+      return ["Job", "Paused"];
+    case "pauseAll":
+      return ["Global pause", describePause(condition.pause, times)];
+    case "queuePause":
+      return ["Queue", condition.pause === undefined ? "Active" : describePause(condition.pause, times)];
+    case "process": {
+      const names = [...new Set(condition.processes)].map(bidiIsolate);
+      const { length } = condition.processes;
+      const subject =
+        length > 3 || names.length < length ? pluralize(length, "process", "processes") : formatList(names);
+      return ["Process", length === 0 ? "No running process has a handler for it" : `${subject} can run it`];
+    }
+    case "concurrency":
+      return ["Queue concurrency", formatUsage(condition, "slots in use")];
+    case "globalConcurrency":
+      return ["Global concurrency", formatUsage(condition, "running")];
+    case "groupConcurrency":
+      return ["Group concurrency", formatUsage(condition, `running${inGroup}`)];
+    case "sharedSlots":
+      return ["Shared slots", "All busy"];
+    case "rate": {
+      const { startCount, limit } = condition;
+      return ["Rate limit", limit === undefined ? "No limit" : `${formatCount(startCount)} of ${limit} used`];
+    }
+    case "position": {
+      const { aheadCount } = condition;
+      return ["Position", aheadCount === 0 ? "Next in line" : `${pluralize(aheadCount, "job")} ahead${inGroup}`];
+    }
+  }
+}
+
+function formatUsage(
+  usage: { readonly runningCount: number; readonly limit?: number | undefined },
+  noun: string,
+): string {
+  const { runningCount, limit } = usage;
+  return limit === undefined ? "No limit" : `${formatCount(runningCount)} of ${formatCount(limit)} ${noun}`;
+}
+
+/** Returns text like `Paused by dana until 14:00: Storage outage`. */
+export function describePause(
+  pause: {
+    readonly untilMs?: number | undefined;
+    readonly reason?: string | undefined;
+    readonly by?: string | undefined;
+  },
+  times: Times,
+): string {
+  const { untilMs, reason, by } = pause;
+  const end = untilMs === undefined ? "resumed" : times.when(untilMs);
+  return `Paused${by ? ` by ${bidiIsolate(by)}` : ""} until ${end}${reason ? `: ${bidiIsolate(reason)}` : ""}`;
+}
