@@ -1,122 +1,87 @@
-/** Sample timers and tasks for a small online shop, to populate the demo's dashboard. The handlers only sleep, and some of them fail. */
+/** The queues, tasks, and timers of a small online shop. The handlers only pretend to work, and one of them has a bug. */
 
-import { Kron } from "../src/index.ts";
-import { VirtualClock } from "../src/testing.ts";
+import { type Kron, NonRetriableError } from "kron-scheduler";
 
-const [minuteMs, hourMs, dayMs] = [60_000, 3_600_000, 86_400_000];
+/** Stands in for real work that takes `ms` milliseconds. */
+export type Work = (ms: number, signal: AbortSignal) => Promise<unknown>;
+
+interface Order {
+  readonly number: number;
+  readonly email: string;
+  readonly company?: { readonly vatId: string };
+}
+
+const sellers = ["acme", "globex", "initech", "umbrella", "wonka"];
 const timezone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
-/** The simulated environment that the shop's handlers run in. */
-export interface Shop {
-  /** Simulates `ms` of work. */
-  work(ms: number, signal: AbortSignal): Promise<unknown>;
-  isSupplierDown(): boolean;
-}
+/** Defines the shop's work. Call it before `start()`, every time the app starts. */
+export async function defineShop(kron: Kron, work: Work): Promise<void> {
+  // Priorities: the newsletter shares the mail provider's rate limit with receipts, but never holds them up.
+  kron.queue("mail", { concurrency: 16, rate: "300/1m" });
+  kron.task("receipt", { queue: "mail" }, ({ signal }) => work(500, signal));
+  kron.task("newsletter", { queue: "mail", priority: 10 }, ({ signal }) => work(500, signal));
 
-const timers = [
-  ["stock-import", "stock", "0 2 * * *", 3_000],
-  ["price-sync", "stock", "*/20 * * * *", 2_000],
-  ["supplier-orders", "stock", "0 6 * * *", 6 * minuteMs],
-  ["bookkeeping-export", "billing", "0 1 * * *", 22 * minuteMs],
-  ["dunning", "billing", "0 8 * * MON", 4 * minuteMs],
-  ["reindex-search", "catalog", "0 */6 * * *", 35 * minuteMs],
-  ["marketplace-feed", "catalog", "30 */2 * * *", 11 * minuteMs],
-  ["backup-database", "housekeeping", "30 1 * * *", 52 * minuteMs],
-] as const;
+  // Groups: however many photos one seller uploads, they only get two of the four slots.
+  kron.queue("media", { concurrency: 4, groupConcurrency: 2 });
+  kron.task("thumbnail", { queue: "media", timeout: "30s" }, ({ signal }) => work(2_000, signal));
 
-/** Registers the shop's timers and tasks. */
-export async function openShop(kron: Kron, shop: Shop): Promise<void> {
-  addTasks(kron);
-  await addTimers(kron, shop);
-}
-
-async function addTimers(kron: Kron, shop: Shop): Promise<void> {
-  for (const [id, tag, cron, ms] of timers) {
-    const needsSupplier = id === "stock-import" || id === "price-sync";
-    const retry = id === "stock-import" && ({ backoff: "linear", base: "5m" } as const);
-    await kron.schedule(id, { cron, timezone, tags: [tag], retry }, async ({ log, signal }) => {
-      if (needsSupplier) log.info("connecting to 10.20.0.14:22");
-      await shop.work(ms, signal);
-      if (needsSupplier && shop.isSupplierDown()) throw new Error("connect ETIMEDOUT 10.20.0.14:22");
-    });
-  }
-  for (let customer = 4_700; customer < 4_760; customer++) {
-    await kron.schedule(`renew:${customer}`, { cron: "0 0 * * *", timezone, tags: ["billing"] }, () => "renewed");
-  }
-}
-
-function addTasks(kron: Kron): void {
-  kron.task<{ readonly to: string }>("mail", { retry: false }, ({ payload: { to } }) => {
-    if (to.endsWith("@gone.example")) throw new Error(`550 <${to}> mailbox unavailable`);
+  // Retries: the warehouse's API is flaky, but a later attempt gets through.
+  kron.queue("webhooks", { concurrency: 16, retry: { maxAttempts: 5, base: "45s" } });
+  kron.task<Order>("notify-warehouse", { queue: "webhooks" }, async ({ payload, attempt, signal }) => {
+    await work(500, signal);
+    if (payload.number % 16 === 0 && attempt === 1) throw new Error("503 Service Unavailable");
   });
-  kron.task<{ readonly company?: string }>("invoice-pdf", { retry: false }, ({ payload }) => {
-    if (payload.company === undefined) throw new TypeError("Cannot read properties of undefined (reading 'vatId')");
+
+  // Dead jobs: a few invoices can't be created. The dashboard shows what they have in common.
+  kron.queue("billing", { concurrency: 8 });
+  kron.task<Order>("invoice", { queue: "billing" }, async ({ payload, log, signal }) => {
+    log.info(`Rendering the invoice for ${payload.email}`);
+    await work(1_000, signal);
+    if (payload.company === undefined) throw new NonRetriableError(`Order ${payload.number} has no VAT ID`);
+    return { file: `invoice-${payload.number}.pdf` };
+  });
+
+  await kron.schedule("price-sync", { cron: "*/20 * * * *" }, ({ signal }) => work(4_000, signal));
+  await kron.schedule("search-index", { cron: "10 */6 * * *", timezone }, ({ signal }) => work(900_000, signal));
+  await kron.schedule("backup", { cron: "30 1 * * *", timezone, expect: { within: "2h" } }, ({ signal }) =>
+    work(2_400_000, signal),
+  );
+  await kron.schedule("weekly-report", { cron: "0 8 * * MON", timezone }, ({ signal }) => work(60_000, signal));
+  await kron.schedule("send-newsletter", { cron: "0 9,17 * * *", timezone }, async () => {
+    await kron.enqueue(times(96, (n) => ({ task: "newsletter", payload: { to: `reader${n}@example.org` } })));
   });
 }
 
-/**
- * Simulates the past week on a virtual clock, so a new data directory starts with some history. It includes a supplier outage last night,
- * and invoices that have been failing since a deploy.
- */
-export async function simulateLastWeek(): Promise<void> {
-  const nowMs = Date.now();
-  const clock = new VirtualClock(nowMs - 7 * dayMs, { idleTurns: 2 });
-  const twoAmMs = new Date(nowMs - 150 * minuteMs).setHours(2, 0, 0, 0);
-  const shop: Shop = {
-    work: (ms, signal) =>
-      new Promise((resolve) => {
-        clock.wakeAfter(ms, () => resolve(undefined));
-        signal.addEventListener("abort", resolve);
-      }),
-    isSupplierDown: () => Math.abs(clock.nowMs() - twoAmMs - 20 * minuteMs) < 50 * minuteMs,
-  };
-  const noop = (): void => undefined;
-  const logger = { debug: noop, info: noop, warn: noop, error: noop };
-  const options = { clock, logger, durability: "everysec", ipc: false, checkpoint: { every: "30d" } } as const;
-  let order = 88_000;
-  const sell = (kron: Kron, count: number, company?: string): Promise<unknown> =>
-    kron.enqueue(
-      Array.from({ length: count }, () => {
-        const customer = 4_700 + (++order % 60);
-        const to = `customer${customer}@${order % 40 === 0 ? "gone" : "mail"}.example`;
-        const tags = [`customer:${customer}`];
-        return [
-          { task: "mail", id: `mail:${order}`, payload: { customer, to }, tags },
-          {
-            task: "invoice-pdf",
-            id: `invoice-pdf:${order}`,
-            payload: { customer, company: order % 18 === 0 ? company : "Acme" },
-            tags,
-          },
-        ];
-      }).flat(),
-    );
+/** Enqueues the jobs for these orders in one atomic batch. The IDs make it safe to call twice for the same order. */
+export async function placeOrders(kron: Kron, numbers: readonly number[]): Promise<void> {
+  await kron.enqueue(
+    numbers.flatMap((number) => {
+      const isGuest = number % 130 === 0;
+      const payload: Order = isGuest
+        ? { number, email: `guest${number}@example.org` }
+        : { number, email: `customer${number % 60}@example.org`, company: { vatId: `DE${811_000_000 + number}` } };
+      const group = sellers[number % sellers.length];
+      const tags = [isGuest ? "guest" : `customer:${number % 60}`];
+      return ["receipt", "invoice", "notify-warehouse"].map((task) => ({
+        task,
+        id: `${task}:${number}`,
+        payload,
+        group,
+        tags,
+      }));
+    }),
+  );
+}
 
-  const deployMinutesAgo = 300;
-  let kron = new Kron(options);
-  addTasks(kron);
-  await kron.start();
-  for (let days = 6; days > 1; days--) {
-    await clock.advanceTo(nowMs - (days + 0.5) * dayMs);
-    await sell(kron, 80, "Acme");
-  }
-  await clock.advanceTo(nowMs - 27 * hourMs);
-  await sell(kron, 80, "Acme");
-  await addTimers(kron, shop);
-  const stop = (): Promise<unknown> => Promise.all([kron.shutdown({ drain: 0 }), clock.advance("6s")]);
-  for (let minutes = 24 * 60; minutes > 0; minutes -= 12) {
-    await clock.advanceTo(Math.max(clock.nowMs(), nowMs - minutes * minuteMs));
-    if (minutes === deployMinutesAgo) {
-      await stop();
-      await clock.advance("20m");
-      kron = new Kron(options);
-      await openShop(kron, shop);
-      await kron.start();
-      await clock.advance("7m");
-    }
-    const count = minutes === deployMinutesAgo ? 18 : 1 + Math.round(Math.sin(minutes / 200) ** 2);
-    await sell(kron, count, minutes > deployMinutesAgo ? "Acme" : undefined);
-  }
-  await clock.advanceTo(Date.now() - 6_000);
-  await stop();
+/** Enqueues a thumbnail for each of a seller's photos. Bulk imports yield to single uploads. */
+export async function uploadPhotos(kron: Kron, seller: string, count: number): Promise<void> {
+  const priority = count > 10 ? 10 : 0;
+  await kron.enqueue(
+    times(count, (n) => ({ task: "thumbnail", payload: { file: `${seller}/${n}.jpg` }, group: seller, priority })),
+  );
+}
+
+/** Returns `count` values, passing `create` the numbers from 1 up. */
+export function times<Value>(count: number, create: (n: number) => Value): Value[] {
+  return Array.from({ length: count }, (_, index) => create(index + 1));
 }

@@ -28,8 +28,8 @@ if (existsSync(repositoryPath(".git"))) {
 
   test("npm ci && npm start runs the demo", async () => {
     await runReadmeBlock(0, "npm ci && npm start", [
-      "Try this: `kill -9 …`, then `npm start`. Nothing is lost.",
-      "… ✓ heartbeat …",
+      "… `kill -9 …`, then `npm start`. Nothing is lost.",
+      "… ✓ customers …",
     ]);
   });
 
