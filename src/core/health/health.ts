@@ -1,0 +1,152 @@
+/** The `health` operation's response. `rules.ts` decides what's an issue, and `describe.ts` puts it into words. */
+
+import type { Tenant } from "../model/ids.ts";
+
+/** The nine checks, in display order. docs/operations/health.md has their rules. */
+export const healthCheckNames = [
+  "dead-jobs",
+  "failure-rate",
+  "retry-storms",
+  "hung-runs",
+  "backlog-age",
+  "pauses",
+  "task-coverage",
+  "missed-runs",
+  "runtime",
+] as const;
+
+/** The name of a health check. */
+export type HealthCheckName = (typeof healthCheckNames)[number];
+
+/** The result of the nine health checks. Times are in epoch milliseconds. */
+export interface Health {
+  /** When the checks ran. With many jobs, a result is reused for a few seconds. */
+  readonly asOfMs: number;
+  /** The worst issue's severity. With no issues, it's `ok` if every check passed, and `unknown` if any is pending. */
+  readonly status: "ok" | "unknown" | HealthSeverity;
+  readonly checks: readonly HealthCheck[];
+  /** The first 100 of `issueCount` open issues, most urgent first. */
+  readonly issues: readonly HealthIssue[];
+  readonly issueCount: number;
+  /** The issues that cleared in the last 24 hours, newest first. Up to 100. */
+  readonly resolved: readonly ResolvedIssue[];
+  /** Queues with a handler, jobs, or a pause, and how many of them have an issue. */
+  readonly queueCount: number;
+  readonly unhealthyQueueCount: number;
+  /** Timers other than a task's jobs, and how many of them have an issue. */
+  readonly timerCount: number;
+  readonly unhealthyTimerCount: number;
+}
+
+/** One check's result. */
+export interface HealthCheck {
+  readonly name: HealthCheckName;
+  /** `pending` means that the check couldn't be measured, because Kron is stopped, has no leader, or is still reading its history. */
+  readonly status: "passed" | "failed" | "pending";
+  /**
+   * What was measured, or undefined if the check is pending:
+   *
+   * - `dead-jobs`, `hung-runs`, `missed-runs`, `pauses`: how many there are. Every pause counts, even one that isn't an issue.
+   * - `failure-rate`, `retry-storms`: the worst task's share of dead jobs or failed attempts, from 0 to 1.
+   * - `backlog-age`: how long the oldest waiting job has been due, in milliseconds.
+   * - `task-coverage`: how many tasks and timers are due but have no process.
+   * - `runtime`: the uptime in milliseconds.
+   */
+  readonly value?: number | undefined;
+}
+
+/** `critical` means that work is failing or has stopped. A `warning` needs a look, but not immediately. */
+export type HealthSeverity = "critical" | "warning";
+
+/** Selects exactly the jobs that an issue is about. */
+export interface IssueFilter {
+  readonly queue: string;
+  readonly state: "waiting" | "running" | "retrying" | "dead";
+  readonly task?: string | undefined;
+}
+
+/** What an issue is about. An issue with the runtime has only `tenant`. */
+export interface IssueSubject {
+  readonly tenant: Tenant;
+  readonly queue?: string | undefined;
+  readonly task?: string | undefined;
+  /** A timer's ID, without its tenant. */
+  readonly timerId?: string | undefined;
+}
+
+/** What went wrong. `count` is the number of jobs involved, and `error` is their most common error message. */
+export type IssueDetails =
+  /** A task's dead jobs, `errorCount` of which have `error`. */
+  | { readonly kind: "dead-jobs"; readonly count: number; readonly error?: string; readonly errorCount: number }
+  /** Dead jobs that history retention deleted before anyone retried or dismissed them. */
+  | { readonly kind: "dead-jobs-dropped"; readonly count: number }
+  | { readonly kind: "dead-timer"; readonly error?: string }
+  /** `rate` is the share of the last `sampleCount` finished jobs that died. `count` jobs are still dead. */
+  | {
+      readonly kind: "failure-rate";
+      readonly count: number;
+      readonly rate: number;
+      readonly sampleCount: number;
+      readonly error?: string;
+    }
+  /** `rate` is the share of recent attempts that failed. `group` is set if all the retrying jobs are in it. */
+  | {
+      readonly kind: "retry-storm";
+      readonly count: number;
+      readonly rate: number;
+      readonly group?: string;
+      readonly error?: string;
+    }
+  /** The oldest of `count` hung attempts started at `sinceMs`, and belongs to the job or timer `jobId`. */
+  | {
+      readonly kind: "hung";
+      readonly count: number;
+      readonly jobId: string;
+      readonly runId: string;
+      /** What it overran: `expect.within`, `timeout`, or the longest success. `none` means that it has never succeeded. */
+      readonly limit: "expect" | "timeout" | "longest" | "none";
+      readonly limitMs: number;
+      readonly process?: string;
+    }
+  /** The oldest waiting job came due at `sinceMs`, and `reason` says why it hasn't started. `drainsInMs` is set if the backlog is shrinking. */
+  | { readonly kind: "backlog"; readonly count: number; readonly reason?: string; readonly drainsInMs?: number }
+  /** A queue is paused or, without `queue`, everything is. */
+  | { readonly kind: "paused"; readonly count: number; readonly reason?: string; readonly by?: string }
+  /** No process can run the task or timer. `names` lists the unresponsive processes that have the task. */
+  | { readonly kind: "no-process"; readonly count: number; readonly names: readonly string[] }
+  /** A timer hasn't succeeded within `limitMs` of its due time or, without `expect`, hasn't started. */
+  | { readonly kind: "late"; readonly limitMs?: number }
+  /** A timer's latest `count` occurrences, or `count` of a task's jobs, were missed. */
+  | { readonly kind: "missed"; readonly count: number; readonly reason: "late" | "orphaned" }
+  /** Stands for `count` more timers that fail the same check. */
+  | { readonly kind: "more-timers"; readonly count: number }
+  | { readonly kind: "stopped" | "no-leader" | "disk-full" }
+  | { readonly kind: "disk-low"; readonly freeBytes: number }
+  | { readonly kind: "node-down" | "process-unresponsive"; readonly names: readonly string[] }
+  /** Deliveries are failing for the `notify` rule at this 1-based position. */
+  | { readonly kind: "notifications-failing"; readonly rule: number };
+
+/** Something that needs attention. */
+export type HealthIssue = IssueSubject &
+  IssueDetails & {
+    /** Identifies the issue for as long as it's open. */
+    readonly key: string;
+    readonly check: HealthCheckName;
+    readonly severity: HealthSeverity;
+    /** When the problem began. */
+    readonly sinceMs: number;
+    /** The problem and its cause, for people. The wording may change between versions. */
+    readonly message: string;
+    /** Lists the issue's jobs. Absent if it's about a timer or the runtime. */
+    readonly filter?: IssueFilter | undefined;
+  };
+
+/** An issue that has cleared. */
+export interface ResolvedIssue extends IssueSubject {
+  readonly key: string;
+  readonly check: HealthCheckName;
+  readonly kind: HealthIssue["kind"];
+  readonly severity: HealthSeverity;
+  readonly sinceMs: number;
+  readonly resolvedAtMs: number;
+}
