@@ -31,7 +31,7 @@ import { HatchPatterns } from "./timeline/legend.tsx";
 import { timelineScreen } from "./timeline/screen.tsx";
 
 const screens = new Map<string, (route: Route, zoneName: string) => Promise<ScreenView>>([
-  ["now", overviewScreen],
+  ["overview", overviewScreen],
   ["timeline", timelineScreen],
   ["timers", timersScreen],
   ["failures", failuresScreen],
@@ -139,7 +139,7 @@ function Page({ route }: { readonly route: Route }): VNode {
         </div>
       </header>
       {!isLoaded && apiError === undefined && <div class="loading" />}
-      <main ref={main} tabIndex={-1} class={shown?.isWide ? "" : "text"} aria-busy={!isLoaded}>
+      <main ref={main} tabIndex={-1} aria-busy={!isLoaded}>
         <div key={shown?.screenKey}>{shown?.content}</div>
       </main>
       <HatchPatterns />
@@ -181,7 +181,7 @@ function errorScreen(apiError: ApiError): ScreenView {
       <h1 class="lead">{title}.</h1>
       <p class="soft">{formatApiError(apiError)}</p>
       <p>
-        <a href={href("now", { tenant: connection.session === undefined ? "" : undefined })}>Back to dashboard</a>
+        <a href={href("overview", { tenant: connection.session === undefined ? "" : undefined })}>Back to Overview</a>
       </p>
     </div>
   );

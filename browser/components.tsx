@@ -4,7 +4,7 @@ import { type ComponentChildren, Fragment, type VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { formatCount } from "../src/text/format.ts";
 import { sentence, sentences } from "../src/text/prose.ts";
-import type { ApiError } from "./connection.ts";
+import { type ApiError, connection } from "./connection.ts";
 import { useForceUpdate, usePageState } from "./live.ts";
 import { currentRoute, hrefWithQuery, replaceQuery } from "./route.ts";
 
@@ -13,8 +13,6 @@ import { currentRoute, hrefWithQuery, replaceQuery } from "./route.ts";
  */
 export interface ScreenView {
   readonly title: string;
-  /** Use the full window width. */
-  readonly isWide?: boolean;
   /** False while the server is still aggregating, so the data may be partial. */
   readonly isComplete?: boolean;
   readonly content: VNode;
@@ -264,6 +262,20 @@ export function StableList<Row>(props: {
         </button>
       )}
       {props.children(shown.current)}
+    </div>
+  );
+}
+
+/** Takes the place of a section that couldn't load. `subject` completes "Couldn't load". */
+export function LoadError({ subject, apiError }: { readonly subject: string; readonly apiError: ApiError }): VNode {
+  return (
+    <div class="load-error">
+      <p>
+        <b>Couldn't load {subject}.</b> <span class="soft">{formatApiError(apiError)}</span>
+      </p>
+      <button type="button" onClick={() => connection.dispatchEvent(new Event("useraction"))}>
+        Try again
+      </button>
     </div>
   );
 }

@@ -160,7 +160,13 @@ export const connection = new Connection();
 const inFlightCalls = new Map<string, Promise<unknown>>();
 
 /** Queries that aggregate incrementally, and accept a `wait` time budget. */
-const incrementalQueries: ReadonlySet<CallableName> = new Set(["overview", "timeline", "timer.table", "failure.list"]);
+const incrementalQueries: ReadonlySet<CallableName> = new Set([
+  "overview",
+  "activity",
+  "timeline",
+  "timer.table",
+  "failure.list",
+]);
 /** The first such query's budget ends this long after page load, so the first screen renders within a second. */
 const firstQueryDeadlineMs = 400;
 let hasSentFirstQuery = false;
@@ -208,7 +214,7 @@ async function redeemLink(signal: AbortSignal): Promise<void> {
     // The link was already used, but this browser may still have the token it got then.
     if (toApiError(error).code === undefined) throw error;
   }
-  location.replace("#/now");
+  location.replace("#/overview");
 }
 
 async function post(action: string, body: unknown, signal: AbortSignal): Promise<Response> {

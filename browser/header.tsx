@@ -15,26 +15,34 @@ import { zoneCity } from "./text.ts";
 
 /** The tabs, in the order of their number-key shortcuts. */
 export const tabs = [
-  ["now", "Now"],
-  ["timeline", "Timeline"],
+  ["overview", "Overview"],
   ["timers", "Timers"],
+  ["timeline", "Timeline"],
   ["failures", "Failures"],
   ["processes", "Processes"],
-  ["cron", "Cron"],
 ] as const;
+
+/** The tab that's highlighted on screens that don't have their own. */
+const parentTabs: Readonly<Record<string, string>> = {
+  queue: "queues",
+  job: "queues",
+  timer: "timers",
+  run: "timers",
+  cron: "timers",
+};
 
 /** The header. It doesn't fetch its own data until `canFetch` is true, to avoid delaying the first screen. */
 export function Header({ route, canFetch }: { readonly route: Route; readonly canFetch: boolean }): VNode {
   const { session, pulse, times, isOffline } = usePageState();
   const tenant = route.query.get("tenant") ?? "";
   const overview = useLive(
-    canFetch ? `${route.screen === "now"} ${tenant}` : undefined,
+    canFetch ? `${route.screen === "overview"} ${tenant}` : undefined,
     () => callApi("overview", {}),
-    route.screen === "now" ? 0 : 5_000,
+    route.screen === "overview" ? 0 : 5_000,
   ).value;
   const muted = mutedKeys();
   const failureCount = overview?.failureKeys.filter((key) => !muted.includes(key)).length ?? 0;
-  const current = route.screen === "timer" || route.screen === "run" ? "timers" : route.screen;
+  const current = parentTabs[route.screen] ?? route.screen;
   const zoneNames = [
     localZoneName(),
     times.zone.name,
@@ -44,7 +52,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
   const state = isOffline ? "Offline" : pulse.isLive ? "Live" : "Snapshot";
   return (
     <div class="top">
-      <a class="brand" href={href("now")}>
+      <a class="brand" href={href("overview")}>
         Kron {session.title && <span class="wide truncate">{session.title}</span>}
       </a>
       <nav class="tabs" aria-label="Views">
@@ -129,7 +137,7 @@ function TenantSelect({ tenant }: { readonly tenant: string }): VNode | null {
     <select
       aria-label="Tenant"
       value={tenant}
-      onChange={({ currentTarget }) => location.assign(href("now", { tenant: currentTarget.value }))}
+      onChange={({ currentTarget }) => location.assign(href("overview", { tenant: currentTarget.value }))}
     >
       <option value="">No tenant</option>
       {[...tenants].map((name) => (

@@ -12,12 +12,16 @@ export interface Route {
 /** Query parameters. Empty and undefined values are omitted. */
 export type Query = Readonly<Record<string, string | undefined>>;
 
-/** Parses the current URL. */
+/** Parses the current URL. `#/now` is the Overview's former address. */
 export function currentRoute(): Route {
   const [, screen = "", id = "", query] = /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
   // Unlike `decodeURIComponent()`, this tolerates a URL that was truncated in the middle of an escape sequence.
   const decoded = new URLSearchParams(`id=${id.replaceAll("+", "%2B").replaceAll("&", "%26")}`).get("id") ?? "";
-  return { screen: screen || "now", id: decoded, query: new URLSearchParams(query) };
+  return {
+    screen: screen === "" || screen === "now" ? "overview" : screen,
+    id: decoded,
+    query: new URLSearchParams(query),
+  };
 }
 
 /** Builds a link to a screen, preserving the current time zone and tenant. */
@@ -43,6 +47,16 @@ export function replaceQuery(changes: Query): void {
 /** Links to a timer or job. */
 export function timerHref(id: string): string {
   return href("timer", {}, id);
+}
+
+/** Links to a queue. `query` can select a `state` and a filter, `q`. */
+export function queueHref(name: string, query: Query = {}): string {
+  return href("queue", query, name);
+}
+
+/** Links to a job. */
+export function jobHref(id: string): string {
+  return href("job", {}, id);
 }
 
 /** Links to a run, or to the latest run if `runId` is omitted. */

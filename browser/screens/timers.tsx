@@ -16,7 +16,7 @@ import {
 } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { hrefWithQuery, type Route, timerGroupHref, timerHref } from "../route.ts";
+import { href, hrefWithQuery, type Route, timerGroupHref, timerHref } from "../route.ts";
 import { describeSchedule } from "../schedule-text.ts";
 import { LastRuns } from "../small-charts.tsx";
 import { timerGroupName } from "../text.ts";
@@ -41,7 +41,6 @@ export async function timersScreen({ query }: Route): Promise<ScreenView> {
   });
   return {
     title: "Timers",
-    isWide: true,
     isComplete: table.isComplete,
     content: <Timers table={table} show={show ?? ""} match={match} page={cursor} />,
   };
@@ -75,6 +74,9 @@ function Timers({
     <>
       <Title name="Timers" description={description}>
         <div class="filters">
+          <a class="link soft" href={href("cron")}>
+            Cron tester
+          </a>
           <Filter label="Filter by ID" />
           <SegmentedControl
             label="Show"

@@ -15,7 +15,7 @@ const bucketSizesMs = [
 
 /** Returns the bucket size for a chart of the given width. */
 export function chooseBucketMs(spanMs: number, width: number): number {
-  const pixelMs = spanMs / (Math.min(width, 1_680) - nameColumnWidth(width));
+  const pixelMs = spanMs / (Math.min(width, 1_440) - nameColumnWidth(width));
   return bucketSizesMs.find((stepMs) => stepMs / pixelMs >= minBucketWidth) ?? hourMs;
 }
 

@@ -37,7 +37,6 @@ export async function timelineScreen({ query }: Route): Promise<ScreenView> {
   const view = await callApi("timeline", { span: steps * stepMs, steps, ...(match && { match }) });
   return {
     title: "Timeline",
-    isWide: true,
     isComplete: view.isComplete,
     content: <Timeline view={view} span={span} match={match} />,
   };

@@ -164,11 +164,11 @@ test("shows a job-only tenant's job count, and elides the middle of a long ID", 
 
 test("views, rows, search and timeline marks are all keyboard accessible", async () => {
   await open("now");
-  await page.keyboard.press("3");
+  await page.keyboard.press("2");
   await waitForText("1,000 timers");
   for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);
   await waitForHeading("stock-import");
-  await page.keyboard.press("2");
+  await page.keyboard.press("3");
   await link("price-sync").focus();
   await page.keyboard.press("Shift+ArrowLeft");
   await waitForText("2 runs missed");
@@ -420,7 +420,7 @@ test("kron ui requires its login link, and shows data from disk while Kron isn't
   await waitForText("Each link works only once.");
   await page.goto(url.href);
   await waitForHeading("Kron isn't running.");
-  assert.is(page.url(), `${url.origin}/#/now`);
+  assert.is(page.url(), `${url.origin}/#/overview`);
   assert.ok(await button("Pause all…").isDisabled());
   await page.reload();
   await link("Timers").click();
@@ -472,7 +472,7 @@ async function tour(): Promise<void> {
     .filter({ has: link("erp-order") })
     .getByRole("link", { name: "stock-import" })
     .waitFor();
-  await link("Now").click();
+  await link("Overview").click();
   const item = page.getByRole("listitem").filter({ hasText: "stock-import failed last night" });
   await item.getByRole("link", { name: "View error" }).click();
   await waitForHeading("stock-import failed last night");
