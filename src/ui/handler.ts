@@ -59,7 +59,7 @@ export const allowedOperations = [
   ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
   ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.retry"] as const),
   ...(["run.cancel", "run.retry", "selection.change", "all.pause", "all.resume"] as const),
-  ...(["overview", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
+  ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
   ...(["search", "tenant.list", "pulse"] as const),
 ] satisfies readonly HandlerName[];
 

@@ -19,6 +19,7 @@ import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { type EventType, eventTypeNames } from "../../engine/events/event-types.ts";
 import type { InterruptedRun } from "../../engine/execution/attempt.ts";
 import type { CallOptions, IpcClient, StreamOptions } from "../../ipc/client.ts";
+import type { Activity } from "../dashboard/activity-view.ts";
 import type {
   FailureList,
   Overview,
@@ -446,6 +447,18 @@ export const operations = {
     summary: "Get the issues that need attention, the active runs, and start delays over the last hour",
     input: object({ tenant: singleTenant, wait }),
     output: typed<Overview>("`{ issues, running, processes, lastHour, … }`"),
+  },
+  activity: {
+    ...read,
+    summary: "Get completed runs, failed attempts, and the backlog over time",
+    input: object({
+      tenant,
+      range: optional(oneOf(["1h", "24h", "7d"], "Default `1h`. Buckets are 1 minute, 15 minutes, or 2 hours long")),
+      queue: optional(string("Only count this queue's jobs", { max: 200 })),
+      byQueue: optional(boolean("Also return each queue's own series")),
+      wait,
+    }),
+    output: typed<Activity>("`{ fromMs, stepMs, buckets, recent, events, queues, … }`"),
   },
   timeline: {
     ...read,

@@ -160,20 +160,21 @@ export class IncrementalAggregate<State extends Aggregate> {
 
   /**
    * Resolves to true once the aggregate is up to date, or to false if the deadline cut the read short. Rejects on a disk or database error.
-   * After a timeout or an error, the next call resumes where this one stopped.
+   * After a timeout or an error, the next call resumes where this one stopped. `throughSeq` leaves newer rows for a later call.
    */
-  catchUp({ history }: Pick<QueryContext, "history">, deadline: Deadline): Promise<boolean> {
-    const read = this.#lastRead.then(() => this.#read(history, deadline));
+  catchUp({ history }: Pick<QueryContext, "history">, deadline: Deadline, throughSeq?: number): Promise<boolean> {
+    const read = this.#lastRead.then(() => this.#read(history, deadline, throughSeq));
     this.#lastRead = read.catch(() => undefined);
     return read;
   }
 
-  async #read(history: QueryContext["history"], deadline: Deadline): Promise<boolean> {
+  async #read(history: QueryContext["history"], deadline: Deadline, throughSeq = history.count): Promise<boolean> {
     const timeSlice = new TimeSlice(clock);
     let cost = 0;
-    if (history.count > this.#lastSeenSeq)
-      this.#unreadRanges.push({ above: this.#lastSeenSeq, below: history.count + 1 });
-    this.#lastSeenSeq = history.count;
+    if (throughSeq > this.#lastSeenSeq) {
+      this.#unreadRanges.push({ above: this.#lastSeenSeq, below: throughSeq + 1 });
+      this.#lastSeenSeq = throughSeq;
+    }
     for (let range = this.#unreadRanges.at(-1); range !== undefined; range = this.#unreadRanges.at(-1)) {
       for await (const { rows, below } of history.read({ ...this.#filter, ...range })) {
         for (const row of rows) this.aggregate.add(row);

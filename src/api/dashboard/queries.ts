@@ -5,6 +5,7 @@ import { isPlainObject } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
+import { activity } from "./activity.ts";
 import { cachedScan, Deadline } from "./aggregates.ts";
 import { explainRun } from "./explain-run.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
@@ -17,6 +18,7 @@ import { timerTable } from "./timer-table.ts";
 /** The names of the dashboard operations. */
 export type DashboardQueryName =
   | "overview"
+  | "activity"
   | "timeline"
   | "timer.table"
   | "failure.list"
@@ -48,6 +50,7 @@ const queries: {
   ) => Promise<OutputOf<Name>>;
 } = {
   overview: withGrouping((context, grouping, _, deadline) => overview(context, grouping, deadline)),
+  activity: (context, input) => activity(context, input, deadlineOf(input)),
   timeline: withScope(timeline),
   "timer.table": withScope(timerTable),
   "failure.list": withGrouping((context, grouping, { span = dayMs }, deadline) => {

@@ -101,6 +101,7 @@ export const handlers = {
   "sync.marks": ({ engine }) => engine.data.syncMarks.all,
   "sync.mark": setMarks,
   overview: dashboardQuery("overview"),
+  activity: dashboardQuery("activity"),
   timeline: dashboardQuery("timeline"),
   "timer.table": dashboardQuery("timer.table"),
   "failure.list": dashboardQuery("failure.list"),

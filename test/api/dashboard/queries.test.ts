@@ -2,7 +2,7 @@
 
 import { EventEmitter, once } from "node:events";
 import * as assert from "uvu/assert";
-import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
+import type { InputOf } from "../../../src/api/contract/operations.ts";
 import {
   cached,
   cachedScan,
@@ -12,78 +12,20 @@ import {
 } from "../../../src/api/dashboard/aggregates.ts";
 import { TimerGrouping } from "../../../src/api/dashboard/groups.ts";
 import { PrefixIndex } from "../../../src/api/dashboard/prefixes.ts";
-import type { DashboardContext } from "../../../src/api/dashboard/processes.ts";
-import type { DashboardQueryName } from "../../../src/api/dashboard/queries.ts";
 import type { FailureGroup, StepCounts } from "../../../src/api/dashboard/responses.ts";
 import { executeOperation } from "../../../src/api/handlers/handlers.ts";
 import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
 import type { FinishedRun, HistorySource } from "../../../src/core/model/history.ts";
-import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { type EngineRig, rigStart } from "../../support/engine-rig.ts";
+import { rigStart } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
-import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { Shop } from "./shop-rig.ts";
 
 const test = suite("dashboard queries");
 
 const [minute, hour, day] = [60_000, 3_600_000, 86_400_000];
 const startMs = Date.parse(rigStart);
-
-/** A sample app. A timer fails for as long as `errors` holds a message under its ID. */
-class Shop {
-  readonly #service = new ServiceRig({ idleTurns: 1 });
-  readonly rig: EngineRig = this.#service.rig;
-  readonly errors = new Map<string, string>();
-  #jobCount = 0;
-
-  constructor() {
-    this.#defineTask();
-  }
-
-  get context(): DashboardContext {
-    const { engine, commands, source: history } = this.rig;
-    return { ...this.#service.runtime, engine, commands, history };
-  }
-
-  query<Name extends DashboardQueryName>(name: Name, input = {} as InputOf<Name>): Promise<ResponseOf<Name>> {
-    // The dashboard queries the default tenant.
-    return executeOperation(this.context, name, { tenant: "", ...input });
-  }
-
-  add(id: string, options: ScheduleOptions): Promise<unknown> {
-    return this.rig.add(id, { maxAttempts: 1, ...options }, () => {
-      const message = this.errors.get(id);
-      if (message !== undefined) throw new Error(message);
-    });
-  }
-
-  /** Runs a `mail` job and returns its ID. The job fails if `message` is given. */
-  async mail(message?: string): Promise<string> {
-    const id = `job-${++this.#jobCount}`;
-    await this.rig.add(id, { task: "mail", after: 0, payload: message ?? "", maxAttempts: 1 });
-    await this.rig.clock.settle();
-    return id;
-  }
-
-  async restart(downtimeMs = 0): Promise<void> {
-    this.rig.crash();
-    await this.rig.clock.advance(downtimeMs);
-    this.rig.start();
-    this.#defineTask();
-    await this.rig.clock.settle();
-  }
-
-  async group(): Promise<FailureGroup> {
-    return (await this.query("failure.list")).groups[0] as FailureGroup;
-  }
-
-  #defineTask(): void {
-    this.rig.task("mail", ({ payload }) => {
-      if (payload !== "") throw new Error(String(payload));
-    });
-  }
-}
 
 function sums(counts: StepCounts): Record<string, number> {
   return Object.fromEntries(

@@ -1,0 +1,278 @@
+/**
+ * Implements `activity`: throughput, failures, and backlog over time. Finished runs come from an incremental aggregate over the history, and
+ * unfinished ones from a scan of the timers. `activity-ledger.ts` does the counting.
+ */
+
+import type { FinishedRun } from "../../core/model/history.ts";
+import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { queueKey } from "../../core/policy/queue.ts";
+import { minuteMs } from "../../core/time/units.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import type { InputOf } from "../contract/operations.ts";
+import { type BucketWindow, Ledger, sumLedgers, type Tally } from "./activity-ledger.ts";
+import {
+  type Activity,
+  type ActivityEvent,
+  type ActivityRange,
+  type ActivitySeries,
+  activityRanges,
+  type RecentActivity,
+} from "./activity-view.ts";
+import {
+  type Aggregate,
+  cached,
+  cachedScan,
+  type Deadline,
+  floorToMultiple,
+  getOrCreate,
+  IncrementalAggregate,
+} from "./aggregates.ts";
+import { isAlive, scanAllTimers } from "./groups.ts";
+import { median } from "./median.ts";
+import { type DashboardContext, downtimes, processesOf, startsOf } from "./processes.ts";
+
+const maxQueues = 200;
+const maxEvents = 50;
+/** Tasks beyond this many only count toward the total. */
+const maxLedgers = 5_000;
+const rateMinutes = 5;
+const errorRateMinutes = 10;
+/** Rates and trends over less time than this are mostly noise. */
+const minSampleMs = 20_000;
+/** A burst is a bucket in which at least this many runs came due, and this many times more than is usual. */
+const minBurstSize = 1_000;
+const burstFactor = 5;
+
+/** Whose runs to count. Undefined means every tenant's. */
+type TenantFilter = Tenant | undefined;
+
+/** Returns the activity of one queue, or of all jobs and timers. */
+export async function activity(
+  context: DashboardContext,
+  input: InputOf<"activity">,
+  deadline: Deadline,
+): Promise<Activity> {
+  const { range = "1h", queue, byQueue = false } = input;
+  const tenant = input.tenant === "" ? null : input.tenant;
+  const present = await scanUnfinished(context, tenant);
+  const hour = await loadRange(context, tenant, "1h", present, deadline);
+  const shown = range === "1h" ? hour : await loadRange(context, tenant, range, present, deadline);
+  const seriesOf = (name: string | undefined): ActivitySeries => ({
+    buckets: shown.tallies(name).map((tally) => tally && withoutArrivals(tally)),
+    recent: summarizeRecent(hour, hour.tallies(name), present.atMs),
+  });
+  const timeSlice = new TimeSlice(systemClock());
+  const queues: (Activity["queues"][number] & { readonly load: number })[] = [];
+  for (const name of byQueue ? shown.queueNames : []) {
+    const series = seriesOf(name);
+    const load = series.buckets.reduce((sum, b) => sum + (b ? b.completed + b.failed + b.waiting + b.retrying : 0), 0);
+    if (load > 0) queues.push({ name, load, ...series });
+    if (timeSlice.isOver) await timeSlice.next();
+  }
+  const { fromMs, stepMs } = shown.window;
+  const events = [...recordedEvents(context, tenant ?? null, queue), ...findBursts(shown.window, shown.tallies(queue))];
+  return {
+    atMs: present.atMs,
+    isComplete: hour.isComplete && shown.isComplete,
+    fromMs,
+    stepMs,
+    ...seriesOf(queue),
+    events: events
+      .filter(({ atMs }) => atMs >= fromMs && atMs <= present.atMs)
+      .sort((a, b) => a.atMs - b.atMs)
+      .slice(-maxEvents),
+    queues: queues
+      .sort((a, b) => b.load - a.load)
+      .slice(0, maxQueues)
+      .map(({ load: _, ...series }) => series),
+  };
+}
+
+/** A ledger for each tenant's task. We resolve their queues per request, since a deploy can move a task to another queue. */
+class TaskLedgers implements Aggregate {
+  /** Keyed by `queueKey(tenant, task)`. Timers without a task share the empty key. */
+  readonly byTask = new Map<string, Ledger>();
+  /** When the oldest row that has been added finished. */
+  oldestMs = Number.POSITIVE_INFINITY;
+  readonly sinceMs: number;
+  readonly #tenant: TenantFilter;
+  readonly #create: () => Ledger;
+
+  constructor(tenant: TenantFilter, stepMs: number, sinceMs: number) {
+    this.#tenant = tenant;
+    this.sinceMs = sinceMs;
+    this.#create = () => new Ledger(stepMs, sinceMs);
+  }
+
+  add(row: FinishedRun): void {
+    this.oldestMs = Math.min(this.oldestMs, row.finishedAtMs);
+    this.of(this.#tenant === undefined ? tenantOf(row.timerId) : this.#tenant, row.task).addFinished(row);
+  }
+
+  of(tenant: Tenant, task: string | undefined): Ledger {
+    const key = task === undefined ? "" : queueKey(tenant, task);
+    return this.byTask.get(key) ?? getOrCreate(this.byTask, this.byTask.size < maxLedgers ? key : "", this.#create);
+  }
+}
+
+/** The unfinished work at one moment, and how much history there was then. */
+interface Present {
+  readonly atMs: number;
+  readonly historyCount: number;
+  readonly ledgers: TaskLedgers;
+}
+
+/** Counts by the minute, so that one scan serves every range. */
+function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promise<Present> {
+  const { engine, history } = context;
+  const { data, clock } = engine;
+  return cachedScan(engine, tenant ?? null, ["activity", tenant === undefined], async () => {
+    const atMs = clock.nowMs();
+    const ledgers = new TaskLedgers(tenant, minuteMs, windowOf("7d", atMs).fromMs);
+    await scanAllTimers(context, (timerIndex) => {
+      if (!isAlive(data, timerIndex)) return;
+      const owner = data.timers.tenantOf(timerIndex);
+      if (tenant !== undefined && owner !== tenant) return;
+      const { target } = data.definitionOf(timerIndex);
+      ledgers.of(owner, target.kind === "task" ? target.task : undefined).addUnfinished(data, timerIndex, atMs);
+    });
+    return { atMs, historyCount: history.count, ledgers };
+  });
+}
+
+/** One range's data. */
+interface LoadedRange {
+  readonly window: BucketWindow;
+  readonly isComplete: boolean;
+  /** How long Kron was up within a period, as far as we have data for it. */
+  knownMs(fromMs: number, toMs: number): number;
+  readonly queueNames: readonly string[];
+  /** Returns a queue's buckets, or the total. A gap is null. */
+  tallies(queue: string | undefined): readonly (Tally | null)[];
+}
+
+async function loadRange(
+  context: DashboardContext,
+  tenant: TenantFilter,
+  range: ActivityRange,
+  present: Present,
+  deadline: Deadline,
+): Promise<LoadedRange> {
+  const { engine, history } = context;
+  const window = windowOf(range, present.atMs);
+  const { fromMs, stepMs } = window;
+  // The aggregate is rebuilt once per span, which drops the buckets that have slid out of the window.
+  const key = ["activity", range, tenant === undefined, floorToMultiple(fromMs, activityRanges[range].spanMs)];
+  const incremental = cached(engine, tenant ?? null, key, () => {
+    return new IncrementalAggregate(new TaskLedgers(tenant, stepMs, fromMs), { tenant, sinceMs: fromMs });
+  });
+  // Runs that finished after the scan are already in it, and would be counted twice.
+  const isComplete = await incremental.catchUp(context, deadline, present.historyCount);
+  const { aggregate } = incremental;
+  const { prunedUntilMs = 0 } = await history.gaps({ sinceMs: fromMs });
+  // Only whole buckets count after a cut in the history, since a partial one would look like a dip.
+  const cutMs = Math.max(aggregate.sinceMs, prunedUntilMs, isComplete ? 0 : aggregate.oldestMs);
+  const [, , firstStartMs = 0, previousStopMs] = engine.data.restarts.all[0] ?? [];
+  const knownSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
+  const down = downtimes(context);
+  const knownMs = (startMs: number, endMs: number): number => {
+    const [from, to] = [Math.max(startMs, knownSinceMs), Math.min(endMs, present.atMs + 1)];
+    const downMs = down.reduce((sum, d) => sum + Math.max(0, Math.min(to, d.toMs + 1) - Math.max(from, d.fromMs)), 0);
+    return Math.max(0, to - from - downMs);
+  };
+  const isGap = Array.from({ length: window.steps }, (_, at) => {
+    return knownMs(fromMs + at * stepMs, fromMs + (at + 1) * stepMs) === 0;
+  });
+  const all = [...aggregate.byTask, ...present.ledgers.byTask];
+  const byQueue = new Map<string, Ledger[]>();
+  for (const [taskKey, ledger] of all) {
+    if (taskKey === "") continue;
+    const { tenant: owner, name: task } = splitScopedId(taskKey);
+    getOrCreate(byQueue, engine.queues.of(task, owner).name, () => []).push(ledger);
+  }
+  return {
+    window,
+    isComplete,
+    knownMs,
+    queueNames: [...byQueue.keys()],
+    tallies(queue) {
+      const ledgers = queue === undefined ? all.map(([, ledger]) => ledger) : (byQueue.get(queue) ?? []);
+      return sumLedgers(ledgers, window).map((tally, at) => (isGap[at] ? null : tally));
+    },
+  };
+}
+
+/** The window ends with the bucket that contains `atMs`. */
+function windowOf(range: ActivityRange, atMs: number): BucketWindow {
+  const { spanMs, stepMs } = activityRanges[range];
+  return { fromMs: floorToMultiple(atMs, stepMs) - spanMs + stepMs, stepMs, steps: spanMs / stepMs };
+}
+
+function withoutArrivals({ arrived: _, ...bucket }: Tally): Omit<Tally, "arrived"> {
+  return bucket;
+}
+
+/** `minutes` are the last hour's buckets. Each average covers its whole minutes, plus the current one. */
+function summarizeRecent(hour: LoadedRange, minutes: readonly (Tally | null)[], atMs: number): RecentActivity {
+  const sum = (name: keyof Tally, count: number): number =>
+    minutes.slice(-count - 1).reduce((total, tally) => total + (tally?.[name] ?? 0), 0);
+  const currentMs = floorToMultiple(atMs, minuteMs);
+  const knownMs = hour.knownMs(currentMs - rateMinutes * minuteMs, atMs + 1);
+  const perMinute = (name: keyof Tally): number | undefined =>
+    knownMs === 0 ? undefined : (sum(name, rateMinutes) * minuteMs) / Math.max(knownMs - 1, minSampleMs);
+  const attemptCount = sum("completed", errorRateMinutes) + sum("failed", errorRateMinutes);
+  // Measure from the peak. Otherwise a backlog that was enqueued a minute ago would count as growing while it drains.
+  const [peak] = minutes
+    .slice(-rateMinutes - 1, -1)
+    .flatMap((tally, at) => {
+      const agoMs = atMs - currentMs + (rateMinutes - 1 - at) * minuteMs;
+      return tally === null || agoMs < minSampleMs ? [] : { waiting: tally.waiting, agoMs };
+    })
+    .sort((a, b) => b.waiting - a.waiting || a.agoMs - b.agoMs);
+  const waiting = minutes.at(-1)?.waiting ?? 0;
+  const isDraining = peak !== undefined && waiting > 0 && waiting < peak.waiting;
+  return {
+    completedPerMinute: perMinute("completed"),
+    failedPerMinute: perMinute("failed"),
+    errorRate: attemptCount === 0 ? undefined : sum("failed", errorRateMinutes) / attemptCount,
+    drainsInMs: isDraining ? Math.round((waiting * peak.agoMs) / (peak.waiting - waiting)) : undefined,
+    isGrowing: peak !== undefined && waiting > peak.waiting,
+  };
+}
+
+function findBursts({ fromMs, stepMs }: BucketWindow, tallies: readonly (Tally | null)[]): ActivityEvent[] {
+  return tallies.flatMap((tally, at): ActivityEvent[] => {
+    const earlier = tallies.slice(0, at).flatMap((before) => before?.arrived ?? []);
+    const usual = Math.max(earlier.at(-1) ?? Number.POSITIVE_INFINITY, median(earlier) ?? 0);
+    const count = tally?.arrived ?? 0;
+    return count >= Math.max(minBurstSize, burstFactor * usual)
+      ? [{ kind: "burst", atMs: fromMs + at * stepMs, count }]
+      : [];
+  });
+}
+
+/** Returns the events that the state has a time for. */
+function recordedEvents(context: DashboardContext, tenant: Tenant, queue: string | undefined): ActivityEvent[] {
+  const { data, queues } = context.engine;
+  const events: ActivityEvent[] = startsOf(data, tenant).map(({ atMs, name }) => ({
+    kind: "restart",
+    atMs,
+    process: name,
+  }));
+  for (const { name, tasks, unresponsiveSinceMs: atMs } of processesOf(context, tenant)) {
+    const isRelevant = queue === undefined || tasks.some((task) => queues.of(task, tenant).name === queue);
+    if (atMs !== undefined && isRelevant) events.push({ kind: "unresponsive", atMs, process: name });
+  }
+  const pause = data.pauses.of(tenant);
+  if (pause !== undefined) events.push({ kind: "pause", atMs: pause.sinceMs });
+  const addChange = (kind: "pause" | "limits", key: string, atMs: number, by: string | undefined): void => {
+    const { tenant: owner, name } = splitScopedId(key);
+    if ((owner !== null && owner !== tenant) || (queue !== undefined && name !== queue)) return;
+    // A tenant doesn't get to see who operates the shared queues.
+    events.push({ kind, atMs, queue: name, by: owner === tenant ? by : undefined });
+  };
+  for (const [key, { sinceMs, by }] of data.queues.pauses) addChange("pause", key, sinceMs, by);
+  for (const [key, { atMs, by }] of data.queues.overrides) addChange("limits", key, atMs, by);
+  return events;
+}
