@@ -8,8 +8,9 @@ import { homedir } from "node:os";
 import { join, sep } from "node:path";
 import { hasEndpoint } from "../../src/admin/presence.ts";
 import { currentUid, dataDirectory } from "../../src/journal/fs/ownership.ts";
+import { shellQuote } from "../../src/text/shell.ts";
 import type { CommandContext } from "../context.ts";
-import { printable, shellQuote } from "../format/printable.ts";
+import { printable } from "../format/printable.ts";
 
 /** The first line of every unit that we write starts with this. */
 export const unitHeader = "# Written by kron install-service.";

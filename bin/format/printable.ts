@@ -33,11 +33,6 @@ export function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** Quotes a string as a single POSIX shell word, if it needs quoting. */
-export function shellQuote(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-}
-
 // `ESC [ … m` (SGR in ECMA-48) only sets colors and text styles, so it's safe to pass through.
 const colorStart = "\u001b\\[[0-9;:]{0,64}";
 const colorPattern = new RegExp(`(${colorStart}m)`, "u");

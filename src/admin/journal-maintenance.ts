@@ -106,8 +106,8 @@ export function recordJson(record: LogRecord): object {
   return { kind: kindName(kind), ...Object.fromEntries(namedFields) };
 }
 
-function ruleJson([definition, on, batchWindowMs, repeatMs, match, name]: NotifyRule): object {
-  return { definition: definitionJson(definition), on, batchWindowMs, repeatMs, match, name };
+function ruleJson([definition, on, batchWindowMs, repeatMs, match, name, dashboardUrl]: NotifyRule): object {
+  return { definition: definitionJson(definition), on, batchWindowMs, repeatMs, match, name, dashboardUrl };
 }
 
 /** Decodes and redacts a definition. A number refers to an earlier definition, and is returned as is. */

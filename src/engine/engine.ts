@@ -9,6 +9,7 @@ import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { outlivesRuntime } from "../core/apply/apply.ts";
 import { maxFormat } from "../core/model/format.ts";
 import type { HistorySource } from "../core/model/history.ts";
+import type { NotificationContext } from "../core/model/notification.ts";
 import { type Entry, Kind, type LoggedError, type LogRecord, type RunFailed } from "../core/model/record.ts";
 import { formatRunId, type Run } from "../core/model/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -106,6 +107,10 @@ export class Engine implements LogWriterListener {
   readonly orphanDeadlines: OrphanDeadlines;
   readonly finishedTimers: FinishedTimers;
   readonly clockMonitor: ClockMonitor;
+  readonly notificationContext: NotificationContext = {
+    zoneOf: (name) => this.recurrences.findZone(name),
+    queueOf: (task, tenant) => this.queues.of(task, tenant).name,
+  };
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
   #workerRegistry: WorkerRegistry;
@@ -157,6 +162,7 @@ export class Engine implements LogWriterListener {
       }),
       logWriter: this.logWriter,
       results: this.results,
+      notificationContext: this.notificationContext,
       clock: options.clock,
       onCallbacksChanged: (timerIndexes) => this.onRunnersChanged(timerIndexes),
       slots: () => this.scheduler.slots,
@@ -173,11 +179,18 @@ export class Engine implements LogWriterListener {
       ...options,
       logWriter: this.logWriter,
       results: this.results,
+      notificationContext: this.notificationContext,
       slots: () => this.scheduler.slots,
       mayPrefetch: () => this.#state === "running",
       onAbandonedChanged: () => this.onTasksChanged(),
     });
-    this.#workerRegistry = new WorkerRegistry(this.logWriter, options.clock, this.results, this.signals);
+    this.#workerRegistry = new WorkerRegistry(
+      this.logWriter,
+      options.clock,
+      this.results,
+      this.signals,
+      this.notificationContext,
+    );
     this.#scheduler = this.#createScheduler();
     this.#stallWarnings = new StallWarnings({
       ...options,
@@ -326,7 +339,13 @@ export class Engine implements LogWriterListener {
   #becomeLeader(): void {
     const { runtimeId, skipped = 0 } = this.#logInfo;
     this.#scheduler = this.#createScheduler();
-    this.#workerRegistry = new WorkerRegistry(this.logWriter, this.clock, this.results, this.signals);
+    this.#workerRegistry = new WorkerRegistry(
+      this.logWriter,
+      this.clock,
+      this.results,
+      this.signals,
+      this.notificationContext,
+    );
     this.dispatcher.open();
     const { process } = this.#options;
     if (process !== undefined) this.logWriter.propose([Kind.RUNTIME_STARTED, runtimeId, skipped, process]);

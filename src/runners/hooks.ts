@@ -73,7 +73,9 @@ export function detectFormat({ hostname, pathname }: URL): Format {
  * previews are disabled so that the service doesn't fetch URLs found in errors.
  */
 export function createBody(format: Format, notification: Notification): object {
-  const { text, event } = notification;
+  const { text, event, url } = notification;
+  // The link is the last line. Some services need it kept whole and unescaped.
+  const message = url === undefined ? text : text.slice(0, -url.length - 1);
   switch (format) {
     case "json":
       return notification;
@@ -84,20 +86,21 @@ export function createBody(format: Format, notification: Notification): object {
     }
     // https://discord.com/developers/docs/resources/webhook#execute-webhook
     case "discord": {
-      const content = fitLines(text.replace(/[\\*_~`|[\]<>#]/g, "\\$&"), 2_000);
+      const content = fitLines(message.replace(/[\\*_~`|[\]<>#]/g, "\\$&"), 2_000, url && `<${url}>`);
       return { content, flags: suppressEmbeds, allowed_mentions: { parse: [] } };
     }
     // https://developers.google.com/workspace/chat/format-messages. Unknown fields are rejected, and `<…>` can't be escaped.
     case "google-chat":
-      return { text: fitLines(text.replaceAll("<", "‹").replaceAll(">", "›"), 4_000) };
+      return { text: fitLines(message.replaceAll("<", "‹").replaceAll(">", "›"), 4_000, url) };
     // For the Workflows trigger "When a Teams webhook request is received". Unlike a `TextBlock`, a `TextRun` doesn't interpret Markdown.
     case "teams": {
       const headline = { weight: "Bolder", color: event === "recovered" || event === "test" ? "Good" : "Attention" };
-      const body = text.split("\n").map((line, at) => {
+      const body = message.split("\n").map((line, at) => {
         return { type: "RichTextBlock", inlines: [{ type: "TextRun", text: line, ...(at === 0 && headline) }] };
       });
       const $schema = "http://adaptivecards.io/schemas/adaptive-card.json";
-      const content = { $schema, type: "AdaptiveCard", version: "1.4", body };
+      const link = url && { actions: [{ type: "Action.OpenUrl", title: "Open in Kron", url }] };
+      const content = { $schema, type: "AdaptiveCard", version: "1.4", body, ...link };
       return { type: "message", attachments: [{ contentType: "application/vnd.microsoft.card.adaptive", content }] };
     }
     default:
@@ -105,8 +108,12 @@ export function createBody(format: Format, notification: Notification): object {
   }
 }
 
-/** Fits `text` into `maxChars` by shortening every line. Truncating the end would hide the last timers. */
-function fitLines(text: string, maxChars: number): string {
+/**
+ * Fits `text` and then `link` into `maxChars` by shortening every line of the text. Truncating the end would hide the last timers. A link
+ * that would take up half of the message is left out.
+ */
+function fitLines(text: string, maxChars: number, link?: string): string {
+  if (link !== undefined && link.length < maxChars / 2) return `${fitLines(text, maxChars - link.length - 1)}\n${link}`;
   if (text.length <= maxChars) return text;
   const lines = text.split("\n").filter((line) => line !== "");
   const maxLineChars = Math.max(1, Math.floor((maxChars + 1) / lines.length) - 1);

@@ -63,6 +63,15 @@ test("an error message can't turn into a mention or a link", () => {
   );
 });
 
+test("keeps the dashboard link intact in every format, even in a message that's too long", () => {
+  const url = "https://shop.example/kron#/run/a_b?run=run_1";
+  const text = `${Array(22).fill("x".repeat(300)).join("\n")}\n${url}`;
+  for (const format of ["slack", "discord", "google-chat", "teams"] as const) {
+    assert.is(JSON.stringify(createBody(format, { ...notification, text, url })).split(url).length, 2, format);
+  }
+  assert.ok((createBody("discord", { ...notification, text, url }) as { content: string }).content.length <= 2_000);
+});
+
 test("posts the notification, with the URL and headers taken from environment variables", async () => {
   const hook = await HookServer.start();
   process.env.TEST_HOOK = hook.url;

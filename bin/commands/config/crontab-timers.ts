@@ -6,7 +6,7 @@ import { parseCron } from "../../../src/core/time/cron-parse.ts";
 import { commandName } from "../../../src/core/views/command-name.ts";
 import { redactTarget } from "../../../src/core/views/redact.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { shellQuote } from "../../format/printable.ts";
+import { shellQuote } from "../../../src/text/shell.ts";
 import { type CrontabEntry, type CrontabProblem, endsInBackground, splitCommand } from "./crontab-lines.ts";
 
 /** How to handle system crontab entries that belong to another user. */

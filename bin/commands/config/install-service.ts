@@ -9,11 +9,12 @@ import { syncMarkerName } from "../../../src/journal/fs/files.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { linkedDirectory, resolveLinked } from "../../../src/supervisor/linked-directory.ts";
 import type { SuperviseOptions } from "../../../src/supervisor/supervise-options.ts";
+import { shellQuote } from "../../../src/text/shell.ts";
 import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
 import { unitDirectory, unitHeader } from "../../connect/installed-services.ts";
 import { type CommandContext, jsonVersion, type Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { printable, shellQuote } from "../../format/printable.ts";
+import { printable } from "../../format/printable.ts";
 import { readMarks } from "./timer-store.ts";
 
 type InstallServiceOptions = ConfigOptions &

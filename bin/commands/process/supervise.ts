@@ -18,10 +18,11 @@ import {
 } from "../../../src/supervisor/supervise-options.ts";
 import { createDefaultLogger, journalPriorities, logFormat } from "../../../src/system/logger.ts";
 import { systemClock } from "../../../src/system/system.ts";
+import { shellQuote } from "../../../src/text/shell.ts";
 import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { printable, shellQuote } from "../../format/printable.ts";
+import { printable } from "../../format/printable.ts";
 import { enableNonBlockingOutput, listenToCommandSignals } from "../../format/terminal.ts";
 
 /** How long to wait for killed processes to exit. */

@@ -6,11 +6,12 @@ import { formatAction, formatSelectionResult } from "../../../src/api/contract/s
 import { toNumberIfNumeric } from "../../../src/core/options/option-parser.ts";
 import type { TimerState } from "../../../src/core/views/views.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
+import { shellQuote } from "../../../src/text/shell.ts";
 import { withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
-import { printable, shellQuote } from "../../format/printable.ts";
+import { printable } from "../../format/printable.ts";
 import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
 
 type SelectionFlags = Options<

@@ -335,7 +335,7 @@ async function testNotifications(engine: Engine): Promise<TestNotification[]> {
 
 async function sendTestNotification(
   engine: Engine,
-  { 0: encoded, 5: name }: NotifyRule,
+  { 0: encoded, 5: name, 6: dashboardUrl }: NotifyRule,
   rule: number,
 ): Promise<TestNotification> {
   const definition = { ...decodeDefinition(encoded), retry: noRetry };
@@ -347,7 +347,8 @@ async function sendTestNotification(
   }
   const atMs = engine.clock.nowMs();
   const times = { firstAtMs: atMs, lastAtMs: atMs };
-  const payload: NotificationFacts = { event: "test", ...(name !== "" && { name }), count: 1, ...times, timers: [] };
+  const ofRule = { ...(name !== "" && { name }), ...(dashboardUrl && { dashboardUrl }) };
+  const payload: NotificationFacts = { event: "test", ...ofRule, count: 1, ...times, timers: [] };
   const key = definitionKey(definition);
   await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload, payloadBytes: 512, requestedAtMs: atMs }]);
   return notification;

@@ -170,7 +170,7 @@ export class Pollers {
   #resolveWithEarlier(poll: Poll, earlier: readonly number[]): void {
     const { data } = this.#engine;
     const leased = stillLeased(data, poll.worker, earlier).filter(({ token }) => !this.#releasing.has(token));
-    poll.resolve(leased.map((run) => createClaim(data, run)));
+    poll.resolve(leased.map((run) => createClaim(this.#engine, run)));
   }
 
   /** Starts up to `max` waiting runs for the worker. Returns false if it couldn't claim any. */
@@ -202,15 +202,14 @@ export class Pollers {
 
   /** Called once the log has committed or rejected every claim. */
   #onClaimsSettled(poll: Poll, { runs, rejection, error }: ClaimBatchResult): void {
-    const { data } = this.#engine;
     if (runs.length > 0) {
       if (poll.signal.aborted) this.#release(runs);
-      poll.resolve(poll.signal.aborted ? [] : runs.map((run) => createClaim(data, run)));
+      poll.resolve(poll.signal.aborted ? [] : runs.map((run) => createClaim(this.#engine, run)));
     } else if (rejection?.originalRuns !== undefined) {
       this.#resolveWithEarlier(poll, rejection.originalRuns);
     } else if (error !== undefined) {
       poll.reject(error);
-    } else if (data.workers.get(poll.worker)?.isLost === false) {
+    } else if (this.#engine.data.workers.get(poll.worker)?.isLost === false) {
       // Other workers got there first, or the timers changed.
       this.#try(poll);
     } else {
@@ -257,7 +256,7 @@ class ClaimBatch {
 }
 
 /** Builds the claim for a run's current attempt. The payload is owned by the log and must not be mutated. */
-function createClaim(state: State, run: Run): Claim {
+function createClaim({ data: state, notificationContext }: Engine, run: Run): Claim {
   const { timers, workers } = state;
   const definition = state.definitionOf(run.timerIndex);
   const { retry, target, timeoutMs } = definition;
@@ -270,7 +269,9 @@ function createClaim(state: State, run: Run): Claim {
     tenantId: tenant,
     runId,
     task: target.kind === "task" ? target.task : "",
-    payload: fromLoggedPayload(payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.timerIndex)))),
+    payload: fromLoggedPayload(
+      payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.timerIndex), notificationContext)),
+    ),
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
     snoozeCount: run.metadata?.snoozeCount,

@@ -310,7 +310,10 @@ function describeTimer(state: State, timerIndex: number, sinceMs: number): Notif
 function subjectAt(state: State, timerIndex: number, sinceMs: number): Pick<AlertEvent, "timer" | "isOneOff"> {
   const timer = describeTimer(state, timerIndex, sinceMs);
   if (taskOfJob(state, timerIndex) !== undefined) return { timer: { ...timer, isTask: true }, isOneOff: false };
-  return { timer, isOneOff: isOneShot(state.definitionOf(timerIndex)) };
+  const definition = state.definitionOf(timerIndex);
+  const { schedule } = definition;
+  const zone = schedule.kind === "cron" && schedule.timezone !== "UTC" && { timezone: schedule.timezone };
+  return { timer: { ...timer, ...zone }, isOneOff: isOneShot(definition) };
 }
 
 /** Returns undefined unless the timer is a one-time job for a task. */

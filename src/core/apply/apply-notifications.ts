@@ -364,11 +364,16 @@ function causeOf(context: ApplyContext, ruleKey: string, { error, reason }: Aler
   return causes.size < maxCauses ? cause : "";
 }
 
-function factsOf({ atMs }: ApplyContext, { 5: name }: NotifyRule, alert: AlertEvent): NotificationFacts {
+function factsOf(
+  { atMs }: ApplyContext,
+  { 5: name, 6: dashboardUrl }: NotifyRule,
+  alert: AlertEvent,
+): NotificationFacts {
   const { event, timer, count = 1, error, reason } = alert;
   return {
     event,
     ...(name !== "" && { name }),
+    ...(dashboardUrl && { dashboardUrl }),
     count,
     firstAtMs: atMs,
     lastAtMs: atMs,

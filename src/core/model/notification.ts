@@ -8,24 +8,19 @@
 import { formatCount, formatShortDuration } from "../../text/format.ts";
 import { truncateWithEllipsis } from "../apply/error-pattern.ts";
 import { formatInstant } from "../time/instant.ts";
+import type { Zone } from "../time/zone.ts";
 import { redactErrorText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
 import type { TimerDefinition } from "./definition.ts";
+import type { Tenant } from "./ids.ts";
+import { dashboardRoute, retryCommands } from "./next-steps.ts";
 import { type MissReason, missReasons } from "./record.ts";
 
 /** An event that a notification rule can subscribe to. */
 export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "recovered";
 
 /** Every `NotifyEvent`. */
-export const notifyEvents: readonly NotifyEvent[] = [
-  "dead",
-  "missed",
-  "late",
-  "slow",
-  "node-lost",
-
-  "recovered",
-];
+export const notifyEvents: readonly NotifyEvent[] = ["dead", "missed", "late", "slow", "node-lost", "recovered"];
 
 /**
  * Where rules were declared: in `new Kron()`, or in the configuration of a runtime, supervisor, or server. Each source replaces only its
@@ -45,6 +40,8 @@ export interface NotifiedTimer {
   readonly runId?: string;
   /** The due time for `dead`, `missed`, and `late`, the attempt's start for `slow`, and otherwise the start of the problem. */
   readonly sinceMs: number;
+  /** The time zone of the timer's cron schedule, unless it's UTC. `text` shows the timer's times in this zone. */
+  readonly timezone?: string;
   /** For `late`, the timer's `expect.within`. */
   readonly withinMs?: number;
   /** For `slow`, the duration of the longest successful run. */
@@ -62,8 +59,12 @@ export interface NotifiedTimer {
 /** The payload that a notification delivers to a command, a task, or a webhook with the `json` format. */
 export interface Notification {
   readonly event: NotifyEvent | "test";
-  /** A human-readable, multiline summary. */
+  /** A human-readable, multiline summary. It ends with `retryCommands` and `url`. */
   readonly text: string;
+  /** A link to the relevant page of the dashboard, if the rule has a `dashboardUrl`. */
+  readonly url?: string;
+  /** For `dead`, the shell commands that retry the runs. */
+  readonly retryCommands?: readonly string[];
   /** The rule's `name`. */
   readonly name?: string;
   /** How many times the event happened. */
@@ -85,14 +86,36 @@ export interface Notification {
 }
 
 /** A notification's payload as stored in the state. */
-export type NotificationFacts = Omit<Notification, "text">;
+export interface NotificationFacts extends Omit<Notification, "text" | "url" | "retryCommands"> {
+  readonly dashboardUrl?: string;
+}
+
+/** Lookups that depend on the process, so `apply` can't do them. They're done when a notification is sent. */
+export interface NotificationContext {
+  /** Returns undefined for a zone that this process doesn't know. */
+  readonly zoneOf: (name: string) => Zone | undefined;
+  /** Returns the name of the queue that a task is in. */
+  readonly queueOf: (task: string, tenant: Tenant) => string;
+}
 
 /** Returns the payload to pass to an attempt. For a notification, this renders the text and redacts secrets from its errors. */
-export function payloadToSend({ notification }: TimerDefinition, payload: unknown): unknown {
+export function payloadToSend(
+  { notification }: TimerDefinition,
+  payload: unknown,
+  { zoneOf, queueOf }: NotificationContext,
+): unknown {
   if (notification === undefined) return payload;
-  const facts = payload as NotificationFacts;
-  const redacted = { ...redactError(facts), timers: facts.timers.map(redactError) };
-  return { ...redacted, text: formatNotification(redacted) };
+  const { dashboardUrl, ...stored } = payload as NotificationFacts;
+  const facts = { ...redactError(stored), timers: stored.timers.map(redactError) };
+  const commands = facts.event === "dead" ? retryCommands(facts.timers) : [];
+  const url = dashboardUrl && `${dashboardUrl}${dashboardRoute(facts, queueOf)}`;
+  const lines = [formatNotification(facts, zoneOf), ...commands.map((command) => `Retry: ${command}`), url ?? []];
+  return {
+    ...facts,
+    text: lines.flat().join("\n"),
+    ...(url && { url }),
+    ...(commands.length > 0 && { retryCommands: commands }),
+  } satisfies Notification;
 }
 
 function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts): Facts {
@@ -116,11 +139,15 @@ const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: st
 /** Errors shown next to a timer's name are truncated to this length. */
 const maxInlineErrorChars = 160;
 
-function formatNotification(facts: NotificationFacts): string {
+type ZoneOf = NotificationContext["zoneOf"];
+
+function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string {
   const { event, name = "Kron", count, timers, error, reason } = facts;
   if (event === "test") return `${name}: this is a test. Notifications are working.`;
   const [headline, ...details] =
-    timers.length > 1 ? listLines(event, count, timers) : singleLines(event, count, timers[0] as NotifiedTimer);
+    timers.length > 1
+      ? listLines(event, count, timers, zoneOf)
+      : singleLines(event, count, timers[0] as NotifiedTimer, zoneOf);
   const lines = [`${name}: ${headline}`];
   if (error !== undefined)
     lines.push(`${facts.hasOtherErrors && count > 1 ? "First of several errors: " : ""}${formatError(error)}`);
@@ -133,15 +160,15 @@ function formatNotification(facts: NotificationFacts): string {
 }
 
 /** The headline names the timer or task, because a phone may show nothing else. */
-function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer): string[] {
+function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer, zoneOf: ZoneOf): string[] {
   const [single, jobs] = headlines[event];
-  const detail = detailOf(event, timer);
+  const detail = detailOf(event, timer, zoneOf);
   if (count === 1) return [`${labelOf(event, timer)} ${single}`, detail];
   if (!timer.isTask) return [`${labelOf(event, timer)} ${single} ${formatCount(count)} times`, `first: ${detail}`];
   return [`${jobsLabel(timer, count)} ${jobs}`, `first: ${timer.timerId}, ${detail}`];
 }
 
-function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedTimer[]): string[] {
+function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedTimer[], zoneOf: ZoneOf): string[] {
   const isNodeRecovery = event === "recovered" && timers.every(({ isNode }) => isNode);
   const many = isNodeRecovery ? "cluster nodes have recovered" : headlines[event][2];
   const lineOf = (timer: NotifiedTimer): string => {
@@ -150,7 +177,7 @@ function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedT
       error === undefined
         ? ""
         : `, ${truncateWithEllipsis(formatError(error).replace(/\s+/g, " "), maxInlineErrorChars)}`;
-    const detail = `${detailOf(event, timer)}${ownError}`;
+    const detail = `${detailOf(event, timer, zoneOf)}${ownError}`;
     if (timerCount === 1) return `${labelOf(event, timer)}: ${detail}`;
     if (isTask) return `${jobsLabel(timer, timerCount)}, first: ${timer.timerId}, ${detail}`;
     return `${labelOf(event, timer)}, ${formatCount(timerCount)} times, first: ${detail}`;
@@ -177,8 +204,11 @@ function tenantSuffix(tenant: string | undefined): string {
   return tenant === undefined ? "" : ` (tenant ${tenant})`;
 }
 
-function detailOf(event: NotifyEvent, { runId, sinceMs, withinMs, longestMs = 0 }: NotifiedTimer): string {
-  const since = `${formatInstant(sinceMs).slice(0, 19).replace("T", " ")} UTC`;
+function detailOf(event: NotifyEvent, timer: NotifiedTimer, zoneOf: ZoneOf): string {
+  const { runId, sinceMs, timezone, withinMs, longestMs = 0 } = timer;
+  const zone = timezone === undefined ? undefined : zoneOf(timezone);
+  const localTime = formatInstant(sinceMs + (zone?.offsetMs(sinceMs) ?? 0));
+  const since = `${localTime.slice(0, 19).replace("T", " ")} ${zone?.name ?? "UTC"}`;
   const expected =
     withinMs === undefined ? "did not start on time" : `no success within ${formatShortDuration(withinMs)}`;
   return {

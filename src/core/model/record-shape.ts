@@ -71,7 +71,10 @@ const fieldTypes = {
   token: rule("[name, digest, role, tenant, notBeforeMs, expiresAtMs]", isLoggedToken),
   tokens: rule("an array of tokens", listOf(isLoggedToken)),
   marks: rule("sync marks, each [id, source, settled, pending]", listOf(isLoggedMark)),
-  rules: rule("notification rules, each [definition, on, batchWindowMs, repeatMs, match, name]", listOf(isNotifyRule)),
+  rules: rule(
+    "notification rules, each [definition, on, batchWindowMs, repeatMs, match, name, dashboardUrl?]",
+    listOf(isNotifyRule),
+  ),
 };
 
 /** The name of a field validator. */
@@ -304,11 +307,11 @@ function checkRecord(data: unknown, shapes: Shapes, where: string, position: num
 
 /** Whether a value from disk or from another process is a valid notification rule. */
 export function isNotifyRule(value: unknown): value is NotifyRule {
-  const types = ["definition", "texts", "count", "count", "texts", "text"] as const;
+  const types = ["definition", "texts", "count", "count", "texts", "text", "text"] as const;
   const hasShape =
     Array.isArray(value) &&
-    value.length === types.length &&
-    types.every((type, at) => fieldTypes[type].isValid(value[at]));
+    (value.length === types.length || value.length === types.length - 1) &&
+    types.slice(0, value.length).every((type, at) => fieldTypes[type].isValid(value[at]));
   return hasShape && !isNonNegativeInteger(value[0]) && decodeDefinition(value[0]).notification !== undefined;
 }
 

@@ -29,6 +29,7 @@ export type NotifyRule = readonly [
   repeatMs: number,
   match: readonly string[],
   name: string,
+  dashboardUrl?: string,
 ];
 
 /** An error's details: plain data of up to `maxDetailsBytes`. */

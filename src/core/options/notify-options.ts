@@ -9,7 +9,7 @@ import type { NotifyRule } from "../model/record.ts";
 import type { RetryPolicy } from "../model/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
-import { parseHeaders, parseTarget, parseTaskName, parseWebhookUrl } from "./target-options.ts";
+import { parseHeaders, parseTarget, parseTaskName, parseUrl, parseWebhookUrl } from "./target-options.ts";
 
 /** One `notify` rule: the events to report, and exactly one of `http`, `command`, or `task` to deliver them to. */
 export interface NotifyOptions {
@@ -29,6 +29,8 @@ export interface NotifyOptions {
   readonly match?: readonly string[] | undefined;
   /** The prefix for each message, such as your app's name. Defaults to `"Kron"`. */
   readonly name?: string | undefined;
+  /** Where you open Kron's dashboard, such as `"https://example.com/kron"`. Each message then links to the relevant page. */
+  readonly dashboardUrl?: string | undefined;
   /** How long to wait for more events with the same cause before sending, up to a day. Defaults to 10 seconds. */
   readonly batchWindow?: DurationInput | undefined;
   /** The minimum interval between notifications about the same timer or task and cause, up to a day. Defaults to 15 minutes. */
@@ -43,11 +45,13 @@ const names: ReadonlySet<string> = new Set([
   "headers",
   "match",
   "name",
+  "dashboardUrl",
   "batchWindow",
   "repeat",
 ]);
 const maxRules = 20;
 const maxPatterns = 100;
+const maxDashboardUrlChars = 200;
 const example = 'For example, notify: [{ on: ["dead", "late"], http: process.env.SLACK_URL }]';
 
 /** Keeps retrying for about three days. */
@@ -69,7 +73,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
   if (!isPlainObject(value))
     throw optionError(label, `Expected ${label} to be a plain object, got ${describeSafely(value)}`, example);
   const raw = validateOptions(value, label, `${label}.`, names);
-  const { on = notifyEvents, batchWindow = 10_000, repeat = 900_000, match, name, format } = raw;
+  const { on = notifyEvents, batchWindow = 10_000, repeat = 900_000, match, name, format, dashboardUrl } = raw;
   const target = parseChannel(raw, label);
   const definition = encodeDefinition({
     schedule: { kind: "at" },
@@ -88,7 +92,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
         : parseChoice(format, `${label}.format`, ["json", "slack", "teams", "discord", "google-chat"]),
   });
   const patterns = match === undefined ? [] : parseArray(match, `${label}.match`, 1, maxPatterns);
-  return [
+  const rule = [
     definition,
     [
       ...new Set(
@@ -99,7 +103,15 @@ function parseRule(value: unknown, label: string): NotifyRule {
     parseDuration(repeat, `${label}.repeat`, { maxMs: maxRuleIntervalMs }),
     patterns.map((pattern) => parseTaskName(pattern, `${label}.match`)),
     name === undefined ? "" : parseTaskName(name, `${label}.name`),
-  ];
+  ] as const;
+  return dashboardUrl === undefined ? rule : [...rule, parseDashboardUrl(dashboardUrl, `${label}.dashboardUrl`)];
+}
+
+/** Drops the fragment, since the URL is often copied from the address bar. */
+function parseDashboardUrl(value: unknown, label: string): string {
+  const url = parseUrl(value, label).replace(/#.*/, "");
+  if (url.length <= maxDashboardUrlChars) return url;
+  throw optionError(label, `Expected ${label} to have at most ${maxDashboardUrlChars} characters, got ${url.length}`);
 }
 
 function parseChannel(raw: RawOptions, label: string): TargetSpec {

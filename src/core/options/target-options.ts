@@ -346,7 +346,8 @@ function parseMethod(value: unknown, body: unknown, labelFor: OptionLabeler): st
 }
 
 /** Accepts only URLs that every client parses the same way. Errors don't echo the URL, since it may contain a secret. */
-function parseUrl(value: unknown, label: string): string {
+/** Validates an HTTP or HTTPS URL without credentials. Throws `KRON_OPTION_INVALID`. */
+export function parseUrl(value: unknown, label: string): string {
   const text = parseNonEmptyString(value, label);
   const [, authority] = /^https?:\/\/([^/?#]*)/i.exec(text) ?? [];
   if (authority === undefined || /[\s\\\p{Cc}]/u.test(text) || utf8Length(text) < 0)

@@ -18,6 +18,7 @@
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
+import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
@@ -74,6 +75,7 @@ export interface ProcessProbe {
 export interface AppsDeps extends ProcessProbe {
   readonly logWriter: LogWriter;
   readonly results: ResultRecorder;
+  readonly notificationContext: NotificationContext;
   readonly clock: Clock;
   /** Called with the timers that just gained their first ready app, or lost their last. */
   readonly onCallbacksChanged: (timerIndexes: Iterable<number>) => void;
@@ -183,6 +185,7 @@ export class Apps {
     this.#leases = new LeaseTable({
       logWriter: deps.logWriter,
       results: deps.results,
+      notificationContext: deps.notificationContext,
       clock: deps.realClock,
       lostKind: Kind.RUN_LOST,
       onFinishing: ({ holder, spec, phase }) => {

@@ -12,7 +12,7 @@ import {
   type TimerDefinition,
 } from "../../core/model/definition.ts";
 import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
-import { payloadToSend } from "../../core/model/notification.ts";
+import { type NotificationContext, payloadToSend } from "../../core/model/notification.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
 import { payloadOfRun } from "../../core/model/payload.ts";
 import { formatRunId, idempotencyKeyOf, keyRunOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
@@ -372,8 +372,10 @@ export class RunAttemptSpec implements StoppableSpec {
   readonly definition: TimerDefinition;
   span: AttemptSpan | undefined;
   readonly #timerPayload: unknown;
+  readonly #notificationContext: NotificationContext;
 
-  constructor(state: State, run: Run, startedAtMs: number) {
+  constructor(state: State, run: Run, startedAtMs: number, notificationContext: NotificationContext) {
+    this.#notificationContext = notificationContext;
     this.run = run;
     this.definition = state.definitionOf(run.timerIndex);
     this.timerId = state.timers.idOf(run.timerIndex) ?? "";
@@ -438,7 +440,10 @@ export class RunAttemptSpec implements StoppableSpec {
   }
 
   get payload(): unknown {
-    return payloadOfRun(this.run.payload, payloadToSend(this.definition, this.#timerPayload));
+    return payloadOfRun(
+      this.run.payload,
+      payloadToSend(this.definition, this.#timerPayload, this.#notificationContext),
+    );
   }
 
   get notification(): NotificationFormat | undefined {

@@ -5,6 +5,7 @@
  * attempt isn't over until that record commits. See `attempt.ts` for how attempts are stopped.
  */
 
+import type { NotificationContext } from "../../core/model/notification.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { Clock, Logger, Runner } from "../../ports.ts";
 import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
@@ -22,6 +23,7 @@ export interface DispatcherDeps {
   readonly runner: Runner;
   readonly logger: Logger;
   readonly results: ResultRecorder;
+  readonly notificationContext: NotificationContext;
   /** Returns the current scheduler's slots. */
   readonly slots: () => Slots;
   /** Whether jobs may currently be prefetched. See `PrefetchBuffer`. */
@@ -186,7 +188,7 @@ export class Dispatcher {
     const { logWriter, clock, runner } = this.#deps;
     const pool = this.#deps.slots().of(run)?.pool;
     if (pool !== undefined) pool.lastToken = run.token;
-    const spec = new RunAttemptSpec(logWriter.state, run, clock.nowMs());
+    const spec = new RunAttemptSpec(logWriter.state, run, clock.nowMs(), this.#deps.notificationContext);
     if (spec.definition.concurrency > 0) {
       this.#runsByLimitedTimer.set(
         run.timerIndex,

@@ -13,6 +13,7 @@
  */
 
 import { toLoggedError } from "../../core/model/logged-error.ts";
+import type { NotificationContext } from "../../core/model/notification.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
@@ -48,6 +49,7 @@ export type LeaseRejection = "not-active" | "not-lease-holder" | "stale-token";
 export interface LeaseTableDeps<Holder> {
   readonly logWriter: Pick<LogWriter, "state" | "propose">;
   readonly results: ResultRecorder;
+  readonly notificationContext: NotificationContext;
   readonly clock: Pick<Clock, "monotonicMs">;
   /** The record for an attempt that is revoked without having been asked to stop. */
   readonly lostKind: LostKind;
@@ -116,7 +118,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     const nowMs = this.#deps.clock.monotonicMs();
     const lease: Lease<Holder, Reason> = {
       holder,
-      spec: new RunAttemptSpec(this.#deps.logWriter.state, run, run.startedAtMs),
+      spec: new RunAttemptSpec(this.#deps.logWriter.state, run, run.startedAtMs, this.#deps.notificationContext),
       startedMs: nowMs - ageMs,
       renewedMs: nowMs,
       phase: "executing",

@@ -7,6 +7,7 @@
  */
 
 import { splitScopedId } from "../../core/model/ids.ts";
+import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
@@ -36,11 +37,17 @@ export class WorkerRegistry {
   readonly #signals: TaskSignals;
   readonly #stallAllowance = new StallAllowance();
 
-  constructor(logWriter: LogWriter, clock: Clock, results: ResultRecorder, signals: TaskSignals) {
+  constructor(
+    logWriter: LogWriter,
+    clock: Clock,
+    results: ResultRecorder,
+    signals: TaskSignals,
+    notificationContext: NotificationContext,
+  ) {
     this.#state = logWriter.state;
     this.#clock = clock;
     this.#signals = signals;
-    this.leases = new LeaseTable({ logWriter, results, clock, lostKind: Kind.RUN_LEASE_EXPIRED });
+    this.leases = new LeaseTable({ logWriter, results, clock, notificationContext, lostKind: Kind.RUN_LEASE_EXPIRED });
     this.monitor = new WorkerMonitor(logWriter, clock);
   }
 

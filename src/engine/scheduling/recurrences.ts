@@ -6,7 +6,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Cron } from "../../core/time/cron.ts";
 import { CronCache, usesHash } from "../../core/time/cron.ts";
 import { rejectOpenWeekdayStep } from "../../core/time/cron-parse.ts";
-import type { Zones } from "../../core/time/zone.ts";
+import type { Zone, Zones } from "../../core/time/zone.ts";
 import { stableHash } from "../../primitives/hash.ts";
 
 /** Builds recurrences, caching their compiled cron expressions. */
@@ -45,6 +45,15 @@ export class Recurrences {
   compile(id: string, schedule: CronSpec): Cron {
     rejectOpenWeekdayStep(schedule.expression);
     return this.#compile(id, schedule);
+  }
+
+  /** Returns undefined for a zone that this process doesn't know, such as one that a node with newer time zone data accepted. */
+  findZone(name: string): Zone | undefined {
+    try {
+      return this.#zones.get(name);
+    } catch {
+      return undefined;
+    }
   }
 
   /** The ID seeds the `H` (hash) syntax. */

@@ -5,7 +5,7 @@ import {
   encodeDefinition,
   ownDefinition,
 } from "../../../src/core/model/definition-codec.ts";
-import { payloadToSend } from "../../../src/core/model/notification.ts";
+import { type Notification, payloadToSend } from "../../../src/core/model/notification.ts";
 import { isNotifyRule } from "../../../src/core/model/record-shape.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import { parseNotify } from "../../../src/core/options/notify-options.ts";
@@ -17,6 +17,7 @@ const test = suite("notification options");
 const http = "https://s3cret.example/s3cret?sig=s3cret";
 const reference = ["$", "{env:HOOK}"].join("");
 const parse = (options: object) => parseScheduleOptions("t", { every: "1h", ...options }, () => undefined).definition;
+const context = { zoneOf: () => undefined, queueOf: (task: string) => (task === "solo" ? task : "mail") };
 const definitionOf = (rule: object) => decodeDefinition(parseNotify([rule])[0]?.[0]);
 
 test("explains an invalid rule without revealing its URL", () => {
@@ -33,6 +34,7 @@ test("explains an invalid rule without revealing its URL", () => {
     [[{ http, on: ["dad"] }], /got "dad" Did you mean "dead"/],
     [[{ http, on: [] }], /notify\[0\].on to be an array of 1/],
     [[{ http, format: "xml" }], /notify\[0\].format to be one of/],
+    [[{ http, dashboardUrl: "example.com/kron" }], /notify\[0\].dashboardUrl to start with http/],
     [[{ http, batchWindow: "2d" }], /notify\[0\].batchWindow/],
     [[{ task: "a", format: "slack" }], /format requires http, and can't be used with task/],
     [[{ command: `curl ${http}` }], /notify\[0\].command to be an array of 1 to 100 items, got a string/],
@@ -80,8 +82,42 @@ test("redaction hides every part of a webhook URL", () => {
 });
 
 test("payloadToSend() adds the message to a test notification", () => {
-  const sent = payloadToSend(definitionOf({ http }), { event: "test", timers: [] });
+  const sent = payloadToSend(definitionOf({ http }), { event: "test", timers: [] }, context);
   assert.equal(sent, { event: "test", timers: [], text: "Kron: this is a test. Notifications are working." });
+});
+
+test("payloadToSend() links to the most specific page, and says how to retry", () => {
+  const dashboardUrl = parseNotify([{ http, dashboardUrl: "https://shop.example/kron#/queues" }])[0]?.[6];
+  const job = { timerId: "a/b (1)", task: "receipt", isTask: true, runId: "run_1" };
+  const jobs = { ...job, count: 2 };
+  const byTask = "--task receipt --state dead";
+  const cases: [event: string, timers: object[], route: string, ...retryArgs: string[]][] = [
+    ["dead", [{ timerId: "import", runId: "run_1" }], "run/import?run=run_1", "import"],
+    ["dead", [job], "job/a%2Fb%20%281%29", "'a/b (1)'"],
+    ["dead", [jobs], "queue/mail?state=dead&q=task:receipt", byTask],
+    [
+      "dead",
+      [{ ...jobs, task: "solo", tenant: "acme" }],
+      "queue/solo?state=dead&tenant=acme",
+      "--task solo --state dead --prefix 'acme␟'",
+    ],
+    ["dead", [{ timerId: "-x" }, { timerId: "y", tenant: "acme" }, jobs], "overview", "-- -x 'acme␟y'", byTask],
+    ["late", [{ timerId: "import" }], "timer/import"],
+    ["recovered", [job], "queue/mail"],
+    ["node-lost", [{ timerId: "n2", isNode: true }], "processes"],
+    ["test", [], "overview"],
+  ];
+  for (const [event, entries, route, ...retryArgs] of cases) {
+    const timers = entries.map((entry) => ({ sinceMs: 0, count: 1, ...entry }));
+    const facts = { event, timers, count: timers.reduce((sum, { count }) => sum + count, 0), dashboardUrl };
+    const { url, retryCommands = [], text } = payloadToSend(definitionOf({ http }), facts, context) as Notification;
+    assert.is(url, `https://shop.example/kron#/${route}`);
+    assert.equal(
+      retryCommands,
+      retryArgs.map((args) => `kron timer retry ${args}`),
+    );
+    assert.ok(text.endsWith(`\n${url}`) && retryCommands.every((command) => text.includes(command)), text);
+  }
 });
 
 test.run();

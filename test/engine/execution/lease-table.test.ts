@@ -27,6 +27,7 @@ function setUp(lostKind: LostKind = Kind.RUN_LOST) {
     results: new ResultRecorder(lab.state, clock, output as RunOutput),
     clock,
     lostKind,
+    notificationContext: { zoneOf: () => undefined, queueOf: (task) => task },
     onFinishing: ({ spec, phase }) => callbacks.push(`${spec.timerId} was ${phase}`),
     onRemoved: ({ spec }) => callbacks.push(`${spec.timerId} removed`),
   });

@@ -85,8 +85,23 @@ test("reports a dead run after its last attempt, and a recovery after the next s
     "shop: import has failed",
     "Error: No stock at postgres://ada:[redacted]@db/shop",
     "due 2026-01-01 02:00:00 UTC, RUN",
+    "Retry: kron timer retry import",
   ]);
   assert.equal(recovered, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
+  rig.assertConsistent();
+});
+
+test("links to the dashboard, and shows times in the timer's zone", async () => {
+  const rig = Rig.with({ dashboardUrl: "https://shop.example/kron" });
+  await rig.add("import", { ...nightly, timezone: "America/New_York" }, failWith("No stock"));
+  await rig.clock.advance("8h");
+  await rig.add("import", { ...nightly, timezone: "America/New_York" });
+  await rig.clock.advance("1d");
+  const [dead, recovered] = rig.sent;
+  assert.is(dead?.url, `https://shop.example/kron#/run/import?run=${dead?.timers[0]?.runId}`);
+  assert.is(recovered?.url, "https://shop.example/kron#/timer/import");
+  assert.is(dead?.timers[0]?.sinceMs, Date.parse("2026-01-01T07:00:00Z"));
+  for (const { text } of rig.sent) assert.match(text, "2026-01-01 02:00:00 America/New_York");
   rig.assertConsistent();
 });
 
@@ -121,7 +136,7 @@ test("batches 100 failures with the same cause into one message", async () => {
   assert.equal(rig.lines, ["00:00:10 dead 100 m0", "00:00:10 dead 1 other"]);
   assert.match(
     rig.sent[0]?.text ?? "",
-    /^Kron: 100 mail jobs have failed\nError: Mailbox 0 is full\nfirst: m0, due .*$/,
+    /^Kron: 100 mail jobs have failed\nError: Mailbox 0 is full\nfirst: m0, due .*\nRetry: .* --task mail --state dead$/,
   );
   assert.match(rig.sent[1]?.text ?? "", "other (task mail, tenant acme) has failed");
   assert.is(rig.sent[1]?.error?.code, "ETIMEDOUT");
@@ -184,7 +199,7 @@ test("a timer that fails among a task's jobs is reported promptly, with its own 
   }
   await rig.clock.advance("1h");
   assert.equal(rig.lines, ["00:00:10 dead 1 m0", "00:10:10 dead 2 payroll,report", "00:15:10 dead 35 m1"]);
-  assert.match(rig.sent[1]?.text ?? "", /192\.0\.2\.7\npayroll: .*\nreport: .*192\.0\.2\.8$/);
+  assert.match(rig.sent[1]?.text ?? "", /192\.0\.2\.7\npayroll: .*\nreport: .*192\.0\.2\.8\nRetry: .* payroll report$/);
   assert.not.match(JSON.stringify(rig.sent), ":pw@");
   rig.assertConsistent();
 });

@@ -1,0 +1,56 @@
+/** What a notification tells its reader to do next: the dashboard page to open, and the commands to retry what failed. */
+
+import { shellQuote } from "../../text/shell.ts";
+import { lookupId, type Tenant } from "./ids.ts";
+import type { NotificationFacts, NotifiedTimer } from "./notification.ts";
+
+/** Returns the dashboard route, such as `#/job/mail:1`, of the most specific page that covers the whole notification. */
+export function dashboardRoute(
+  { event, count, timers }: NotificationFacts,
+  queueOf: (task: string, tenant: Tenant) => string,
+): string {
+  const [timer] = timers;
+  if (timer === undefined) return route("overview");
+  if (timers.every(({ isNode }) => isNode)) return route("processes");
+  if (timers.length > 1) return route("overview");
+  const { timerId, tenant, task = "", runId, isTask } = timer;
+  if (!isTask)
+    return runId === undefined ? route("timer", timerId, { tenant }) : route("run", timerId, { run: runId, tenant });
+  if (count === 1 && event !== "recovered") return route("job", timerId, { tenant });
+  const queue = queueOf(task, tenant ?? null);
+  if (event !== "dead") return route("queue", queue, { tenant });
+  const filter = queue === task ? undefined : `task:${/\s/.test(task) ? `"${task}"` : task}`;
+  return route("queue", queue, { state: "dead", q: filter, tenant });
+}
+
+function route(screen: string, id?: string, query: Readonly<Record<string, string | undefined>> = {}): string {
+  const params = Object.entries(query).flatMap(([name, value]) => (value ? [`${name}=${encode(value)}`] : []));
+  return `#/${screen}${id === undefined ? "" : `/${encode(id)}`}${params.length === 0 ? "" : `?${params.join("&")}`}`;
+}
+
+/** Also escapes the punctuation that chat apps leave out when they turn text into a link. */
+function encode(text: string): string {
+  return encodeURIComponent(text)
+    .replaceAll("%3A", ":")
+    .replace(/[!'()*]|[.:]$/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`);
+}
+
+/**
+ * Returns the shell commands that retry the dead runs of `timers`. A notification only has the ID of each task's first job, so for several
+ * jobs, the command selects all of the task's dead ones.
+ */
+export function retryCommands(timers: readonly NotifiedTimer[]): string[] {
+  const isSeveralJobs = ({ isTask, count = 1 }: NotifiedTimer): boolean => isTask === true && count > 1;
+  const ids = timers.filter((timer) => !isSeveralJobs(timer)).map(({ tenant, timerId }) => scoped(tenant, timerId));
+  const byId = ids.some((id) => id.startsWith("-")) ? ["--", ...ids] : ids;
+  const byTask = timers.filter(isSeveralJobs).map(({ task = "", tenant }) => {
+    return ["--task", task, "--state", "dead", ...(tenant === undefined ? [] : ["--prefix", scoped(tenant, "")])];
+  });
+  return [byId, ...byTask]
+    .filter(({ length }) => length > 0)
+    .map((args) => `kron timer retry ${args.map(shellQuote).join(" ")}`);
+}
+
+function scoped(tenant: string | undefined, name: string): string {
+  return lookupId(tenant ?? null, name) ?? name;
+}
