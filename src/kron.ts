@@ -41,7 +41,7 @@ import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
 import { extractCallback, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
-import { lookupId, parseTimerId, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
+import { lookupId, parseName, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload.ts";
 import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
 import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
@@ -360,7 +360,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled or has been pruned from
    * the history. Pass `after` or `at` to run the job later.
    *
-   * Pass an array to enqueue up to 1,000 jobs atomically. Kron creates either all of them or none.
+   * Pass an array to enqueue up to 10,000 jobs atomically. Kron creates either all of them or none.
    *
    * @throws The same errors as `schedule`.
    * @example
@@ -422,7 +422,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   tenant(name: string): TenantTimers {
-    const tenant = parseTimerId(name);
+    const tenant = parseName(name);
     // In the log, an ID combines the tenant and the name. The empty ID never matches a timer.
     const idOf = (id: unknown): string => lookupId(tenant, parseId(id)) ?? "";
     const timerEntries = timerMethods.map((method) => [

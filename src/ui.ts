@@ -1,7 +1,7 @@
 /** `kron-scheduler/ui`: mount the dashboard in your own app. See docs/operations/dashboard.md for an example with each framework. */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { parseTimerId } from "./core/model/ids.ts";
+import { parseName } from "./core/model/ids.ts";
 import {
   isPlainObject,
   optionError,
@@ -132,7 +132,7 @@ function toViewer(access: DashboardAccess): Viewer {
     return {
       canChange: parseChoice(isReader ? "reader" : user.role, "role", ["reader", "operator"]) === "operator",
       name: user.name === undefined ? null : parseNonEmptyString(user.name, "name"),
-      tenant: "tenant" in rawUser ? parseTimerId(rawUser.tenant) : null,
+      tenant: "tenant" in rawUser ? parseName(rawUser.tenant) : null,
     };
   } catch (cause) {
     // Not a `KronError`, so it's logged rather than shown to the user.

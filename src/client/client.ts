@@ -38,6 +38,7 @@ import type { HttpName, RouteInput, RouteOutput } from "../api/contract/routes.t
 import { fillPage, parseSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
 import type { TimerResponse } from "../api/contract/timer-schemas.ts";
 import type { WorkerInfo } from "../api/contract/work-api.ts";
+import { maxTimerIdBytes } from "../core/model/ids.ts";
 import { checkPayload } from "../core/model/payload.ts";
 import { type Job, type JobOptions, parseEnqueueArguments } from "../core/options/job-options.ts";
 import {
@@ -118,7 +119,6 @@ const optionNames: ReadonlySet<string> = new Set(["token", "tls", "tenant", "dea
 const scheduleFlagNames: ReadonlySet<string> = new Set(["ifAbsent"]);
 const eventsFilterNames: ReadonlySet<string> = new Set(["types", "timerId", "signal"]);
 const maxTenantChars = 200;
-const maxIdChars = 200;
 /** A server that takes longer than this to respond may be suspended, so we try the next one. */
 const responseTimeoutMs = 5_000;
 /** How long a server may hold a long poll for a run's result. */
@@ -493,5 +493,5 @@ function validatePayload(payload: unknown): void {
 
 /** Validates a timer or run ID before it goes into a URL path. */
 function validateId(id: unknown, label = "id"): string {
-  return parseNonEmptyString(id, label, maxIdChars);
+  return parseNonEmptyString(id, label, maxTimerIdBytes);
 }

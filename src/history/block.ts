@@ -18,7 +18,6 @@ import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
 import { noPayload } from "../core/model/payload.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
-import { maxSlabEntryBytes } from "../core/state/id-slab.ts";
 import { maxCopiedBytes } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packValue, unpackValue } from "../journal/format/codec.ts";
@@ -301,7 +300,7 @@ export class OpenBlock {
 
   #addId({ timers }: State, timerIndex: number): number {
     const texts = this.#texts;
-    const from = texts.reserve(maxSlabEntryBytes);
+    const from = texts.reserve(timers.ids.byteLengthOf(timerIndex));
     const end = timers.ids.copyInto(timerIndex, texts.view, from);
     this.#terms.push(termOfBytes(TermKind.id, texts.view, from, end));
     if (!isAscii(texts.view, from, end)) this.#addTenant(from, end);

@@ -230,7 +230,8 @@ export const defaultLimits: IpcLimits = {
   frameTimeoutMs: 10_000,
   closeTimeoutMs: 1_000,
   maxHandshakeBytes: 4 * kib,
-  maxRequestBytes: mib,
+  // A batch of jobs is a single request, and can fill a log entry.
+  maxRequestBytes: 16 * mib,
   maxInFlight: 4_096,
   maxWindow: 65_536,
   softMaxQueuedBytes: mib,

@@ -164,7 +164,7 @@ export const ERROR_CODES = {
    */
   KRON_HTTP_FAILED: "an HTTP request got no response, or an unsuccessful status",
   /**
-   * - **When**: You pass an invalid ID to `schedule()` or a command. An ID must be 1 to 200 bytes of UTF-8, with no control characters and
+   * - **When**: You pass an invalid ID to `schedule()` or a command. An ID must be 1 to 1,024 bytes of UTF-8, with no control characters and
    *   no leading or trailing whitespace. The `kron:` prefix is reserved for jobs that Kron creates.
    * - **What to do**: Use a short, readable name such as `reports:daily`.
    */

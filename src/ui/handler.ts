@@ -9,7 +9,7 @@
 import { type Operation, operations } from "../api/contract/operations.ts";
 import { parseInput } from "../api/contract/params.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
-import { lookupId, parseTimerId, type Tenant, withoutTenant } from "../core/model/ids.ts";
+import { lookupId, parseName, type Tenant, withoutTenant } from "../core/model/ids.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-parser.ts";
 import { TenantQuota } from "../core/policy/fair-share.ts";
 import { applicationTargets } from "../core/policy/privileges.ts";
@@ -303,7 +303,7 @@ export function getAuthorization({ header }: Pick<DashboardRequest<unknown>, "he
 /** Returns the tenant that a request targets. Throws `KRON_FORBIDDEN` or `KRON_ID_INVALID`. */
 function resolveTenant({ query }: DashboardRequest<unknown>, viewer: Viewer): Tenant {
   const requested = query.get("tenant") || null;
-  if (viewer.tenant === null) return requested && parseTimerId(requested);
+  if (viewer.tenant === null) return requested && parseName(requested);
   if (requested === null || requested === viewer.tenant) return viewer.tenant;
   throw new KronError("KRON_FORBIDDEN", `You don't have access to tenant ${describe(requested)}`);
 }

@@ -103,8 +103,8 @@ test("rejects an oversized length from the header alone", () => {
   const headOf = (bytes: number, kind: number = FRAME_KIND.request): Uint8Array =>
     withLength(frame(kind, ["echo", 0, "x"], { seq: 2 }), bytes).subarray(0, 40);
   is(verdictOf(headOf(0xffff_ffff)), "KRON_IPC_PROTOCOL length");
-  is(verdictOf(headOf(1024 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
-  is(verdictOf(headOf(1024 * 1024)), "continues");
+  is(verdictOf(headOf(16 * 1024 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
+  is(verdictOf(headOf(16 * 1024 * 1024)), "continues");
   is(verdictOf(headOf(4 * 1024 + 1, FRAME_KIND.cancel)), "KRON_IPC_PROTOCOL length");
   const helloHead = (bytes: number): Uint8Array => withLength(helloFrame(), bytes).subarray(0, 40);
   is(verdictBeforeHandshake(helloHead(4 * 1024 + 1)), "KRON_IPC_PROTOCOL length");

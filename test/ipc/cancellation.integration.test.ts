@@ -303,7 +303,7 @@ test("the sender rejects oversized or unserializable values, and 10 MB responses
   is(((await client.call("big", 10_000_000)) as string).length, 10_000_000);
   is(await codeOf(client.call("big", 17_000_000)), "KRON_PAYLOAD_INVALID");
   is(await codeOf(client.call("odd")), "KRON_PAYLOAD_INVALID");
-  is(await codeOf(client.call("big", "x".repeat(1_100_000))), "KRON_PAYLOAD_INVALID");
+  is(await codeOf(client.call("big", "x".repeat(17_000_000))), "KRON_PAYLOAD_INVALID");
   is(await codeOf(client.call("big", new Map([[1, 2]]))), "KRON_PAYLOAD_INVALID");
   is(await client.call("big", 3), "xxx");
   await rig.stop();

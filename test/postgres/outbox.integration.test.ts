@@ -508,7 +508,7 @@ test("an oversized row, or one whose error the database can't encode, doesn't bl
   const { kron, payloads } = await start({ outbox: { pool: latin } });
   const large = { task: "note", payload: "x".repeat(1024 * 1024) };
   const errors = await insertAndGetErrors(latin, "kron", [
-    { task: "note", id: "n".repeat(300) },
+    { task: "note", id: "n".repeat(1_025) },
     large,
     { task: "note", payload: 1 },
   ]);

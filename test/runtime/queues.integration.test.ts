@@ -33,6 +33,31 @@ async function checkQueue(kron: Pick<Kron, "queue" | "queues" | "enqueue">, star
   is(await codeOf(() => kron.queue("meida").pause()), "KRON_QUEUE_NOT_FOUND");
 }
 
+/** A batch that's too large for an ordinary request is created whole or not at all, and its IDs can be file paths. */
+async function checkBatch(
+  kron: Pick<Kron, "queue" | "enqueue" | "promote" | "finished">,
+  length = 1_200,
+): Promise<void> {
+  const longestId = `/photos/${"写".repeat(338)}/1`;
+  const payload = "x".repeat(2_400_000 / length);
+  const jobs = Array.from({ length }, (_, n) => ({
+    task: "thumbnail",
+    id: n === 0 ? longestId : `/${n}`,
+    payload,
+    after: "1h",
+  }));
+  is(
+    await codeOf(() => kron.enqueue(jobs.with(-1, { task: "other", id: "a1", payload, after: "1h" }))),
+    "KRON_ID_TAKEN",
+  );
+  is(await codeOf(() => kron.enqueue("thumbnail", null, { id: `${longestId}x` })), "KRON_ID_INVALID");
+  is((await kron.queue("media").counts()).scheduled, 0);
+  is((await kron.enqueue(jobs)).length, jobs.length);
+  is((await kron.queue("media").counts()).scheduled, jobs.length);
+  await kron.promote(longestId);
+  is((await kron.finished(longestId)).outcome, "SUCCEEDED");
+}
+
 function recordStarts(started: string[]): Callback {
   return ({ timerId }) => void started.push(timerId);
 }
@@ -48,6 +73,7 @@ test("Client and Worker", async () => {
   try {
     await until(async () => (await client.queues()).length > 0, "the worker has registered");
     await checkQueue(client, started);
+    await checkBatch(client);
   } finally {
     await worker.shutdown();
     await running;
@@ -66,6 +92,7 @@ for (const mode of modes) {
       kron.queue("media", { concurrency: 1 });
       kron.task("thumbnail", { queue: "media" }, recordStarts(started));
       await checkQueue(kron, started);
+      await checkBatch(kron, mode === "attached" ? 10_000 : undefined);
     } finally {
       await close();
     }

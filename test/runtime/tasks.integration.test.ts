@@ -411,7 +411,7 @@ test("rejects invalid tasks and jobs up front", async () => {
     [() => kron.enqueue([{} as never]), "KRON_OPTION_INVALID"],
     // biome-ignore lint/suspicious/noSparseArray: the hole is the invalid input under test
     [() => kron.enqueue([, { task: "mail" }] as never), "KRON_OPTION_INVALID"],
-    [() => kron.enqueue(Array.from({ length: 1_001 }, () => ({ task: "mail" }))), "KRON_OPTION_INVALID"],
+    [() => kron.enqueue(Array.from({ length: 10_001 }, () => ({ task: "mail" }))), "KRON_OPTION_INVALID"],
     [() => kron.enqueue("mail", noop as never), "KRON_PAYLOAD_INVALID"],
   ] as const;
   for (const [call, code] of invalidCalls) {

@@ -6,6 +6,7 @@
  * `results.ts`.
  */
 
+import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { runOutcomes } from "../../core/model/outcome.ts";
 import { maxTagChars, maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
@@ -160,7 +161,7 @@ export const maxTimers = optional(
 export const traceparent = optional(
   string("The caller's span, in W3C Trace Context format. Ignored if invalid", { max: 200 }),
 );
-const idSubstring = string("Match IDs that contain this substring", { min: 1, max: 200 });
+const idSubstring = string("Match IDs that contain this substring", { min: 1, max: maxTimerIdBytes });
 const searchText = string("", { min: 1, max: 1_000 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed", "attention"] as const;
 const startedRunState = oneOf(["running", "waiting"]);
@@ -352,7 +353,7 @@ export const operations = {
       action: oneOf(selectionActions),
       ids: optional(array(string(), "Select these timers, all of which must exist", maxSelectionSize)),
       all: optional(boolean("Select all timers. Required if there is no other filter")),
-      prefix: optional(string("Match IDs that start with this prefix", { min: 1, max: 200 })),
+      prefix: optional(string("Match IDs that start with this prefix", { min: 1, max: maxTimerIdBytes })),
       tags,
       task: optional(string("Filter by task", { min: 1, max: 200 })),
       state: optional(array(oneOf(timerStates), "Defaults to unfinished timers, plus dead ones for `retry`", 100)),
@@ -412,7 +413,7 @@ export const operations = {
     input: object({
       tenant,
       state: optional(array(oneOf(timerStates), "", 100)),
-      prefix: optional(string("Match IDs that start with this prefix", { max: 200 })),
+      prefix: optional(string("Match IDs that start with this prefix", { max: maxTimerIdBytes })),
       task: optional(string("", { max: 200 })),
       tags,
       since: timeParam("Only timers created at or after this time. Same format as in `search`"),
@@ -667,8 +668,8 @@ export const operations = {
           },
         ),
       ),
-      id: optional(string("A timer or job ID", { min: 1, max: 200 })),
-      prefix: optional(string("Match IDs that start with this prefix", { max: 200 })),
+      id: optional(string("A timer or job ID", { min: 1, max: maxTimerIdBytes })),
+      prefix: optional(string("Match IDs that start with this prefix", { max: maxTimerIdBytes })),
       runId: optional(string("A run ID", { max: 200 })),
       task: optional(string("", { max: 200 })),
       tags,

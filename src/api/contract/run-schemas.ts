@@ -1,5 +1,6 @@
 /** HTTP request and response schemas for runs and workers. Field names match Kron for Python wherever it has an equivalent. */
 
+import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { runOutcomes } from "../../core/model/outcome.ts";
 import { maxQueues } from "../../core/policy/queue.ts";
 import { maxDurationMs } from "../../core/time/duration.ts";
@@ -182,7 +183,7 @@ export const runRouteSchemas = {
       limit: pageLimit("Default 100"),
       cursor,
       allTenants,
-      timerId: optional(string("Filter by timer", { max: 200 })),
+      timerId: optional(string("Filter by timer", { max: maxTimerIdBytes })),
       state: optional(oneOf(runStates)),
     }),
     response: array(run),

@@ -1,5 +1,6 @@
 /** HTTP request and response schemas for the server and its cluster. */
 
+import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { maxTimers, operations } from "./operations.ts";
 import {
   anything,
@@ -68,7 +69,7 @@ export const serverRouteSchemas = {
     id: "events",
     action: "event.follow",
     query: object({
-      timerId: optional(string("Filter by timer", { max: 200 })),
+      timerId: optional(string("Filter by timer", { max: maxTimerIdBytes })),
       type: optional(string("A comma-separated list of event types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
       after: optional(
         string("Resume after the event with this ID. An alternative to the `Last-Event-ID` header", { max: 200 }),

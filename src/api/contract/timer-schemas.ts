@@ -1,5 +1,6 @@
 /** HTTP request and response schemas for timers. Field names match Kron for Python wherever it has an equivalent. */
 
+import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { lineLevels, waitReasons } from "../../core/model/run-details.ts";
 import { maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
@@ -59,7 +60,7 @@ export const errorInfo = object({
 export const maxPageItems = 1_000;
 
 /** The `cursor` query parameter. */
-export const cursor = optional(string("From the `Link` header of the previous page", { max: 2_000 }));
+export const cursor = optional(string("From the `Link` header of the previous page", { max: 4_000 }));
 
 /** The `all_tenants` query parameter. */
 export const allTenants = optional(
@@ -192,8 +193,8 @@ export const timerRouteSchemas = {
   "timer.create": {
     id: "createTimer",
     body: object({
-      id: optional(string("The timer's ID, 1 to 200 bytes. Required", { max: 200 })),
-      name: optional(string("Kron for Python compatibility: an alternative to `id`", { max: 200 })),
+      id: optional(string("The timer's ID, 1 to 1,024 bytes. Required", { max: maxTimerIdBytes })),
+      name: optional(string("Kron for Python compatibility: an alternative to `id`", { max: maxTimerIdBytes })),
       ...timerSchemas,
       declare,
       tenantId,
@@ -219,7 +220,7 @@ export const timerRouteSchemas = {
           task: string("The task to run. A worker must handle it", { max: 200 }),
           id: maybe(
             string("Defaults to a random ID. `unique` decides what happens if it already exists", {
-              max: 200,
+              max: maxTimerIdBytes,
             }),
           ),
           ...jobSchemas,
@@ -238,7 +239,7 @@ export const timerRouteSchemas = {
     query: object({
       limit: pageLimit("Defaults to all"),
       cursor,
-      prefix: optional(string("Match IDs that start with this prefix", { max: 200 })),
+      prefix: optional(string("Match IDs that start with this prefix", { max: maxTimerIdBytes })),
       state: optional(oneOf(timerStates)),
       task: optional(string("", { max: 200 })),
       tags: optional(

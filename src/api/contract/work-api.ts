@@ -16,7 +16,7 @@ import type { ValueOf } from "./schema.ts";
 
 /** A worker's registration request. */
 export interface WorkerRegistration {
-  /** Unique within its tenant. 1 to 200 bytes, like timer names. */
+  /** Unique within its tenant. 1 to 200 bytes. */
   readonly id: string;
   readonly tenant: Tenant;
   /** Up to 1,000 task names. Informational only, since each claim specifies its own tasks. */

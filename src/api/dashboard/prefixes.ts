@@ -5,7 +5,7 @@
  * the prefix of `report-17` is `report-`.
  */
 
-import { lookupId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
+import { lookupId, maxTimerIdBytes, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import type { IdTable } from "../../core/state/id-table.ts";
 import { writeUtf8 } from "../../primitives/bytes.ts";
 import type { GroupKey } from "./responses.ts";
@@ -21,7 +21,6 @@ export interface Prefix {
 }
 
 const maxPrefixes = 10_000;
-const maxIdBytes = 256;
 const [colon, slash, zero, nine] = Buffer.from(":/09") as unknown as [number, number, number, number];
 const joiners = [...Buffer.from("-_.#")];
 const separator = Buffer.from(tenantSeparator);
@@ -31,8 +30,8 @@ export class PrefixIndex {
   /** Ordered by `number`. */
   readonly all: Prefix[] = [];
   readonly #tenantPrefix: Uint8Array;
-  readonly #bytes = Buffer.alloc(maxIdBytes);
-  readonly #view = new DataView(this.#bytes.buffer, this.#bytes.byteOffset, maxIdBytes);
+  readonly #bytes = Buffer.alloc(maxTimerIdBytes);
+  readonly #view = new DataView(this.#bytes.buffer, this.#bytes.byteOffset, maxTimerIdBytes);
   /** On a hash collision, only the first prefix is counted. */
   readonly #byHash = new Map<number, Prefix>();
   /** The end offset (0 if none) and hash of the current ID's prefix. */

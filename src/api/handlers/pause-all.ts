@@ -4,7 +4,7 @@
  * During a pause, due times pass without an outcome, just as they do during downtime. When it ends, each timer's misfire policy applies.
  */
 
-import { parseTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { Kind } from "../../core/model/record.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -87,7 +87,7 @@ function isCoveredBy(tenant: Tenant, paused: Tenant): boolean {
 }
 
 function parseTenant(tenant: string | undefined): Tenant {
-  return tenant === undefined ? null : parseTimerId(tenant);
+  return tenant === undefined ? null : parseName(tenant);
 }
 
 /** Returns when a pause ends, or 0 if it's indefinite. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */

@@ -1,6 +1,6 @@
 /** Handlers for the operations that inspect, pause, and update queues. Without a tenant, they apply to every tenant's jobs. */
 
-import { parseTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { Kind, type RecordsOf } from "../../core/model/record.ts";
 import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
 import { noLimits, pauseFor, queueKey, withOverride } from "../../core/policy/queue.ts";
@@ -106,7 +106,7 @@ function requireRoom(count: number, adjective: string): void {
 }
 
 function parseTenant(tenant: string | undefined): Tenant {
-  return tenant === undefined ? null : parseTimerId(tenant);
+  return tenant === undefined ? null : parseName(tenant);
 }
 
 /** Finds the queues by name. A tenant sees the shared queues and its own, but not other tenants' queues. */

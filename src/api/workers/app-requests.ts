@@ -2,7 +2,14 @@
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
-import { isStorableId, parseNewTimerId, parseScopedId, scopedId, splitScopedId } from "../../core/model/ids.ts";
+import {
+  isStorableId,
+  maxNameBytes,
+  parseNewTimerId,
+  parseScopedId,
+  scopedId,
+  splitScopedId,
+} from "../../core/model/ids.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
 import { copyPayload, loggedBytes } from "../../core/model/payload.ts";
 import type { NotifyRule } from "../../core/model/record.ts";
@@ -129,7 +136,7 @@ export function parseAttachRequest(params: unknown): AppRequest {
 /** Parses an app's ID. Throws `KRON_IPC_PROTOCOL`. */
 export function parseAppId(params: unknown): string {
   const id = isPlainObject(params) ? params.id : undefined;
-  if (typeof id !== "string" || !isAppId(id) || !isStorableId(id)) throw malformedRequest();
+  if (typeof id !== "string" || !isAppId(id) || !isStorableId(id, maxNameBytes)) throw malformedRequest();
   return id;
 }
 

@@ -1,7 +1,7 @@
 /** Implements the worker API on top of an engine. The types are in `work-api.ts`. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { lookupId, scopedId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { lookupId, parseName, scopedId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { checkPayload, copyPayload } from "../../core/model/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/model/record.ts";
@@ -394,7 +394,7 @@ class KnownWorkers {
 
   /** Only writes to the log if something changed, because some clients register before every request. */
   async register({ id, tenant, tasks, leaseMs, queues = [], tags = [], process }: WorkerRegistration): Promise<Worker> {
-    const name = scopedId(tenant, id);
+    const name = scopedId(tenant, parseName(id));
     const lease = leaseMs === undefined ? this.#leaseMs : parseInteger(leaseMs, "leaseMs", minLeaseMs, maxLeaseMs);
     const taskNames = parseTaskNames(tasks);
     const existing = this.find(id, tenant);

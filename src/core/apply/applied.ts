@@ -66,3 +66,6 @@ export function resolveTimer(state: State, timer: number, { outcomes }: Applied)
 
 /** The rejection for a record whose timer has been evicted or removed. */
 export const timerGone = rejected("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
+
+/** The rejection for a timer or worker whose ID can't be stored. */
+export const invalidId = rejected("KRON_ID_INVALID", "the ID is empty, too long, or not well-formed Unicode");

@@ -27,6 +27,7 @@ import { isPrivilegeChange } from "../policy/privileges.ts";
 import type { State } from "../state/state.ts";
 import {
   type Applied,
+  invalidId,
   type Rejection,
   rejected,
   resolveTimer,
@@ -138,7 +139,7 @@ function checkCreation(
   remainingCapacity: number,
 ): TimerDefinition | Rejection {
   const { 1: id, 2: definitionField, 4: nextAtMs } = record;
-  if (!isStorableId(id)) return rejected("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
+  if (!isStorableId(id)) return invalidId;
   if (existing !== undefined && !state.isIdFree(existing)) {
     return rejected("KRON_CONFLICT", "a timer with this ID already exists");
   }

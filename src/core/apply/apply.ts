@@ -35,7 +35,7 @@ import { isReboot } from "../state/definition-table.ts";
 import { pauseOf } from "../state/pauses.ts";
 import type { State } from "../state/state.ts";
 import { appLeaseMs, isAppId } from "../state/worker-table.ts";
-import { type Accepted, type Applied, type Outcome, type Rejection, rejected } from "./applied.ts";
+import { type Accepted, type Applied, invalidId, type Outcome, type Rejection, rejected } from "./applied.ts";
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, trackProvisional } from "./apply-clock.ts";
 import { evictTimers, removeTimer } from "./apply-eviction.ts";
@@ -361,7 +361,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Accepte
   const [, id, tasks, leaseMs, declaredQueues, processName, tags] = record;
   const process = processName ?? undefined;
   const queues = declaredQueues?.length === 0 ? undefined : declaredQueues;
-  if (!isStorableId(id)) return rejected("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
+  if (!isStorableId(id)) return invalidId;
   if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.recordApplication(id, process ?? "", atMs);
   const number = state.recordCount;
   const worker = state.workers.register({

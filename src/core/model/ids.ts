@@ -7,27 +7,43 @@ import { utf8Length } from "../../primitives/bytes.ts";
 import { codePointName, describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** In UTF-8 bytes. */
-const maxTimerIdBytes = 200;
+/** The longest timer ID in UTF-8 bytes, including its tenant. It leaves room for a file path or URL. */
+export const maxTimerIdBytes = 1_024;
+
+/** The longest name of a tenant, worker, node, or token, in UTF-8 bytes. */
+export const maxNameBytes = 200;
 
 /** The fast path: printable ASCII needs no further checks. */
-const printableAsciiId = new RegExp(`^[!-~]{1,${maxTimerIdBytes}}$`);
+const printableAscii = /^[!-~]+$/;
 
 /** Separates the tenant from the name in a scoped ID. Names can't contain it. */
 export const tenantSeparator = "\u241f";
 
 /**
- * Validates a timer ID and returns it as is, without Unicode normalization. It must be 1 to 200 bytes of UTF-8, with no control characters,
- * line separators, bidirectional controls, `tenantSeparator`, or leading or trailing whitespace. Throws `KRON_ID_INVALID`.
+ * Validates a timer ID and returns it as is, without Unicode normalization. It must be 1 to 1,024 bytes of UTF-8, with no control
+ * characters, line separators, bidirectional controls, `tenantSeparator`, or leading or trailing whitespace. Throws `KRON_ID_INVALID`.
  */
 export function parseTimerId(id: unknown): string {
+  return parseId(id, "a timer ID", maxTimerIdBytes);
+}
+
+/** Like `parseTimerId`, for the name of a tenant, worker, node, or token, which can have up to 200 bytes. */
+export function parseName(name: unknown): string {
+  return parseId(name, "a name", maxNameBytes);
+}
+
+function parseId(id: unknown, label: string, maxBytes: number): string {
+  if (typeof id === "string" && id.length <= maxBytes && printableAscii.test(id)) return id;
+  const invalid = (got: string): KronError =>
+    new KronError("KRON_ID_INVALID", `Expected ${label} to be a string of 1 to ${maxBytes} bytes, ${got}`, {
+      hint: 'Use a short, readable name such as "reports:daily"',
+    });
   if (typeof id !== "string") throw invalid(`got ${describe(id)}`);
-  if (printableAsciiId.test(id)) return id;
   if (id === "") throw invalid("got an empty string");
   // Don't bother measuring a string that's obviously too long.
-  const bytes = id.length > maxTimerIdBytes ? id.length : utf8Length(id);
+  const bytes = id.length > maxBytes ? id.length : utf8Length(id);
   if (bytes < 0) throw invalid(`got ${describe(id)}, which contains a lone surrogate`);
-  if (bytes > maxTimerIdBytes) throw invalid(`got ${describe(id)}, which is too long`);
+  if (bytes > maxBytes) throw invalid(`got ${describe(id)}, which is too long`);
   const unsafeAt = unsafeCharacterAt(id);
   if (unsafeAt >= 0) throw invalid(`got ${describe(id)}, which contains ${codePointName(id.charCodeAt(unsafeAt))}`);
   if (id.includes(tenantSeparator)) throw invalid(`got ${describe(id)}, which contains the tenant separator`);
@@ -51,21 +67,11 @@ export function parseNewTimerId(id: unknown): string {
   );
 }
 
-/** Whether the timer table can store `id`: it must be 1 to 200 bytes of well-formed UTF-8. */
-export function isStorableId(id: string): boolean {
-  if (id === "" || id.length > maxTimerIdBytes) return false;
+/** Whether the state can store `id`: it must be 1 to `maxBytes` bytes of well-formed UTF-8. */
+export function isStorableId(id: string, maxBytes = maxTimerIdBytes): boolean {
+  if (id === "" || id.length > maxBytes) return false;
   const bytes = utf8Length(id);
-  return bytes >= 0 && bytes <= maxTimerIdBytes;
-}
-
-function invalid(got: string): KronError {
-  return new KronError(
-    "KRON_ID_INVALID",
-    `Expected a timer ID to be a string of 1 to ${maxTimerIdBytes} bytes, ${got}`,
-    {
-      hint: 'Use a short, readable name such as "reports:daily"',
-    },
-  );
+  return bytes >= 0 && bytes <= maxBytes;
 }
 
 /** A tenant's name, or null for the default namespace. */
@@ -83,7 +89,7 @@ export interface TenantName {
 export function scopedId(tenant: Tenant, name: unknown): string {
   const validName = parseTimerId(name);
   if (tenant === null) return validName;
-  const id = `${parseTimerId(tenant)}${tenantSeparator}${validName}`;
+  const id = `${parseName(tenant)}${tenantSeparator}${validName}`;
   if (utf8Length(id) <= maxTimerIdBytes) return id;
   throw new KronError(
     "KRON_ID_INVALID",

@@ -95,8 +95,8 @@ const unsupportedOptionHints: ReadonlyMap<string, string> = new Map([
   ...["delay", "startafter", "runat", "run_at"].map((name) => [name, delayHint] as const),
   ...["cron", "every", "repeat"].map((name) => [name, repeatHint] as const),
 ]);
-/** The most jobs per `enqueue` call. */
-export const maxJobsPerEnqueue = 1_000;
+/** The most jobs per `enqueue` call. A batch is a single log entry, and nothing else happens while an entry is applied. */
+export const maxJobsPerEnqueue = 10_000;
 /** A generated ID starts with the task's name, unless that's longer than this. */
 const maxNameChars = 40;
 const randomIdLength = 12;

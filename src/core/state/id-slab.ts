@@ -3,7 +3,7 @@
  * growth never copies. The exception is the first block, which starts small and doubles.
  *
  *     block     0   1 2     …                          each entry at an even offset
- *               unused      length | bytes | padding   a length of 0 ends the block
+ *               unused      length | bytes | padding   the length takes two bytes, and 0 ends the block
  *
  *     position = block * 2^15 + offset / 2             never 0, so 0 can mean "none"; 8 GiB at most
  *
@@ -22,9 +22,8 @@ const blockShift = 15;
 const positionsPerBlock = 2 ** blockShift;
 const firstOffset = 2;
 const maxSparseBlocks = 2;
-
-/** The size limit for an entry, in bytes. */
-export const maxSlabEntryBytes = 255;
+const lengthBytes = 2;
+const maxEntryBytes = 1_024;
 
 /** Stores byte strings and addresses them by position. */
 export class IdSlab {
@@ -40,16 +39,16 @@ export class IdSlab {
     return this.#blocks.reduce((sum, block) => sum + block.byteLength, 0);
   }
 
-  /** Stores `bytes[from..to)`, which must be 1 to 255 bytes, and returns the entry's position. */
+  /** Stores `bytes[from..to)`, which must be 1 to 1,024 bytes, and returns the entry's position. */
   put(bytes: DataView, from: number, to: number): number {
     const length = to - from;
-    assert(length > 0 && length <= maxSlabEntryBytes, "an entry has 1 to 255 bytes");
+    assert(length > 0 && length <= maxEntryBytes, "an entry has 1 to 1,024 bytes");
     const size = entryBytes(length);
-    if (this.#end + size > this.#blockOf(this.#last).byteLength) this.#grow();
+    while (this.#end + size > this.#blockOf(this.#last).byteLength) this.#grow();
     const block = this.#blockOf(this.#last);
     const offset = this.#end;
-    block.setUint8(offset, length);
-    copyBytes(bytes, from, block, offset + 1, length);
+    block.setUint16(offset, length, true);
+    copyBytes(bytes, from, block, offset + lengthBytes, length);
     this.#end += size;
     this.#addLive(this.#last, size);
     return this.#last * positionsPerBlock + offset / 2;
@@ -74,7 +73,7 @@ export class IdSlab {
     if (this.#live[block] === 0) return;
     const bytes = this.#blockOf(block);
     for (let offset = firstOffset; offset < bytes.byteLength; ) {
-      const length = bytes.getUint8(offset);
+      const length = bytes.getUint16(offset, true);
       if (length === 0) return;
       visit(block * positionsPerBlock + offset / 2);
       offset += entryBytes(length);
@@ -95,12 +94,12 @@ export class IdSlab {
 
   /** Returns the offset of the entry's data within `bytesAt(position)`. */
   offsetAt(position: number): number {
-    return (position & (positionsPerBlock - 1)) * 2 + 1;
+    return (position & (positionsPerBlock - 1)) * 2 + lengthBytes;
   }
 
   /** Returns the length of the entry's data, in bytes. */
   lengthAt(position: number): number {
-    return this.bytesAt(position).getUint8(this.offsetAt(position) - 1);
+    return this.bytesAt(position).getUint16(this.offsetAt(position) - lengthBytes, true);
   }
 
   #blockOf(block: number): DataView {
@@ -141,5 +140,5 @@ function blockOf(bytes: number): DataView {
 
 /** The size including the length prefix, padded to an even number. */
 function entryBytes(length: number): number {
-  return (length + 2) & ~1;
+  return (lengthBytes + length + 1) & ~1;
 }

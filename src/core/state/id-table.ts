@@ -1,5 +1,5 @@
 /**
- * A two-way map between IDs and timer indexes that allocates no string or object per ID. Each ID costs 12 bytes plus its UTF-8.
+ * A two-way map between IDs and timer indexes that allocates no string or object per ID. Each ID costs 13 bytes plus its UTF-8.
  *
  * The bytes live in a slab. They're indexed by a hash table whose buckets are chains through the timer indexes. The table grows by one
  * bucket per ID (Litwin, "Linear hashing", VLDB 1980), splitting buckets in order, so it never rehashes everything at once, and removals
@@ -11,14 +11,15 @@
 
 import { assert } from "../../primitives/assert.ts";
 import { copyBytes, isAscii, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
+import { maxTimerIdBytes } from "../model/ids.ts";
 import { wordColumn } from "./column.ts";
-import { IdSlab, maxSlabEntryBytes } from "./id-slab.ts";
+import { IdSlab } from "./id-slab.ts";
 
 const maxIndexes = 2 ** 24;
 const indexMask = maxIndexes - 1;
 const minBuckets = 16;
 /** In UTF-16 code units, each of which takes at most three bytes. */
-const maxIdLength = maxSlabEntryBytes;
+const maxIdLength = maxTimerIdBytes;
 /** How many IDs to cache as strings: a power of two, and more than the usual number of concurrent runs. */
 const cacheSize = 2_048;
 /** Restored IDs are linked in partitions of 2^15 buckets. */
@@ -26,7 +27,7 @@ const partitionShift = 15;
 /** A sink for the loop that prefetches chains into the CPU cache. Without it, V8 would eliminate the loop. */
 const prefetchSink = new Uint32Array(1);
 
-/** Stores IDs of 1 to 255 UTF-8 bytes, each at an index below 2^24. */
+/** Stores IDs of 1 to 1,024 UTF-8 bytes, each at an index below 2^24. */
 export class IdTable {
   readonly #slab = new IdSlab();
   /** Each ID's position in the slab, or 0 if the index is unused. */
@@ -131,7 +132,7 @@ export class IdTable {
   /** Inserts a new ID at an unused index. */
   insert(timerIndex: number, id: string): void {
     if (id !== this.#lastMiss) assert(this.indexOf(id) === undefined, "the ID is new");
-    assert(this.#lastMiss !== undefined, "an ID has at most 255 bytes");
+    assert(this.#lastMiss !== undefined, "an ID has at most 1,024 bytes");
     this.#put(timerIndex, this.#scratch, 0, this.#lastMissEnd, this.#lastMissHash);
   }
 

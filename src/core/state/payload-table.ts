@@ -10,12 +10,14 @@
 import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
 import { checkPayload } from "../model/payload.ts";
 import { wordColumn } from "./column.ts";
-import { IdSlab, maxSlabEntryBytes } from "./id-slab.ts";
+import { IdSlab } from "./id-slab.ts";
 
 const indexBytes = 3;
 /** How many property names to intern. Most payloads share the same few. */
 const maxInternedNames = 128;
 const maxDepth = 8;
+/** A larger payload is stored as an object instead. */
+const maxSlabEntryBytes = 255;
 
 /** The most bytes that `copyInto` can write, since every other byte of an entry may expand to a long name. */
 export const maxCopiedBytes = (maxSlabEntryBytes * (maxSlabEntryBytes + 3) + 1) >>> 1;

@@ -22,6 +22,7 @@ import type { ScheduleResult } from "./commands.ts";
 import { isEvicted } from "./find-timer.ts";
 import {
   checkTombstoneConflict,
+  dataBytesOf,
   parseRegistration,
   type Registration,
   rejectTakenIds,
@@ -29,8 +30,8 @@ import {
 } from "./registration.ts";
 import type { KeyedDefinition } from "./task-defaults.ts";
 
-/** The limit on total payload size per call, since the whole batch must fit in one log entry. */
-const maxPayloadBytes = 8 * 1024 * 1024;
+/** The limit on a batch's payloads, IDs, tags, and groups. It's half of a log entry, which leaves room for the rest of each record. */
+const maxBatchBytes = 8 * 1024 * 1024;
 
 /** Parses a job into a timer registration. Throws the same errors as `parseRegistration`. */
 export function parseJobRegistration(
@@ -124,7 +125,7 @@ export class Jobs {
   /**
    * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`,
    * or as `updated` if it coalesces. The first job's `requestId` deduplicates the whole batch. Rejects with `KRON_ID_TAKEN`, or with
-   * `KRON_PAYLOAD_INVALID` if the payloads are too large in total. See `Runtime.enqueue` for `areIdsNew`.
+   * `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
     const { data, locks } = this.#engine;
@@ -145,11 +146,11 @@ export class Jobs {
     resolve: (results: ScheduleResult[]) => void,
     reject: (error: unknown) => void,
   ): void {
-    const bytes = jobs.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
-    if (bytes > maxPayloadBytes) {
+    const bytes = jobs.reduce((sum, job) => sum + dataBytesOf(job), 0);
+    if (bytes > maxBatchBytes) {
       throw new KronError(
         "KRON_PAYLOAD_INVALID",
-        `Expected at most ${maxPayloadBytes} bytes of payloads in one call, got ${bytes}`,
+        `Expected at most ${maxBatchBytes} bytes of payloads, IDs, and tags in one call, got ${bytes}`,
         { hint: "Split the batch across several calls. Each call is atomic on its own" },
       );
     }

@@ -13,6 +13,7 @@ import type { Tombstone } from "../../core/state/tombstones.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { rejectRedacted } from "../../core/views/redact.ts";
 import type { Clock } from "../../ports.ts";
+import { utf8Length } from "../../primitives/bytes.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { taskHashOf } from "../../primitives/hash.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
@@ -172,7 +173,12 @@ export function rejectTakenIds(
 }
 
 /** Estimates the size of a registration's record. For definitions with a large target, the length of `key` approximates their size. */
-export function weightOf({ key, payloadBytes, tags, group }: Registration): number {
-  const labelChars = (tags?.join().length ?? 0) + (group?.length ?? 0);
-  return 256 + payloadBytes + 3 * labelChars + (key.length > 256 ? 3 * key.length : 0);
+export function weightOf(registration: Registration): number {
+  const { key } = registration;
+  return 256 + dataBytesOf(registration) + (key.length > 256 ? 3 * key.length : 0);
+}
+
+/** Returns the size of a registration's payload, ID, tags, and group. */
+export function dataBytesOf({ id, payloadBytes, tags, group = "" }: Registration): number {
+  return payloadBytes + utf8Length(id) + utf8Length(tags?.join() ?? "") + utf8Length(group);
 }

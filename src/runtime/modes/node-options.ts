@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { AllowedTarget } from "../../api/handlers/engine-api.ts";
 import { type PeerList, parsePeerList } from "../../config/cluster-options.ts";
-import { parseTimerId } from "../../core/model/ids.ts";
+import { parseName } from "../../core/model/ids.ts";
 import {
   formatAddress,
   type NetworkAddress,
@@ -109,7 +109,7 @@ export function parseNodeFlags(
   const isClustered = flags.raft !== undefined || flags.join !== undefined;
   if (isClustered) checkIsReachable(flags);
   return {
-    nodeId: flags.nodeId === undefined ? undefined : parseTimerId(flags.nodeId),
+    nodeId: flags.nodeId === undefined ? undefined : parseName(flags.nodeId),
     http: parseAddress(flags.http ?? "127.0.0.1:7379", "--http"),
     raft: parseAddress(flags.raft ?? "127.0.0.1:7380", "--raft", raftHint),
     advertised: {

@@ -140,6 +140,7 @@ export class Outbox {
       rawJobs: readonly RawOptions[],
       timers: readonly Registration[],
     ): Promise<ScheduleResult[]> => {
+      if (rawJobs.length === 0) return [];
       const jobs = rawJobs.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
       const statement = insertIntoOutbox(outbox.schema, jobs.map(toJson));

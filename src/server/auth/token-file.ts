@@ -7,7 +7,7 @@
 
 import { join } from "node:path";
 import type { Caller } from "../../api/contract/operations.ts";
-import { parseTimerId } from "../../core/model/ids.ts";
+import { parseName } from "../../core/model/ids.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
 import { maxTokens, type Role, roles, type Token, toLoggedToken } from "../../core/state/tokens.ts";
 import { parseInstant } from "../../core/time/instant.ts";
@@ -53,7 +53,7 @@ export function checkName(name: unknown): string | undefined {
     return `expected at most ${maxTokenNameLength} characters, got ${quote(name)}`;
   }
   try {
-    parseTimerId(name);
+    parseName(name);
     return undefined;
   } catch (error) {
     if (isKronError(error)) return `expected a short, printable string, got ${describe(name)}`;

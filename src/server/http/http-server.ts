@@ -6,6 +6,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { type FastifyInstance, type FastifyRequest, fastify } from "fastify";
 import { type HttpName, routes } from "../../api/contract/routes.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
+import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import type { NetworkAddress } from "../../core/options/option-parser.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
@@ -165,7 +166,7 @@ interface AppDeps extends RouteDeps {
 /** The request body limit, which matches Kron for Python's. */
 export const maxBodyBytes = 2 * 1024 * 1024;
 /** Long enough for any URL-encoded ID. */
-const maxParamLength = 2_000;
+const maxParamLength = 3 * maxTimerIdBytes;
 
 const pathPatterns = Object.values(routes).map(({ method, path }) => ({
   method,

@@ -29,6 +29,9 @@ import { admit, ensureAuthorized, type GateDeps, type OpenSessions } from "./gat
 import { isFromPython, toPythonError } from "./kron-python.ts";
 import type { RequestCounters } from "./server-handlers.ts";
 
+/** Room for the largest batch of jobs as JSON. A follower has to fit it into one request to the leader. */
+const maxEnqueueBodyBytes = 12 * 1024 * 1024;
+
 /** Dependencies shared by all routes. */
 export interface RouteDeps {
   readonly gate: GateDeps;
@@ -89,6 +92,7 @@ export class ServedRoute {
     app.route({
       method,
       url: path,
+      ...(this.#name === "job.enqueue" && { bodyLimit: maxEnqueueBodyBytes }),
       exposeHeadRoute: method === "GET" && mediaType !== "text/event-stream",
       onRequest: (request, _reply, done) => {
         const rejection = this.#admit(request);

@@ -10,11 +10,11 @@
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
+import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/model/outcome.ts";
 import type { CancelReason, LoggedError } from "../../core/model/record.ts";
 import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
-import { maxSlabEntryBytes } from "../../core/state/id-slab.ts";
 import { maxCopiedBytes } from "../../core/state/payload-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { packCopy, packValue } from "../../journal/format/codec.ts";
@@ -198,7 +198,7 @@ export class PageDecoder {
     const bits = reader.bits();
     const idBytes = reader.number();
     const idAt = reader.skip(idBytes);
-    if (idBytes === 0 || idBytes > maxSlabEntryBytes) throw reader.corrupt("has a timer ID with an invalid length");
+    if (idBytes === 0 || idBytes > maxTimerIdBytes) throw reader.corrupt("has a timer ID with an invalid length");
     const generation = (bits & 1) === 0 ? 0 : reader.number();
     timers.restore(timerIndex, generation, reader.view, idAt, idAt + idBytes);
     for (let remaining = bits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {

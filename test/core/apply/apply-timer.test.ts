@@ -45,7 +45,7 @@ test("TIMER_CREATED populates the columns and deduplicates equal definitions", (
 
 test("TIMER_CREATED is rejected for an ID that can't be stored", () => {
   const lab = new StateLab();
-  for (const id of ["", "a".repeat(201), "ā".repeat(101), "\ud800"]) {
+  for (const id of ["", "a".repeat(1_025), "ā".repeat(513), "\ud800"]) {
     lab.rejected(createRecord(id, definitionOf(), 11_000), "KRON_ID_INVALID");
   }
   assert.is(lab.state.timers.size, 0);

@@ -87,7 +87,7 @@ for (const [runtimeId, hasStopped, isReassigned] of [
   ["␟app", false, true],
   ["␟app", true, false],
   ["other", false, false],
-  [`␟${"x".repeat(200)}`, false, false],
+  [`␟${"x".repeat(1_024)}`, false, false],
 ] as const) {
   const previousRuntime = `${runtimeId.slice(0, 6)} ${hasStopped ? "after" : "without"} a clean stop`;
   test(`RUNTIME_STARTED ${isReassigned ? "assigns" : "assigns no"} running attempts to previous runtime ${previousRuntime}`, () => {

@@ -5,7 +5,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("timer IDs");
 
-test("parseTimerId() accepts printable IDs of up to 200 bytes", () => {
+test("parseTimerId() accepts printable IDs of up to 1,024 bytes", () => {
   for (const id of [
     "a",
     "reports:daily",
@@ -13,8 +13,8 @@ test("parseTimerId() accepts printable IDs of up to 200 bytes", () => {
     "<img onerror=x>",
     "été",
     "😀",
-    "x".repeat(200),
-    "é".repeat(100),
+    "x".repeat(1_024),
+    "é".repeat(512),
   ])
     assert.is(parseTimerId(id), id);
   assert.is(parseTimerId("__proto__"), "__proto__");
@@ -23,9 +23,9 @@ test("parseTimerId() accepts printable IDs of up to 200 bytes", () => {
 test("parseTimerId() rejects invalid IDs with a reason", () => {
   const cases: readonly (readonly [unknown, RegExp])[] = [
     ["", /got an empty string/],
-    ["x".repeat(201), /which is too long/],
-    ["é".repeat(101), /which is too long/],
-    [`${"x".repeat(199)}é`, /which is too long/],
+    ["x".repeat(1_025), /which is too long/],
+    ["é".repeat(513), /which is too long/],
+    [`${"x".repeat(1_023)}é`, /which is too long/],
     ["a\ud800", /lone surrogate/],
     ["a\u0000", /contains U\+0000/],
     ["a\nb", /contains U\+000A/],
@@ -54,7 +54,7 @@ test("parseTimerId() rejects invalid IDs with a reason", () => {
       parseTimerId(id);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_ID_INVALID"));
-      assert.match(error.message, /^Expected a timer ID to be a string of 1 to 200 bytes, got /);
+      assert.match(error.message, /^Expected a timer ID to be a string of 1 to 1024 bytes, got /);
       assert.match(error.message, reason);
       assert.ok(error.hint);
       continue;
@@ -63,9 +63,9 @@ test("parseTimerId() rejects invalid IDs with a reason", () => {
   }
 });
 
-test("any well-formed string of 1 to 200 bytes can be stored as an ID", () => {
-  for (const id of ["a", " ", "a".repeat(200), "ā".repeat(100), "🙂".repeat(50)]) assert.ok(isStorableId(id), id);
-  for (const id of ["", "a".repeat(201), "ā".repeat(101), "🙂".repeat(50).slice(1)])
+test("any well-formed string of 1 to 1,024 bytes can be stored as an ID", () => {
+  for (const id of ["a", " ", "a".repeat(1_024), "ā".repeat(512), "🙂".repeat(256)]) assert.ok(isStorableId(id), id);
+  for (const id of ["", "a".repeat(1_025), "ā".repeat(513), "🙂".repeat(256).slice(1)])
     assert.not.ok(isStorableId(id), id);
 });
 

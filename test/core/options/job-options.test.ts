@@ -50,7 +50,7 @@ test("rejects unsupported options and malformed jobs instead of ignoring them", 
   assertRejects(() => parseJobs([{ task: "mail", runAt: 5 }], random), /doesn't support the runAt option/);
   assertRejects(() => parseJobs([5], random), /a job to be a plain object, got 5/);
   assertRejects(() => parseJobs("mail", random), /an array of jobs, got "mail"/);
-  assertRejects(() => parseJobs(Array(1_001), random), /at most 1000 jobs in one call, got 1001/);
+  assertRejects(() => parseJobs(Array(10_001), random), /at most 10000 jobs in one call, got 10001/);
   assertRejects(() => parseTaskOptions({ id: "a" }), /Unknown option: "id"/);
 });
 

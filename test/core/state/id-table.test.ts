@@ -17,7 +17,7 @@ test("maps IDs to indexes and back until they're removed", () => {
   assert.is(table.idOf(5), "reports:daily");
   assert.ok(table.has(5));
   assert.is(table.size, 1);
-  for (const other of ["reports:dail", "reports:daily ", "", "a".repeat(256)])
+  for (const other of ["reports:dail", "reports:daily ", "", "a".repeat(1_025)])
     assert.is(table.indexOf(other), undefined);
   table.remove([5]);
   assert.is(table.indexOf("reports:daily"), undefined);
@@ -67,7 +67,7 @@ test("reads and writes IDs as bytes", () => {
 test("inserts an ID correctly after a failed lookup, whatever is looked up in between", () => {
   const table = new IdTable();
   table.insert(0, "held");
-  for (const between of ["held", "other", "x".repeat(300)]) {
+  for (const between of ["held", "other", "x".repeat(1_100)]) {
     const timerIndex = table.size;
     assert.is(table.indexOf(`new-${timerIndex}`), undefined);
     table.indexOf(between);
@@ -85,14 +85,14 @@ test("asserts on an invalid ID or index, and leaves the table unchanged", () => 
   table.insert(0, "a");
   assert.throws(() => table.insert(0, "b"), /index is unused/);
   assert.throws(() => table.insert(1, "a"), /ID is new/);
-  assert.throws(() => table.insert(1, ""), /1 to 255 bytes/);
-  assert.throws(() => table.insert(1, "ā".repeat(128)), /1 to 255 bytes/);
-  assert.throws(() => table.insert(1, "a".repeat(256)), /at most 255/);
+  assert.throws(() => table.insert(1, ""), /1 to 1,024 bytes/);
+  assert.throws(() => table.insert(1, "ā".repeat(513)), /1 to 1,024 bytes/);
+  assert.throws(() => table.insert(1, "a".repeat(1_025)), /at most 1,024/);
   for (const timerIndex of [-1, 0.5, 2 ** 24]) assert.throws(() => table.insert(timerIndex, "c"), /below 2\^24/);
   assert.throws(() => table.remove([1]), /index is in use/);
   assert.is(table.size, 1);
-  table.insert(2 ** 24 - 1, "a".repeat(255));
-  assert.is(table.indexOf("a".repeat(255)), 2 ** 24 - 1);
+  table.insert(2 ** 24 - 1, "a".repeat(1_024));
+  assert.is(table.indexOf("a".repeat(1_024)), 2 ** 24 - 1);
 });
 
 test("behaves like a map under random inserts and removals", () => {
