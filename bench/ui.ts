@@ -21,7 +21,7 @@ import { setTimeout as wait } from "node:timers/promises";
 import { Kron } from "../src/index.ts";
 import { dashboard } from "../src/ui.ts";
 import { chromiumPath, startChromium } from "../test/browser/chromium.ts";
-import { formatNumber, median, printTable } from "./support/stats.ts";
+import { formatNumber, median, printTable } from "./stats.ts";
 
 const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);
 const busy = Array.from({ length: 2_000 }, (_, n) => `busy:${n}`);

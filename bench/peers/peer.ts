@@ -1,31 +1,41 @@
-/** The interface that each queue implements for `bench/peers.ts`. */
+/** The interface that each job queue implements, so that the same workload can run on all of them. */
+
+import type { Context } from "../workload.ts";
+
+/** Every queue runs this many jobs concurrently. It's Kron's default. */
+export const concurrency = 64;
+
+/** A job's payload: about 80 bytes of JSON. */
+export interface Payload {
+  readonly number: number;
+  readonly to: string;
+  readonly template: string;
+}
+
+export type Handler = (payload: Payload) => Promise<void>;
 
 export interface Peer {
-  /** Enqueues one job, and resolves once it's durable. No job starts until `work` is called. */
-  add(number: number): Promise<void>;
-  /** Enqueues `count` jobs that are due at `dueMs`, in batches. */
-  addDueAt(dueMs: number, count: number): Promise<void>;
-  /**
-   * Starts processing up to `concurrency` jobs concurrently. Calls `onStarted` when a job starts, and `onCompleted` once its completion is recorded.
-   */
-  work(onStarted: () => void, onCompleted: () => void): Promise<void>;
-  close(): Promise<void>;
+  /** Enqueues one job, and resolves once it's acknowledged. */
+  add(payload: Payload): Promise<unknown>;
+  /** Enqueues a batch with the queue's bulk API. The jobs are due at `dueMs`, or immediately. */
+  addMany(payloads: readonly Payload[], dueMs?: number): Promise<unknown>;
+  /** Starts processing jobs. Until then, they wait. */
+  work(handler: Handler): Promise<unknown>;
 }
 
-/** The workload size and service addresses for one measurement. */
-export interface Settings {
-  readonly jobs: number;
-  /** Both the number of concurrent producers and the limit on running jobs. */
-  readonly concurrency: number;
-  /** A scratch directory for this process. */
-  readonly directory: string;
-  /** The directory whose `node_modules` contains the other queues. */
-  readonly packages: string;
-  readonly redisPort: number;
-  readonly postgresUrl: string;
+/** Loads a package that was installed for this peer. `Module` describes the subset of its API that we use. */
+export type Load = <Module>(name: string) => Module;
+
+export type OpenPeer = (context: Context, load: Load) => Promise<Peer>;
+
+export function createPayload(number: number): Payload {
+  return { number, to: `user${number}@example.org`, template: "welcome" };
 }
 
-/** Splits `count` jobs into batches of up to `size`, and calls `add` for each batch in sequence. */
-export async function inBatches(count: number, size: number, add: (size: number) => Promise<unknown>): Promise<void> {
-  for (let done = 0; done < count; done += size) await add(Math.min(size, count - done));
+/** Enqueues `count` jobs in batches of 1,000. */
+export async function fill(peer: Peer, count: number, dueMs?: number): Promise<void> {
+  for (let first = 0; first < count; first += 1_000) {
+    const payloads = Array.from({ length: Math.min(1_000, count - first) }, (_, at) => createPayload(first + at));
+    await peer.addMany(payloads, dueMs);
+  }
 }

@@ -1,58 +1,50 @@
-import { setTimeout as wait } from "node:timers/promises";
-import { load } from "./packages.ts";
-import { inBatches, type Peer, type Settings } from "./peer.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { concurrency, type Handler, type OpenPeer, type Payload } from "./peer.ts";
 
 /** The subset of pg-boss's API that we use. */
 type PgBoss = new (
-  options: object,
+  url: string,
 ) => {
   start(): Promise<unknown>;
-  stop(options: object): Promise<void>;
+  getDb(): { executeSql(text: string): Promise<unknown> };
   createQueue(name: string): Promise<void>;
-  send(name: string, data: object): Promise<unknown>;
+  send(name: string, data: Payload): Promise<unknown>;
   insert(jobs: readonly object[]): Promise<unknown>;
-  fetch(name: string, options: object): Promise<readonly { readonly id: string }[]>;
+  fetch(name: string, options: object): Promise<{ readonly id: string; readonly data: Payload }[]>;
   complete(name: string, ids: readonly string[]): Promise<unknown>;
 };
 
-const fetchers = 4;
-const pauseMs = 50;
+const name = "jobs";
+const loopCount = 4;
+const pollMs = 500;
 
-/** Opens pg-boss. It's only fast in bulk, so four loops each fetch and complete batches of 500 jobs or more. */
-export async function openPgBoss({ packages, postgresUrl, concurrency }: Settings): Promise<Peer> {
-  const Boss = load<PgBoss>(packages, "pg-boss");
-  const boss = new Boss({ connectionString: postgresUrl, max: 10 });
+/** By default, a pg-boss worker takes one job every two seconds, so we fetch and complete batches ourselves. */
+export const openPgBoss: OpenPeer = async ({ postgresUrl }, load) => {
+  const boss = new (load<PgBoss>("pg-boss"))(postgresUrl);
   await boss.start();
-  const name = `jobs-${process.pid}`;
-  const batchSize = Math.max(500, Math.ceil(concurrency / fetchers));
-  let isClosed = false;
   await boss.createQueue(name);
-  return {
-    add: async (number) => void (await boss.send(name, { number })),
-    addDueAt: (dueMs, count) =>
-      inBatches(count, 500, (size) => {
-        const startAfter = new Date(dueMs);
-        return boss.insert(Array.from({ length: size }, (_, number) => ({ name, data: { number }, startAfter })));
-      }),
-    work: async (onStarted, onCompleted) => {
-      const fetchAndComplete = async (): Promise<void> => {
-        while (!isClosed) {
-          const jobs = await boss.fetch(name, { batchSize });
-          for (const _ of jobs) onStarted();
-          if (jobs.length === 0) await wait(pauseMs);
-          else
-            await boss.complete(
-              name,
-              jobs.map(({ id }) => id),
-            );
-          for (const _ of jobs) onCompleted();
-        }
+  const loop = async (handler: Handler): Promise<never> => {
+    for (;;) {
+      const jobs = await boss.fetch(name, { batchSize: 500 });
+      const remaining = jobs.values();
+      const slot = async (): Promise<void> => {
+        for (const { data } of remaining) await handler(data);
       };
-      await Promise.all(Array.from({ length: fetchers }, fetchAndComplete));
+      await Promise.all(Array.from({ length: concurrency / loopCount }, slot));
+      const ids = jobs.map(({ id }) => id);
+      await (ids.length === 0 ? sleep(pollMs) : boss.complete(name, ids));
+    }
+  };
+  return {
+    add: (payload) => boss.send(name, payload),
+    addMany(payloads, dueMs) {
+      const startAfter = dueMs === undefined ? undefined : new Date(dueMs);
+      return boss.insert(payloads.map((data) => ({ name, data, startAfter })));
     },
-    close: async () => {
-      isClosed = true;
-      await boss.stop({ graceful: false });
+    async work(handler) {
+      // In production, autovacuum would have collected these statistics.
+      await boss.getDb().executeSql("analyze pgboss.job");
+      for (let count = 0; count < loopCount; count++) void loop(handler);
     },
   };
-}
+};

@@ -1,53 +1,63 @@
-/** Starts throwaway Redis and PostgreSQL servers on free local ports. */
+/** Throwaway Redis and PostgreSQL servers on free local ports. */
 
-import { type ChildProcess, spawn } from "node:child_process";
-import { mkdirSync } from "node:fs";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../test/support/deadline.ts";
 import { freePort } from "../../test/support/free-port.ts";
 import { findProgram, isListening, PostgresServer } from "../../test/support/postgres-server.ts";
+import type { Context } from "../workload.ts";
 
-export interface Services {
-  /** Redis with `appendfsync everysec`, the common setting. */
-  readonly everySecondPort: number;
-  /** Redis with `appendfsync always`, which syncs before responding, like Kron and PostgreSQL. */
-  readonly alwaysPort: number;
-  readonly postgresUrl: string;
-  stop(): Promise<void>;
-}
+export class Services {
+  readonly #directory: string;
+  readonly #postgres: PostgresServer;
+  readonly #redisServers: ChildProcess[] = [];
+  readonly #redisPorts = { always: 0, everysec: 0 };
 
-/** Starts all three servers. If a program is missing, the error says what to install. */
-export async function startServices(directory: string): Promise<Services> {
-  const [everySecondPort, alwaysPort] = [await freePort(), await freePort()];
-  const running: ChildProcess[] = [];
-  let postgres: PostgresServer | undefined;
-  const stop = async (): Promise<void> => {
-    await postgres?.remove();
-    await Promise.all(
-      running.map((child) => {
-        const exited = new Promise((resolve) => child.once("exit", resolve));
-        return child.exitCode === null && child.kill("SIGINT") ? exited : undefined;
-      }),
-    );
-  };
-  try {
-    running.push(startRedis(join(directory, "everysec"), everySecondPort, "everysec"));
-    running.push(startRedis(join(directory, "always"), alwaysPort, "always"));
-    postgres = await PostgresServer.start();
-    for (const port of [everySecondPort, alwaysPort]) await until(() => isListening(port), `Redis on port ${port}`);
-    return { everySecondPort, alwaysPort, postgresUrl: postgres.url, stop };
-  } catch (error) {
-    await stop();
-    throw error;
+  private constructor(directory: string, postgres: PostgresServer) {
+    this.#directory = directory;
+    this.#postgres = postgres;
   }
-}
 
-function startRedis(directory: string, port: number, sync: string): ChildProcess {
-  const program = findProgram("redis-server");
-  if (program === undefined) throw new Error("Cannot find redis-server. On Debian, run: apt-get install redis-server");
-  mkdirSync(directory, { recursive: true });
-  const journal = ["--appendonly", "yes", "--appendfsync", sync, "--save", ""];
-  return spawn(program, ["--port", `${port}`, "--bind", "127.0.0.1", "--dir", directory, ...journal], {
-    stdio: "ignore",
-  });
+  /** Starts PostgreSQL, and a Redis server for each fsync policy. If a program is missing, the error says what to install. */
+  static async start(directory: string): Promise<Services> {
+    if (findProgram("redis-server") === undefined)
+      throw new Error("Redis isn't installed (on Debian: apt-get install redis-server)");
+    const services = new Services(directory, await PostgresServer.start());
+    try {
+      for (const policy of ["always", "everysec"] as const) await services.#startRedis(policy);
+    } catch (error) {
+      await services.stop();
+      throw error;
+    }
+    return services;
+  }
+
+  async #startRedis(policy: "always" | "everysec"): Promise<void> {
+    const port = await freePort();
+    const directory = mkdtempSync(join(this.#directory, "redis-"));
+    const args = ["--port", `${port}`, "--bind", "127.0.0.1", "--dir", directory, "--save", ""];
+    const persistence = ["--appendonly", "yes", "--appendfsync", policy];
+    this.#redisServers.push(spawn("redis-server", [...args, ...persistence], { stdio: "ignore" }));
+    this.#redisPorts[policy] = port;
+    await until(() => isListening(port), `Redis on port ${port}`);
+  }
+
+  /** Deletes the previous measurement's data, so that its upkeep doesn't slow down the next one. */
+  async reset(): Promise<Omit<Context, "scale">> {
+    const directory = join(this.#directory, "scratch");
+    rmSync(directory, { recursive: true, force: true });
+    mkdirSync(directory);
+    for (const port of Object.values(this.#redisPorts)) execFileSync("redis-cli", ["-p", `${port}`, "flushall"]);
+    await this.#postgres.sql(`
+      select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid();
+      drop schema if exists kron, graphile_worker, pgboss cascade;`);
+    return { directory, postgresUrl: this.#postgres.url, redisPorts: this.#redisPorts };
+  }
+
+  async stop(): Promise<void> {
+    await this.#postgres.remove();
+    await Promise.all(this.#redisServers.map((server) => server.kill("SIGKILL") && once(server, "exit")));
+  }
 }

@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 
 // The repository root, relative to dist/test/tooling/.
 const repositoryRoot = fileURLToPath(new URL("../../../", import.meta.url));
-const ignoredDirectories = new Set(["node_modules", "dist", "coverage", ".git", ".kron"]);
+const ignoredDirectories = new Set(["node_modules", "dist", "coverage", ".git", ".kron", ".bench"]);
 
 /** Resolves `path` against the repository root. */
 export function repositoryPath(path: string): string {

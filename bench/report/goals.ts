@@ -1,0 +1,49 @@
+/** The targets that Kron's queues and clusters were designed for, checked against the results. */
+
+import { formatTable } from "../stats.ts";
+import { formatValue, type Results, summarize } from "./results.ts";
+
+type Goal = readonly [
+  title: string,
+  comparison: "at least" | "at most",
+  target: number,
+  unit: string,
+  measured: number,
+];
+
+export function renderGoals(results: Results | undefined): string {
+  const of = (workload: string, row: string, column: string): number =>
+    summarize(results, workload, row, column)?.median ?? Number.NaN;
+  const percentOf = (row: string, base: string): number =>
+    (100 * of("queues", row, "rate")) / of("queues", base, "rate");
+  const serverQueues = ["bullmq", "bullmq-everysec", "graphile-worker", "pg-boss"];
+  const lead = of("drain", "kron", "empty") / Math.max(...serverQueues.map((peer) => of("drain", peer, "empty")));
+  const slowdown = of("backlog", "group", "roundTrip") / of("backlog", "none", "roundTrip");
+  const goals: readonly Goal[] = [
+    ["Draining, relative to the best of BullMQ, Graphile Worker, and pg-boss", "at least", 2.5, "×", lead],
+    ["Draining with priorities and groups, relative to plain jobs", "at least", 70, "%", percentOf("mixed", "plain")],
+    ["10 ms jobs in a limited queue, relative to bare timers", "at least", 90, "%", percentOf("limited", "bare")],
+    ["A round trip behind a full group, relative to an empty queue", "at most", 1, "×", slowdown],
+    ["`counts()` with a million waiting jobs", "at most", 1, " ms", of("backlog", "million", "counts")],
+    ["`clear()` of 100,000 jobs", "at most", 1_000, " ms", of("backlog", "group", "clear")],
+    ["Memory with a million waiting jobs in 100,000 groups", "at most", 300, " MB", of("backlog", "million", "memory")],
+    ["Cluster failover after `kill -9`", "at most", 1_000, " ms", of("failover", "killed", "failover")],
+    ["Cluster failover after a silent failure", "at most", 3_000, " ms", of("failover", "suspended", "failover")],
+    ["An idle node's memory above Node.js alone", "at most", 40, " MB", of("idle-cluster", "node", "memory")],
+    [
+      "Files written by an idle node",
+      "at most",
+      0,
+      "",
+      summarize(results, "idle-cluster", "node", "files")?.max ?? Number.NaN,
+    ],
+  ];
+  const rows = goals.map(([title, comparison, target, unit, measured]) => {
+    const goal = `${comparison} ${formatValue(target)}${unit}`;
+    if (Number.isNaN(measured)) return [title, goal, "–", "–"];
+    const isMet = comparison === "at least" ? measured >= target : measured <= target;
+    const isClose = Math.abs(measured - target) <= 0.1 * target;
+    return [title, goal, formatValue(measured) + unit, isMet ? "Met" : isClose ? "Within 10%" : "**Missed**"];
+  });
+  return formatTable(["Workload", "Goal", "Measured", "Result"], rows, 2);
+}

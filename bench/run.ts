@@ -1,0 +1,153 @@
+/**
+ * `npm run bench`: measures every workload, and writes bench/RESULTS.md, its charts, and the table in README.md.
+ *
+ *     npm run bench -- [--quick] [--render] [workload …]
+ *
+ * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or only `--render` the report.
+ * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
+ */
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+import { killOnExit } from "../test/support/processes.ts";
+import { repositoryPath } from "../test/tooling/source-files.ts";
+import { preparePeer } from "./peers/peers.ts";
+import { Services } from "./peers/services.ts";
+import { writeReport } from "./report/report.ts";
+import { describeMachine, loadResults, type Results, type RowResult, saveResults } from "./report/results.ts";
+import type { Sample, Workload } from "./workload.ts";
+import { workload as backlog } from "./workloads/backlog.ts";
+import { workload as drain } from "./workloads/drain.ts";
+import { workload as enqueue } from "./workloads/enqueue.ts";
+import { workload as failover } from "./workloads/failover.ts";
+import { workload as idleCluster } from "./workloads/idle-cluster.ts";
+import { workload as latency } from "./workloads/latency.ts";
+import { workload as queues } from "./workloads/queues.ts";
+import { workload as replicas } from "./workloads/replicas.ts";
+import { workload as startup } from "./workloads/startup.ts";
+
+const workloads = [enqueue, drain, latency, startup, failover, replicas, queues, backlog, idleCluster];
+const measurementTimeoutMs = 75_000;
+const timeoutMessage = `Timed out after ${measurementTimeoutMs / 1_000} s`;
+
+const { values: flags, positionals: names } = parseArgs({
+  allowPositionals: true,
+  options: { quick: { type: "boolean" }, render: { type: "boolean" } },
+});
+const unknown = names.find((name) => !workloads.some((workload) => workload.name === name));
+if (unknown !== undefined)
+  throw new Error(`Unknown workload: ${unknown}. Choose from ${workloads.map(({ name }) => name).join(", ")}`);
+const root = repositoryPath(flags.quick ? ".bench" : ".");
+const saved = loadResults(root);
+if (flags.render) writeReport(root, workloads, saved);
+else await run(workloads.filter(({ name }) => names.length === 0 || names.includes(name)));
+
+async function run(selected: readonly Workload[]): Promise<void> {
+  const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
+  process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
+  const earlier = names.length === 0 ? undefined : saved;
+  const machine = describeMachine(directory);
+  if (earlier !== undefined && earlier.machine.description !== machine.description)
+    throw new Error("The saved results are from another machine. Run all of the workloads instead");
+  const results: Results = earlier ?? { machine, workloads: {} };
+  // Install before the clock starts, because SQLite may have to be compiled.
+  const rowIds = new Set(selected.flatMap(({ rows }) => Object.keys(rows)));
+  const programs = new Map([...rowIds].map((row) => [row, preparePeer(row)]));
+  const services = await Services.start(directory);
+  const startMs = performance.now();
+  try {
+    // Time that one workload doesn't use carries over to the next.
+    let deadlineMs = startMs;
+    for (const workload of selected) {
+      deadlineMs += workload.budgetSeconds * 1_000;
+      const rows = await runRounds(workload, deadlineMs, (row) => measure(workload, row, programs.get(row), services));
+      results.workloads[workload.name] = { date: new Date().toISOString().slice(0, 10), rows };
+      saveResults(root, results);
+      writeReport(root, workloads, results);
+    }
+  } finally {
+    await services.stop();
+  }
+  console.log(`Wrote ${join(root, "bench/RESULTS.md")} in ${Math.round((performance.now() - startMs) / 1_000)} s`);
+}
+
+/** Measures every row once per round, so that a slow spell on the machine affects them all. A row that times out isn't tried again. */
+async function runRounds(
+  workload: Workload,
+  deadlineMs: number,
+  measureRow: (row: string) => Promise<readonly Sample[]>,
+): Promise<Record<string, RowResult>> {
+  const rows: Record<string, RowResult> = Object.fromEntries(
+    Object.keys(workload.rows).map((row) => [row, { samples: [] }]),
+  );
+  for (let round = 1; round <= (flags.quick ? 1 : workload.maxRounds); round++) {
+    let roundMs = 0;
+    for (const [row, result] of Object.entries(rows)) {
+      if (result.error === timeoutMessage) continue;
+      const startMs = performance.now();
+      try {
+        const samples = await measureRow(row);
+        result.samples.push(...samples);
+        const tookMs = performance.now() - startMs;
+        roundMs += tookMs;
+        const values = JSON.stringify(samples, (_, value) => (Number.isFinite(value) ? +value.toPrecision(3) : value));
+        console.log(`${workload.name} ${round} ${row} (${(tookMs / 1_000).toFixed(1)} s): ${values}`);
+      } catch (error) {
+        console.error(`${workload.name} ${round} ${row} FAILED: ${error}`);
+        result.error = summarize(error);
+        process.exitCode = 1;
+      }
+    }
+    if (performance.now() + roundMs > deadlineMs) break;
+  }
+  return rows;
+}
+
+async function measure(
+  { name }: Workload,
+  row: string,
+  program: string | Error | undefined,
+  services: Services,
+): Promise<readonly Sample[]> {
+  if (program instanceof Error) throw program;
+  const context = { ...(await services.reset()), scale: flags.quick ? 0.1 : 1 };
+  const script = fileURLToPath(new URL("./measure.js", import.meta.url));
+  const child = spawn(program ?? process.execPath, ["--expose-gc", script, name, row, JSON.stringify(context)], {
+    // Loading extra certificates would count toward startup time and memory.
+    env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined },
+    stdio: ["ignore", "pipe", "pipe"],
+    detached: true,
+    timeout: measurementTimeoutMs,
+    killSignal: "SIGKILL",
+  });
+  killOnExit(child);
+  const output = Promise.all([text(child.stdout), text(child.stderr)]);
+  const [code] = await once(child, "exit");
+  killGroup(child.pid as number);
+  const [stdout, stderr] = await output;
+  if (child.killed) throw new Error(timeoutMessage);
+  if (code !== 0) throw new Error(stderr.trim() || `Exited with ${code ?? child.signalCode}`);
+  return JSON.parse(stdout.trim().split("\n").at(-1) ?? "");
+}
+
+/** Kills any replicas that a measurement left running. */
+function killGroup(pid: number): void {
+  try {
+    process.kill(-pid, "SIGKILL");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+  }
+}
+
+/** Returns the line that names the error, without this machine's paths or addresses. */
+function summarize(error: unknown): string {
+  const lines = (error as Error).message.split("\n");
+  const line = lines.find((candidate) => /^\w*error\b/i.test(candidate)) ?? lines[0] ?? "";
+  return line.replace(/\S*\/\S+/g, "…").slice(0, 200);
+}

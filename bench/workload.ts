@@ -1,0 +1,47 @@
+/** What a workload declares. Each one is a table in the report, and each of its rows is measured in a fresh process. */
+
+/** One measurement of a row, keyed by column. */
+export type Sample = Readonly<Record<string, number>>;
+
+export interface Column {
+  readonly title: string;
+  /** Higher is better for `/s`, and lower for the rest. */
+  readonly unit: "/s" | "ms" | "MB" | "";
+}
+
+/** What a measurement is given. The directory, the database, and both Redis servers start out empty. */
+export interface Context {
+  readonly directory: string;
+  readonly postgresUrl: string;
+  readonly redisPorts: Readonly<Record<"always" | "everysec", number>>;
+  /** Multiplies counts and durations. It's 1 except in a smoke test. */
+  readonly scale: number;
+}
+
+export interface Workload {
+  /** Its name on the command line, and its file's name in `workloads/`. */
+  readonly name: string;
+  readonly title: string;
+  /** Markdown that explains the method. */
+  readonly description: string;
+  readonly columns: Readonly<Record<string, Column>>;
+  /** Row titles, by row ID. */
+  readonly rows: Readonly<Record<string, string>>;
+  /** Rounds repeat up to this many times, for as long as another one fits in `budgetSeconds`. */
+  readonly maxRounds: number;
+  readonly budgetSeconds: number;
+  /** Measures one row. The process exits afterward, so this needn't clean up. */
+  measure(row: string, context: Context): Promise<Sample | readonly Sample[]>;
+}
+
+/** Resolves to the milliseconds that `action` took. */
+export async function timeMs(action: () => Promise<unknown>): Promise<number> {
+  const startMs = performance.now();
+  await action();
+  return performance.now() - startMs;
+}
+
+/** This process's resident set size. */
+export function rssMb(): number {
+  return process.memoryUsage().rss / 2 ** 20;
+}

@@ -1,0 +1,50 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { median } from "../stats.ts";
+import { type Context, rssMb, type Sample, timeMs, type Workload } from "../workload.ts";
+import { startWithBacklog } from "./queues.ts";
+
+export const workload: Workload = {
+  name: "backlog",
+  title: "Large backlogs",
+  description: `**Round trip** is the time from enqueuing a job to getting its result, while every waiting job belongs to another group that's at
+its limit. Each sample of that and of \`counts()\` is itself a median of many calls.`,
+  columns: {
+    roundTrip: { title: "Round trip", unit: "ms" },
+    counts: { title: "`counts()`", unit: "ms" },
+    clear: { title: "`clear()`", unit: "ms" },
+    memory: { title: "Memory", unit: "MB" },
+  },
+  rows: {
+    none: "No waiting jobs",
+    group: "100,000 jobs in one group",
+    million: "1,000,000 jobs in 100,000 groups",
+  },
+  maxRounds: 3,
+  budgetSeconds: 50,
+  measure: (row, context) =>
+    row === "million"
+      ? measureMillion(context)
+      : measureFullGroup(context, row === "none" ? 0 : 100_000 * context.scale),
+};
+
+async function measureMillion(context: Context): Promise<Sample> {
+  const count = 1_000_000 * context.scale;
+  const kron = await startWithBacklog(context, count, (n) => ({ group: `g${n % (count / 10)}` }));
+  globalThis.gc?.();
+  return { memory: rssMb(), counts: await medianMs(21, () => kron.queue("work").counts()) };
+}
+
+async function measureFullGroup(context: Context, count: number): Promise<Sample> {
+  const kron = await startWithBacklog(context, count, () => ({ group: "full" }));
+  const queue = kron.queue("queue", { groupConcurrency: 1 });
+  kron.task("work", { queue: "queue" }, ({ group }) => (group === "full" ? sleep(3_600_000) : undefined));
+  const roundTrip = await medianMs(201, async () => (await kron.enqueue("work", null, { group: "other" })).finished());
+  const counts = await medianMs(21, () => queue.counts());
+  return { roundTrip, counts, ...(count > 0 && { clear: await timeMs(() => queue.clear()) }) };
+}
+
+async function medianMs(count: number, action: () => Promise<unknown>): Promise<number> {
+  const tookMs: number[] = [];
+  while (tookMs.length < count) tookMs.push(await timeMs(action));
+  return median(tookMs);
+}

@@ -1,0 +1,60 @@
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Kron, type QueueOptions } from "../../test/support/shipped.ts";
+import { type Context, timeMs, type Workload } from "../workload.ts";
+
+type JobOptions = (n: number) => { readonly priority?: number; readonly group?: string };
+
+const slots = 64;
+const plain: JobOptions = () => ({});
+const mixed: JobOptions = (n) => ({ priority: Math.floor(n / 1_000) % 10, group: `g${n % 1_000}` });
+
+export const workload: Workload = {
+  name: "queues",
+  title: "Priorities, groups, and limits",
+  description: `The time to drain a whole backlog from a cold start, with a concurrency of 64: 100,000 empty jobs, or 10,000 that await a timer.`,
+  columns: { rate: { title: "Jobs", unit: "/s" } },
+  rows: {
+    plain: "Empty jobs",
+    mixed: "Empty jobs with 10 priorities and 1,000 limited groups",
+    limited: "10 ms jobs in a queue with its own `concurrency`",
+    bare: "10 ms timers without Kron",
+  },
+  maxRounds: 3,
+  budgetSeconds: 40,
+  async measure(row, context) {
+    const count = (row === "plain" || row === "mixed" ? 100_000 : 10_000) * context.scale;
+    if (row === "bare") return { rate: (count * 1_000) / (await timeMs(() => awaitTimers(count))) };
+    const kron = await startWithBacklog(context, count, row === "mixed" ? mixed : plain);
+    const limits: QueueOptions = { mixed: { groupConcurrency: 2 }, limited: { concurrency: slots } }[row] ?? {};
+    let remaining = count;
+    const drain = () =>
+      new Promise<void>((resolve) => {
+        kron.queue("queue", limits);
+        kron.task("work", { queue: "queue" }, async () => {
+          if (row === "limited") await sleep(10);
+          if (--remaining === 0) resolve();
+        });
+      });
+    return { rate: (count * 1_000) / (await timeMs(drain)) };
+  },
+};
+
+/** Starts Kron with `count` waiting jobs of the task `work`, which it has no handler for. */
+export async function startWithBacklog({ directory }: Context, count: number, optionsOf: JobOptions): Promise<Kron> {
+  const kron = new Kron({ dataDir: join(directory, "data") });
+  await kron.start();
+  for (let first = 0; first < count; first += 1_000) {
+    const length = Math.min(1_000, count - first);
+    await kron.enqueue(Array.from({ length }, (_, at) => ({ task: "work", ...optionsOf(first + at) })));
+  }
+  return kron;
+}
+
+function awaitTimers(count: number): Promise<unknown> {
+  let remaining = count;
+  const slot = async (): Promise<void> => {
+    while (remaining-- > 0) await sleep(10);
+  };
+  return Promise.all(Array.from({ length: slots }, slot));
+}
