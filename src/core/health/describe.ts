@@ -331,8 +331,8 @@ function formatWaiting(count: number): string {
   return `${pluralize(count, "job is", "jobs are")} waiting`;
 }
 
-/** Never rounds to 0% or 100% unless that's exact. */
-function formatPercent(rate: number): string {
+/** Formats a share from 0 to 1. Never rounds to 0% or 100% unless that's exact. */
+export function formatPercent(rate: number): string {
   if (rate > 0 && rate < 0.005) return "<1%";
   return `${rate < 1 ? Math.min(99, Math.round(rate * 100)) : 100}%`;
 }

@@ -1,0 +1,117 @@
+/** What the dashboard and the terminal UI say about queues. Like `job-text.ts`, it's pure, and its text includes user data. */
+
+import { describeIssue } from "../../core/health/describe.ts";
+import type { Health, HealthIssue } from "../../core/health/health.ts";
+import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
+import { minuteMs } from "../../core/time/units.ts";
+import { formatCount } from "../../text/format.ts";
+import { formatRoughDuration, pluralize, sentences } from "../../text/prose.ts";
+import type { JobState, QueueDetails } from "../contract/job-views.ts";
+import type { QueueView } from "../contract/queue-schemas.ts";
+import type { ActivitySeries, RecentActivity } from "./activity-view.ts";
+
+/** A few words about a queue, and how serious they are. */
+export interface Verdict {
+  readonly label: string;
+  readonly severity?: "critical" | "warning" | undefined;
+}
+
+/** A queue's status, and its most urgent issue if it has one. */
+export interface QueueStatus extends Verdict {
+  readonly issue?: HealthIssue | undefined;
+}
+
+/** Returns a queue's status. It's only "Healthy" if every check has run, so pass undefined if `health` is stale. */
+export function queueStatus(queue: QueueView, health: Health | undefined): QueueStatus {
+  const issue = health?.issues.find((issue) => issue.queue === queue.name);
+  if (health !== undefined && issue !== undefined)
+    return { label: describeIssue(issue, health.asOfMs).label, severity: issue.severity, issue };
+  if (queue.isPaused) return { label: "Paused", severity: "warning" };
+  // The list of issues is capped, so this queue's may have been left out.
+  const isMeasured =
+    health?.issues.length === health?.issueCount && health?.checks.every(({ status }) => status !== "pending");
+  return { label: isMeasured ? "Healthy" : "Unknown" };
+}
+
+/** Sorts queues by their most urgent issue. The rest keep their order. */
+export function sortByUrgency(queues: readonly QueueView[], health: Health | undefined): QueueView[] {
+  const urgent = (health?.issues ?? []).map(({ queue }) => queue);
+  const rankOf = ({ name }: QueueView): number => (urgent.includes(name) ? urgent.indexOf(name) : urgent.length);
+  return queues.toSorted((a, b) => rankOf(a) - rankOf(b));
+}
+
+/** Returns the state to show first: the one with the issue, or else the first that has work. */
+export function defaultJobState(queue: QueueView, issue: HealthIssue | undefined): JobState {
+  const states = ["dead", "waiting", "running", "retrying", "scheduled"] as const;
+  return issue?.filter?.state ?? states.find((state) => queue[state] > 0) ?? "completed";
+}
+
+/** Returns the "Drains in" value. The label is empty if nothing is waiting, or it's too early to tell. */
+export function drainsIn(queue: QueueView, recent: RecentActivity | undefined): Verdict {
+  if (queue.waiting === 0) return { label: "" };
+  if (queue.isPaused) return { label: "Paused" };
+  if (queue.processCount === 0) return { label: "Stalled", severity: "critical" };
+  const { drainsInMs, isGrowing } = recent ?? {};
+  if (drainsInMs !== undefined)
+    return { label: drainsInMs < minuteMs ? "< 1 min" : `~${formatRoughDuration(drainsInMs)}` };
+  // A few jobs that came due a moment ago aren't a trend.
+  return isGrowing && queue.oldestWaitingMs >= minuteMs ? { label: "Growing", severity: "warning" } : { label: "" };
+}
+
+/** Each limit's name, and its unit in a summary. */
+export const limitText = {
+  concurrency: { name: "Concurrency per process", unit: " per process" },
+  globalConcurrency: { name: "Global concurrency", unit: " global" },
+  groupConcurrency: { name: "Concurrency per group", unit: " per group" },
+  rate: { name: "Rate limit", unit: "" },
+} as const;
+
+/** The names of a queue's limits, in display order. */
+export const limitNames = Object.keys(limitText) as readonly (keyof typeof limitText)[];
+
+/** Returns text like `8 per process, 6 per group`, or an empty string if there are no limits. */
+export function formatLimits(limits: QueueLimitOptions): string {
+  return limitNames.flatMap((name) => (limits[name] ? `${limits[name]}${limitText[name].unit}` : [])).join(", ");
+}
+
+/** Describes what pausing a queue does. */
+export function describePausing({ running }: QueueView): string {
+  return sentences(
+    "No jobs or retries will start, and new jobs will wait.",
+    running > 0 && `${pluralize(running, "running job")} will finish.`,
+  );
+}
+
+/** Describes what resuming a queue does. */
+export function describeResuming({ waiting, slots, processCount }: QueueView): string {
+  if (waiting === 0) return "No jobs are waiting.";
+  const jobs = pluralize(waiting, "waiting job");
+  if (processCount === 0) return `${jobs} will start once a process has a handler.`;
+  return `${jobs} will start${slots !== undefined && slots < waiting ? `, up to ${formatCount(slots)} at a time` : ""}.`;
+}
+
+/** Estimates how many jobs arrive per minute, from the last five whole minutes of a one-hour series. Undefined if there's a gap in them. */
+export function arrivalsPerMinute({ buckets }: ActivitySeries): number | undefined {
+  const window = buckets.slice(-7, -1);
+  const [first, ...rest] = window.filter((bucket) => bucket !== null);
+  const last = rest.at(-1);
+  if (first === undefined || last === undefined || rest.length + 1 < window.length) return undefined;
+  const finishedCount = rest.reduce((sum, { completed, dead }) => sum + completed + dead, 0);
+  return Math.max(0, finishedCount + last.waiting + last.retrying - first.waiting - first.retrying) / rest.length;
+}
+
+/** Previews the effect of new limits. The count is an upper bound, since the rate limit and the process's own limit also apply. */
+export function previewLimits({ queue, groups }: QueueDetails, limits: QueueLimitOptions): string {
+  const { waiting, running, processCount } = queue;
+  const { concurrency = Infinity, globalConcurrency = Infinity, groupConcurrency = Infinity } = limits;
+  const slots = processCount === 0 || queue.isPaused ? 0 : Math.min(concurrency * processCount, globalConcurrency);
+  const heldCount = groups.reduce(
+    (sum, { waitingCount, runningCount }) =>
+      sum + Math.max(0, waitingCount - Math.max(0, groupConcurrency - runningCount)),
+    0,
+  );
+  const count = Math.min(waiting - heldCount, slots - running);
+  if (count <= 0) return "No additional jobs would start now. Lowering a limit never stops a running job.";
+  if (slots === Infinity) return "Waiting jobs would start as each process's shared slots free up.";
+  return `Up to ${pluralize(count, "more job")} would start now, using ${formatCount(running + count)} of ${pluralize(slots, "slot")}.`;
+}
