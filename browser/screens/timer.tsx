@@ -72,10 +72,10 @@ function Timer(data: TimerData): VNode {
     .flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : []))
     .sort((a, b) => a - b);
   const typicalMs = durations[durations.length >> 1];
-  const isFinished = ["completed", "dead", "missed", "cancelled"].includes(state);
+  const isFinished = ["completed", "dead", "missed", "dismissed", "cancelled"].includes(state);
   const isJob = schedule.kind === "after" || schedule.kind === "at";
   // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
-  const canReopen = state === "dead" || state === "missed";
+  const canReopen = state === "dead" || state === "missed" || state === "dismissed";
   const canRun =
     state !== "cancelled" && state !== "completed" && !(isJob && (state === "running" || state === "paused"));
   const run = (): void =>

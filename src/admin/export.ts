@@ -20,6 +20,7 @@ export const statusNames: readonly (readonly [code: number, name: string])[] = [
   [Status.COMPLETED, "completed"],
   [Status.DEAD, "dead"],
   [Status.MISSED, "missed"],
+  [Status.DISMISSED, "dismissed"],
   [Status.CANCELLED, "cancelled"],
 ];
 

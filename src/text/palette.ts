@@ -60,7 +60,7 @@ const tones: ReadonlyMap<string, Tone> = new Map<string, Tone>([
   ),
   ...(["dead", "DEAD", "FAILED", "TIMED_OUT", "LOST", "failed"] as const).map((word) => [word, "bad"] as const),
   ...(["paused", "starting", "draining"] as const).map((word) => [word, "info"] as const),
-  ...(["completed", "cancelled", "CANCELLED"] as const).map((word) => [word, "dim"] as const),
+  ...(["completed", "dismissed", "cancelled", "CANCELLED"] as const).map((word) => [word, "dim"] as const),
 ]);
 
 /** Returns the tone for a timer state, run state, or outcome. */

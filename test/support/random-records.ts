@@ -171,6 +171,8 @@ export class RandomRecords {
       case Kind.TIMER_RESUMED:
       case Kind.TIMER_PROMOTED:
         return [kind, timer];
+      case Kind.TIMER_DISMISSED:
+        return [kind, timer, "ada"];
       case Kind.TIMER_CANCELLED:
         return [kind, timer, draw.of(Object.values(CancelMode)) ?? CancelMode.LET_FINISH];
       case Kind.TIMER_REMOVED:

@@ -111,6 +111,7 @@ export function statsAt(second: number): RuntimeStats {
       completed: 17,
       dead: 4,
       missed: 0,
+      dismissed: 0,
       cancelled: 0,
     },
     totals: { started, succeeded: started - failed - 5, failed, dead: 4, cancelled: 1, missed: 6, skipped: 31 },

@@ -11,7 +11,7 @@ import { setDefinition, setPayload } from "./define-timer.ts";
 import { markEvictableIfDone } from "./finish-run.ts";
 
 /** Evicts the given timers, skipping any that are no longer evictable. */
-export function evictTimers(state: State, references: readonly number[]): void {
+export function evictTimers(state: State, atMs: number, references: readonly number[]): void {
   const { timers } = state;
   const timerIndexes: number[] = [];
   const tombstones: NamedTombstone[] = [];
@@ -27,7 +27,7 @@ export function evictTimers(state: State, references: readonly number[]): void {
   }
   timers.remove(timerIndexes);
   // The runtime ID makes a good hash seed: it's random, and clients never see it.
-  state.tombstones.add(tombstones, state.runtimeId);
+  state.tombstones.countDroppedDead(state.tombstones.add(tombstones, state.runtimeId), atMs);
 }
 
 /** Applies `TIMER_REMOVED`. Returns a rejection if it doesn't apply. */

@@ -99,6 +99,8 @@ export function applyTimer(
       if (!state.isJob(timerIndex) || !hasPendingRun(state, timerIndex)) return noPendingRun;
       movePendingRun(change, atMs);
       return { kind: "timer", timerIndex };
+    case Kind.TIMER_DISMISSED:
+      return dismiss(change);
     case Kind.TIMER_CLOCK_CORRECTED:
       return rewind(state, atMs, timerIndex, record);
     case Kind.RUN_MISSED:
@@ -307,6 +309,17 @@ function changeStatus({ state, timerIndex, applied }: TimerChange, from: number,
     if (run.state !== "running") applied.runs.push(run);
     else if (to === Status.PAUSED) applied.runsToStop.push(run);
   }
+  return { kind: "timer", timerIndex };
+}
+
+/** A job's dismissal is its status, so that it survives eviction. A recurring timer stays active. */
+function dismiss({ state, atMs, timerIndex }: TimerChange): TimerOutcome | Rejection {
+  const { timers } = state;
+  const status = timers.status.get(timerIndex);
+  if (status === Status.DEAD || status === Status.MISSED) timers.status.set(timerIndex, Status.DISMISSED);
+  else if (state.isJob(timerIndex) || status === Status.CANCELLED) {
+    return rejected("KRON_TIMER_STATE", "there's nothing to dismiss");
+  } else timers.dismissedAtMs.set(timerIndex, Math.max(1, atMs));
   return { kind: "timer", timerIndex };
 }
 

@@ -189,6 +189,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
     case Kind.TIMER_PROMOTED:
+    case Kind.TIMER_DISMISSED:
     case Kind.TIMER_DECLARED:
     case Kind.TIMER_OPTIONS_INHERITED:
     case Kind.TIMER_CLOCK_CORRECTED:
@@ -198,7 +199,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return trackChange(applied, applyTimer(state, atMs, record, applied));
     case Kind.TIMERS_EVICTED: {
       const [, timers] = record;
-      evictTimers(state, timers);
+      evictTimers(state, atMs, timers);
       return accepted;
     }
     case Kind.TIMER_REMOVED: {
@@ -207,7 +208,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     }
     case Kind.IDS_DROPPED: {
       const [, jobsThrough, deadThrough] = record;
-      state.tombstones.drop(jobsThrough, deadThrough);
+      state.tombstones.countDroppedDead(state.tombstones.drop(jobsThrough, deadThrough), atMs);
       return accepted;
     }
     case Kind.RUNTIME_STARTED: {

@@ -199,6 +199,7 @@ function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayloa
   if (failure !== undefined) timers.lastErrors.set(timerIndex, failure.error);
   else if (row.outcome === "SUCCEEDED" && timers.lastErrors.size > 0) timers.lastErrors.delete(timerIndex);
   timers.lastOutcome.set(timerIndex, outcomeCode(row.outcome));
+  if (row.outcome !== "SKIPPED_OVERLAP" && row.outcome !== "CANCELLED") timers.dismissedAtMs.set(timerIndex, 0);
   timers.historyCount.add(timerIndex, 1);
   state.historyCount += 1;
   timers.lastRow.set(timerIndex, state.historyCount);

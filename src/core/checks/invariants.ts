@@ -90,7 +90,7 @@ function checkTimer(state: State, timerIndex: number, runCounts: RunCounts | und
 function checkStatus(state: State, timerIndex: number, name: string, problems: string[]): void {
   const { timers } = state;
   const status = timers.status.get(timerIndex);
-  if (status < Status.ACTIVE || status > Status.MISSED) problems.push(`${name} has the unknown status ${status}`);
+  if (status < Status.ACTIVE || status > Status.DISMISSED) problems.push(`${name} has the unknown status ${status}`);
   if (isFinishedStatus(status) && timers.nextAtMs.get(timerIndex) !== 0)
     problems.push(`${name} is finished but has a due time`);
   const isEvictable = isFinishedStatus(status) && timers.liveRuns.get(timerIndex) === 0;
@@ -109,8 +109,9 @@ function checkJob({ timers, runs }: State, timerIndex: number, name: string, pro
   const status = timers.status.get(timerIndex);
   if (!isFinishedStatus(status)) return;
   const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
+  const isDismissed = status === Status.DISMISSED && (outcome === "DEAD" || outcome === "MISSED");
   if (liveRuns.length > 0) problems.push(`${name} is a finished job with an unfinished run`);
-  else if (outcome === undefined || status !== statusAfter(outcome))
+  else if (outcome === undefined || (status !== statusAfter(outcome) && !isDismissed))
     problems.push(`${name} is a job whose state doesn't match its last run`);
 }
 

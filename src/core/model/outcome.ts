@@ -55,6 +55,8 @@ export const Status = {
   DEAD: 4,
   CANCELLED: 5,
   MISSED: 6,
+  /** A dead or missed job that someone has acknowledged. */
+  DISMISSED: 7,
 } as const;
 
 /** Whether a timer with this status has finished, and so won't run again unless it's triggered or rescheduled. */
@@ -63,12 +65,13 @@ export function isFinishedStatus(status: number): boolean {
 }
 
 /** The user-facing states of a finished timer. */
-export type FinishedState = "completed" | "dead" | "missed" | "cancelled";
+export type FinishedState = "completed" | "dead" | "missed" | "dismissed" | "cancelled";
 
 /** Returns the user-facing name of a finished status. */
 export function finishedStateOf(status: number): FinishedState {
   if (status === Status.CANCELLED) return "cancelled";
   if (status === Status.DEAD) return "dead";
+  if (status === Status.DISMISSED) return "dismissed";
   return status === Status.MISSED ? "missed" : "completed";
 }
 
@@ -80,4 +83,4 @@ export function statusAfter(outcome: RunOutcome): number {
 }
 
 /** Every `FinishedState`. */
-export const finishedStates: readonly FinishedState[] = ["completed", "dead", "missed", "cancelled"];
+export const finishedStates: readonly FinishedState[] = ["completed", "dead", "missed", "dismissed", "cancelled"];

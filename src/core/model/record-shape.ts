@@ -133,6 +133,7 @@ const format1Shapes = parseShapes({
   TIMER_RESUMED: ["timer: count"],
   TIMER_CANCELLED: ["timer: count", "mode?: mode"],
   TIMER_PROMOTED: ["timer: count"],
+  TIMER_DISMISSED: ["timer: count", "by: text"],
   TIMER_REMOVED: ["id: text"],
   TIMER_DECLARED: ["timer: timer", "time: count"],
   TIMER_OPTIONS_INHERITED: ["timer: count", "definition: definition", "before: count"],

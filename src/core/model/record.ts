@@ -88,6 +88,7 @@ export const Kind = {
   TIMER_REMOVED: 45,
   TIMER_DECLARED: 46,
   TIMER_OPTIONS_INHERITED: 47,
+  TIMER_DISMISSED: 48,
   REQUEST_RECORDED: 50,
   QUEUES_DECLARED: 60,
   QUEUE_PAUSED: 61,
@@ -227,6 +228,8 @@ export type CancelMode = (typeof CancelMode)[keyof typeof CancelMode];
 export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer: number, mode?: CancelMode];
 /** Makes a job's pending run due now. */
 export type TimerPromoted = readonly [kind: typeof Kind.TIMER_PROMOTED, timer: number];
+/** Acknowledges a dead or missed job, or a recurring timer's failures so far. `by` is who did it, or "" if unknown. */
+export type TimerDismissed = readonly [kind: typeof Kind.TIMER_DISMISSED, timer: number, by: string];
 /** Deletes a finished timer or its tombstone, which frees the ID. */
 export type TimerRemoved = readonly [kind: typeof Kind.TIMER_REMOVED, id: string];
 /** The job was declared. `time` comes from `declaredTimeOf`, and `timer` may be `previousTimer`. */
@@ -514,6 +517,7 @@ export type LogRecord =
   | TimerResumed
   | TimerCancelled
   | TimerPromoted
+  | TimerDismissed
   | TimerRemoved
   | TimerDeclared
   | TimerOptionsInherited

@@ -1,13 +1,16 @@
 /**
- * Plans the records for pause, resume, cancel, promote, trigger, and remove. Single and bulk changes share these plans, so both follow the
+ * Plans the records for pause, resume, cancel, promote, prioritize, dismiss, trigger, and remove. Single and bulk changes share these plans, so both follow the
  * tables in docs/guide/lifecycle.md.
  */
 
 import { KronError } from "../../primitives/errors.ts";
 import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
+import { encodeDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../model/outcome.ts";
+import { wellFormed } from "../model/logged-error.ts";
+import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
 import { CancelMode, Kind, type LogRecord, type RunTriggered } from "../model/record.ts";
+import { policyOptions } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
 import { isOneShot } from "./recurrence.ts";
 import { type PlanContext, planMissedOccurrences } from "./schedule-plan.ts";
@@ -79,6 +82,40 @@ export const planPromote: ChangePlan = ({ state, nowMs }, timerIndex) => {
   requireUnfinished(state, timerIndex, "promote");
   return isPendingLater(state, timerIndex, nowMs) ? [[Kind.TIMER_PROMOTED, state.timers.reference(timerIndex)]] : [];
 };
+
+/** Gives an unfinished job a priority of its own, and changes nothing else. */
+export function planPrioritize(priority: number): ChangePlan {
+  return ({ state }, timerIndex) => {
+    const before = state.definitionOf(timerIndex);
+    if (!isOneShot(before)) {
+      throw stateError(state, timerIndex, "prioritize", "it's a recurring timer", "Use update to change its priority");
+    }
+    requireUnfinished(state, timerIndex, "prioritize");
+    const inheritedOptions = (before.inheritedOptions ?? 0) & ~policyOptions.priority.inheritBit;
+    if (before.priority === priority && inheritedOptions === (before.inheritedOptions ?? 0)) return [];
+    const definition = encodeDefinition({ ...before, priority, inheritedOptions });
+    const { timers } = state;
+    return [[Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, -1, timers.payload(timerIndex) ?? null]];
+  };
+}
+
+/** Acknowledges a dead or missed job, or a recurring timer's dead, missed, or late run. `by` is who asked. */
+export function planDismiss(by = ""): ChangePlan {
+  return ({ state, nowMs }, timerIndex) => {
+    const { timers } = state;
+    const status = timers.status.get(timerIndex);
+    const record: LogRecord = [Kind.TIMER_DISMISSED, timers.reference(timerIndex), wellFormed(by)];
+    if (status === Status.DISMISSED) return [];
+    if (status === Status.DEAD || status === Status.MISSED) return [record];
+    if (state.isJob(timerIndex)) throw stateError(state, timerIndex, "dismiss", "it isn't dead or missed");
+    requireUnfinished(state, timerIndex, "dismiss");
+    const hasFailed = (outcomeOf(timers.lastOutcome.get(timerIndex)) ?? "SUCCEEDED") !== "SUCCEEDED";
+    const nextAtMs = timers.nextAtMs.get(timerIndex);
+    // Lateness has no history row to reset an earlier dismissal, so a timer that may be late can always be dismissed again.
+    const mayBeLate = timers.expectedMs.get(timerIndex) !== 0 || (nextAtMs !== 0 && nextAtMs < nowMs);
+    return mayBeLate || (hasFailed && timers.dismissedAtMs.get(timerIndex) === 0) ? [record] : [];
+  };
+}
 
 /** Triggers a job: `record` gives a finished job a new run, and an unfinished one is promoted instead. */
 export function planJobTrigger(context: PlanContext, timerIndex: number, record: RunTriggered): readonly LogRecord[] {

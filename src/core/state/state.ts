@@ -17,7 +17,7 @@ import { Restarts } from "./restarts.ts";
 import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
 import type { Token } from "./tokens.ts";
-import { Tombstones } from "./tombstones.ts";
+import { type DroppedDeadJobs, Tombstones } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
 /** Limits that affect how the log is applied. Every node in a cluster must use the same values. */
@@ -79,6 +79,11 @@ export class State {
   constructor(limits: StateLimits = defaultStateLimits) {
     this.limits = limits;
     this.timers = new TimerTable(limits.maxTimers === undefined ? {} : { maxTimers: limits.maxTimers });
+  }
+
+  /** Covers all tenants, because an evicted job's tenant is only in the history. */
+  get droppedDeadJobs(): DroppedDeadJobs {
+    return this.tombstones.droppedDead;
   }
 
   /** Returns the global or tenant pause that covers a timer. Notifications are never paused. */

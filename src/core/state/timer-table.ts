@@ -83,6 +83,8 @@ export class TimerTable {
   /** The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. */
   readonly reopenScheduledAtMs = floatColumn();
   readonly reopenKeyRun = floatColumn();
+  /** When a recurring timer's failures were dismissed, or 0 if they weren't. Its next success, death, or miss resets this. */
+  readonly dismissedAtMs = floatColumn();
 
   readonly ids = new IdTable();
   #indexCount = 0;

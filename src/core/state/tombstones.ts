@@ -38,14 +38,23 @@ export interface NamedTombstone extends Tombstone {
   readonly id: string;
 }
 
-/** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, and the size. */
+/** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, the size, and `droppedDead`. */
 export type TombstonesHeader = readonly [
   key0: number,
   key1: number,
   jobsThrough: number,
   deadThrough: number,
   size: number,
+  droppedDeadCount: number,
+  droppedDeadAtMs: number,
 ];
+
+/** Counts the dead jobs that the history limits have dropped before anyone retried, dismissed, or removed them. */
+export interface DroppedDeadJobs {
+  readonly count: number;
+  /** When the latest one was dropped, or 0 if none has been. */
+  readonly lastAtMs: number;
+}
 
 /** A part or group, with its number. */
 export type NumberedBytes = readonly [number: number, bytes: Uint8Array];
@@ -87,7 +96,8 @@ export function stateOfTombstone({ status }: Tombstone): FinishedState {
 /** Tombstones, keyed by the hash of their ID. Only `apply` modifies this. */
 export class Tombstones {
   /** How many tombstones are in each state. */
-  readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
+  readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, dismissed: 0, cancelled: 0 };
+  droppedDead: DroppedDeadJobs = { count: 0, lastAtMs: 0 };
   /** Indexed by part number. Empty until the first tombstone is added. */
   #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
@@ -103,7 +113,16 @@ export class Tombstones {
   }
 
   get head(): TombstonesHeader {
-    return [this.#key[0] as number, this.#key[1] as number, this.#jobsThrough, this.#deadThrough, this.#size];
+    const { count, lastAtMs } = this.droppedDead;
+    return [
+      this.#key[0] as number,
+      this.#key[1] as number,
+      this.#jobsThrough,
+      this.#deadThrough,
+      this.#size,
+      count,
+      lastAtMs,
+    ];
   }
 
   get(id: string): Tombstone | undefined {
@@ -115,17 +134,26 @@ export class Tombstones {
 
   /**
    * Adds or replaces tombstones, except for those whose last row has already been pruned. An empty table derives its hash key from
-   * `secret`, so that a tenant can't craft IDs that collide with another's.
+   * `secret`, so that a tenant can't craft IDs that collide with another's. Returns how many dead jobs it left out.
    */
-  add(tombstones: readonly NamedTombstone[], secret: string): void {
+  add(tombstones: readonly NamedTombstone[], secret: string): number {
     const retained: NamedTombstone[] = [];
+    let deadCount = 0;
     for (const tombstone of tombstones) {
-      if (this.#isDropped(tombstone)) this.delete(tombstone.id);
-      else retained.push(tombstone);
+      if (this.#isDropped(tombstone)) {
+        this.delete(tombstone.id);
+        if (stateOfTombstone(tombstone) === "dead") deadCount += 1;
+      } else retained.push(tombstone);
     }
     if (this.#size === 0 && retained.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
     for (let from = 0; from < retained.length; from += batchSize)
       this.#addBatch(retained.slice(from, from + batchSize));
+    return deadCount;
+  }
+
+  /** Adds the result of `add` or `drop` to `droppedDead`. */
+  countDroppedDead(count: number, atMs: number): void {
+    if (count > 0) this.droppedDead = { count: this.droppedDead.count + count, lastAtMs: atMs };
   }
 
   /** Cache misses dominate here, so a read-only pass first lets the CPU overlap them. */
@@ -167,8 +195,12 @@ export class Tombstones {
     return jobsThrough > this.#jobsThrough || deadThrough > this.#deadThrough;
   }
 
-  /** Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` for dead timers. Scans the whole table. */
-  drop(jobsThrough: number, deadThrough: number): void {
+  /**
+   * Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run. Scans the whole table. Returns
+   * how many of them were dead jobs.
+   */
+  drop(jobsThrough: number, deadThrough: number): number {
+    const deadCount = this.counts.dead;
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
     const through = Math.max(this.#jobsThrough, this.#deadThrough);
@@ -189,6 +221,7 @@ export class Tombstones {
       }
       part.truncate(writeAt);
     }
+    return deadCount - this.counts.dead;
   }
 
   /** Returns every non-empty part, in order. */
@@ -213,7 +246,8 @@ export class Tombstones {
 
   /** Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups, not from `head`. */
   restore(head: TombstonesHeader, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
-    const [key0, key1, jobsThrough, deadThrough, size] = head;
+    const [key0, key1, jobsThrough, deadThrough, size, count, lastAtMs] = head;
+    this.droppedDead = { count, lastAtMs };
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
     this.#deadThrough = deadThrough;

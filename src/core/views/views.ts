@@ -13,6 +13,7 @@ import type { ScheduleOptions } from "../options/options.ts";
  * - `paused` applies even while an earlier run is still going.
  * - `orphaned` means that no running process has its handler.
  * - `missed` means that it has finished without running its last occurrence.
+ * - `dismissed` means that a dead or missed job was acknowledged with `dismiss`. It can still be retried.
  * - `cancelled` means that a recurring timer was cancelled, or that a job's last run was.
  */
 export type TimerState =
@@ -25,12 +26,13 @@ export type TimerState =
   | "completed"
   | "dead"
   | "missed"
+  | "dismissed"
   | "cancelled";
 
 /** Every state a timer can be in. */
 export const timerStates: readonly TimerState[] = [
   ...(["scheduled", "running", "retrying", "waiting", "paused"] as const),
-  ...(["orphaned", "completed", "dead", "missed", "cancelled"] as const),
+  ...(["orphaned", "completed", "dead", "missed", "dismissed", "cancelled"] as const),
 ];
 
 /** An error, as it appears in events and the history. */

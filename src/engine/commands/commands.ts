@@ -67,7 +67,7 @@ export interface TriggerResult {
   readonly action?: "promoted" | "unchanged" | undefined;
 }
 
-/** The result of `pause`, `resume`, `cancel`, `promote`, or `remove`. `changed` is false if the call was a no-op. */
+/** The result of `pause`, `resume`, `cancel`, `promote`, `dismiss`, or `remove`. `changed` is false if the call was a no-op. */
 export interface ChangeResult {
   readonly timerId: string;
   readonly changed: boolean;
@@ -605,9 +605,10 @@ export class Commands {
 }
 
 function payloadOf(record: LogRecord): unknown {
+  const { 5: updated } = record[0] === Kind.TIMER_UPDATED ? record : [];
   const { 3: triggered } = record[0] === Kind.RUN_TRIGGERED ? record : [];
   const { 2: reopened } = record[0] === Kind.RUN_REOPENED ? record : [];
-  return triggered ?? reopened ?? undefined;
+  return updated ?? triggered ?? reopened ?? undefined;
 }
 
 /** If `worker` is set, it starts the first attempt immediately. Otherwise the run waits. */

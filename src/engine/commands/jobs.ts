@@ -207,7 +207,7 @@ export class Jobs {
       if (!mayReuse || this.#restoreTried.has(job) || !isEvicted(data, job.id)) return [];
       const status = data.tombstones.get(job.id)?.status;
       const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
-      if (!getsRun || (job.atMs === undefined && status !== Status.DEAD)) return [];
+      if (!getsRun || (job.atMs === undefined && status !== Status.DEAD && status !== Status.DISMISSED)) return [];
       this.#restoreTried.add(job);
       return job.id;
     });

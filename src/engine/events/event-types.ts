@@ -26,6 +26,7 @@ export const eventTypes = {
   TIMER_RESUMED: "timer",
   TIMER_CANCELLED: "timer",
   TIMER_PROMOTED: "timer",
+  TIMER_DISMISSED: "timer",
   TIMER_REMOVED: "timer",
   WORKER_REGISTERED: "worker",
   WORKER_HEARTBEAT: "worker",

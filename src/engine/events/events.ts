@@ -258,6 +258,7 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
     case Kind.TIMER_PROMOTED:
+    case Kind.TIMER_DISMISSED:
       if (sink.has("timer"))
         sink.emit("timer", { type: kindName(record[0]), timerId: timerIdOf(state, outcome), atMs });
       break;

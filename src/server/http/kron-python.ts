@@ -61,7 +61,7 @@ export function pythonFields(row: TimerRow): Pick<TimerResponse, "state" | "targ
   return { state: toPythonState(row.timer.state), target: toPythonTarget(row), lastStatus: latestEvent(row) };
 }
 
-/** Kron for Python has no waiting, completed, or missed state, so map those to the closest one. */
+/** Kron for Python has no waiting, completed, missed, or dismissed state, so map those to the closest one. */
 function toPythonState(state: TimerState): TimerResponse["state"] {
   switch (state) {
     case "scheduled":
@@ -78,6 +78,7 @@ function toPythonState(state: TimerState): TimerResponse["state"] {
       return "Orphaned";
     case "dead":
     case "missed":
+    case "dismissed":
       return "Dead";
     case "cancelled":
       return "Cancelled";

@@ -34,6 +34,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TIMER_RESUMED, 1],
   [Kind.TIMER_CANCELLED, 1],
   [Kind.TIMER_PROMOTED, 1],
+  [Kind.TIMER_DISMISSED, 1, "ada"],
   [Kind.TIMER_REMOVED, "a"],
   [Kind.TIMER_DECLARED, 1, 5],
   [Kind.TIMER_OPTIONS_INHERITED, 1, definition, 2],
