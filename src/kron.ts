@@ -562,6 +562,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
+   * Acknowledges a dead or missed job, so that it stops counting as dead and is no longer a health issue. The job becomes `dismissed`, and
+   * you can still retry it. For a recurring timer, this acknowledges its dead, missed, or late run, until the next one.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` for a job in any other state.
+   */
+  async dismiss(id: string): Promise<ChangeResult> {
+    return this.#change("timer.dismiss", id);
+  }
+
+  /**
    * Deletes a timer or job, and frees its ID. Its pending runs are cancelled. `search` still finds its finished runs until they expire.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` if it's running.
@@ -668,9 +678,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Pauses, resumes, cancels, promotes, triggers, retries, or removes up to 10,000 timers atomically, so a crash leaves either all of them
+   * Applies an action, such as `pause`, `retry`, or `dismiss`, to up to 10,000 timers atomically, so a crash leaves either all of them
    * changed or none. The result lists any timers that the action didn't apply to. If one of `ids` doesn't exist, this rejects with
    * `KRON_TIMER_NOT_FOUND` and changes nothing.
+   *
+   * If you select jobs by `queue`, `query`, or `asOfMs`, there's no size limit, and they're changed in batches instead.
    */
   async changeSelection(
     action: SelectionAction,

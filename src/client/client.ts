@@ -234,6 +234,11 @@ export class Client implements Disposable {
     return this.#changeTimer("timer.promote", id);
   }
 
+  /** Acknowledges a dead or missed job or run, so that it's no longer a health issue. You can still retry it. */
+  async dismiss(id: string): Promise<ChangeResult> {
+    return this.#changeTimer("timer.dismiss", id);
+  }
+
   /** Deletes a timer or job that isn't running, and frees its ID. */
   async remove(id: string): Promise<ChangeResult> {
     return this.#changeTimer("timer.remove", id);
@@ -375,8 +380,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Applies an action, such as `pause`, `promote` or `retry`, to up to 10,000 timers atomically. The client's own retries never create
-   * extra runs.
+   * Applies an action, such as `pause`, `promote` or `retry`, to up to 10,000 timers atomically, or to any number of jobs selected
+   * by `queue` or `query`. The client's own retries never create extra runs.
    */
   async changeSelection(
     action: SelectionAction,

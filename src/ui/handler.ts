@@ -52,7 +52,7 @@ export interface Viewer {
 }
 
 /**
- * The allowlist of operations that the browser may call. None of them creates a timer or changes a definition, so a stolen login can't be
+ * The allowlist of operations that the browser may call. None of them creates a timer or changes what one runs, so a stolen login can't be
  * used to run arbitrary code.
  */
 export const allowedOperations = [
@@ -60,6 +60,8 @@ export const allowedOperations = [
   ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.retry"] as const),
   ...(["run.cancel", "run.retry", "selection.change", "all.pause", "all.resume"] as const),
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
+  ...(["job.list", "job.get", "timer.promote", "timer.dismiss"] as const),
+  ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
   ...(["search", "tenant.list", "pulse"] as const),
 ] satisfies readonly HandlerName[];
 
@@ -317,8 +319,11 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
     // The empty ID never matches a timer.
     if (typeof id === "string") input[field] = lookupId(tenant, id) ?? "";
   }
-  // Without a tenant, `all.pause` and `all.resume` apply to every tenant. Other operations see only timers that have no tenant.
-  if ("tenant" in properties) input.tenant = tenant ?? (name.startsWith("all.") ? undefined : "");
+  // Without a tenant, pauses and limits apply to every tenant. Other operations see only timers that have no tenant.
+  const isShared = operations[name].kind === "change" && /^(?:all|queue)\./.test(name);
+  if ("tenant" in properties) input.tenant = tenant ?? (isShared ? undefined : "");
+  // Only a process that defines a queue may vouch for it.
+  if ("isDeclared" in properties) input.isDeclared = undefined;
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("targets" in properties) input.targets = applicationTargets;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";

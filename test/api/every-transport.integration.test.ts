@@ -211,6 +211,7 @@ test("changeSelection() affects only the caller's tenant on every transport", as
       isDryRun: false,
       matchedCount: 2,
       changedCount: 1,
+      skippedCount: 1,
       remainingCount: 0,
       timers: [
         { timerId: "s:1", changed: true },
@@ -224,6 +225,10 @@ test("changeSelection() affects only the caller's tenant on every transport", as
       await codeOf(() => transport.changeSelection("cancel", { prefix: "s:", task: null as never })),
       "KRON_OPTION_INVALID",
     );
+    const jobs = { queue: "t", query: "id:s:*", asOfMs: Date.now() + 60_000 };
+    is((await transport.changeSelection("dismiss", jobs, { dryRun: true })).matchedCount, 2);
+    is((await transport.changeSelection("dismiss", { ...jobs, asOfMs: 1 })).matchedCount, 0);
+    equal(await transport.dismiss("s:1"), { timerId: "s:1", changed: false });
   }
   await embedded.shutdown();
   const resume = (...args: string[]) => kronAsync(["timer", "resume", ...args, "--data-dir", dataDir]);

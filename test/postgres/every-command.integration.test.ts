@@ -80,6 +80,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["timer remove probe"],
   ["enqueue water"],
   ["timer promote --task water"],
+  ["timer dismiss --queue water"],
   ["queue pause water"],
   ["queue resume water"],
   ["queue update water --concurrency 2"],

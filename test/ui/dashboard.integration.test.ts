@@ -210,7 +210,7 @@ test("a tenant can access only its own timers", async () => {
   assert.equal(idsOf(await as("reader").call("timer.table&tenant=other")), ["foreign"]);
   assert.equal(await as("reader").call("tenant.list"), ["acme", "other"]);
   for (const id of ["report", "foreign", "other\u241fforeign"]) {
-    for (const name of ["timer.get", "timer.pause", "run.explain"])
+    for (const name of ["timer.get", "timer.pause", "run.explain", "job.get", "timer.dismiss"])
       assert.match(await acme.rejection(`call=${name}`, { id }), /^404 /);
   }
   for (const query of ["call=overview&tenant=other", "pulse&tenant=other", "call=tenant.list"]) {
@@ -236,7 +236,7 @@ test("a tenant can access only its own timers", async () => {
 test("redacts secrets in every response and returns markup as plain data", async () => {
   for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
   const reader = as("reader");
-  const timerQueries = ["timer.get", "timer.history", "run.explain"];
+  const timerQueries = ["timer.get", "job.get", "timer.history", "run.explain"];
   const responses = await Promise.all([
     ...["overview", "timeline", "timer.table", "failure.list", "search"].map((name) => reader.call(name)),
     ...["hook", "echo"].flatMap((id) => timerQueries.map((name) => reader.call(name, { id }))),

@@ -42,6 +42,7 @@ export async function timerChange(
   });
   const request = {
     ...Object.fromEntries(fields.filter(([, value]) => value !== undefined)),
+    ...("by" in operations[name].input.fields && { by: userName() }),
     id,
   } as InputOf<TimerOperationName>;
   const { runtime, result } = await withConnection(context, "write", async (connection) => ({

@@ -9,6 +9,7 @@ import { runStates, timerStates } from "../../../src/core/views/views.ts";
 import type { KronCommand } from "../../command.ts";
 import { capitalize } from "../../format/printable.ts";
 import { addOptionFlags } from "./option-flags.ts";
+import type { BulkCommand } from "./selection.ts";
 
 const loadTimers = () => import("./timers.ts");
 const loadTimerAdd = () => import("./timer-add.ts");
@@ -113,11 +114,11 @@ function addQueryCommands(timer: KronCommand): void {
 
 function addChangeCommands(timer: KronCommand): void {
   for (const { name, verb, summary, options, example } of timerChanges) {
-    const action = selectionActions.find((candidate) => candidate === verb);
+    const action = selectionActions.some((candidate) => candidate === verb) ? (verb as BulkCommand) : undefined;
     const command = action
       ? addBulkCommand(timer, action)
       : timer.command(`${verb} <timer>`).handler(loadChanges, "timerChange", name);
-    const isForJobs = verb === "promote" || verb === "remove";
+    const isForJobs = verb === "promote" || verb === "dismiss" || verb === "remove";
     const [noun, id, prefix] = isForJobs ? ["job", "remind:ada", "remind:"] : ["timer", "nightly-report", "report:"];
     command.description(summary).example(["kron", noun, verb, id, ...example].join(" "), summary);
     for (const [flags, description] of options) command.option(flags, capitalize(description));
@@ -150,7 +151,7 @@ function addChangeCommands(timer: KronCommand): void {
 }
 
 /** Adds a command that acts on timers by ID or by filter. */
-function addBulkCommand(timer: KronCommand, action: (typeof selectionActions)[number]): KronCommand {
+function addBulkCommand(timer: KronCommand, action: BulkCommand): KronCommand {
   return timer
     .command(`${action} [timer...]`)
     .optionsGroup("Select timers (all filters apply):")
@@ -160,10 +161,12 @@ function addBulkCommand(timer: KronCommand, action: (typeof selectionActions)[nu
     .option("--task <name>", "Filter by task")
     .choices(
       "--state <states>",
-      "Filter by state (comma-separated; default: unfinished states, plus dead for retry)",
+      "Filter by state (comma-separated; default: unfinished states, plus dead for retry and dismiss)",
       timerStates,
     )
     .option("--error <text>", "Filter by text in the last error")
+    .option("--queue <name>", "Filter jobs by queue; changes any number of them, in batches")
+    .option("--query <terms>", "Filter jobs by search terms, as in kron search; also in batches")
     .option("-n, --limit <count>", "Change at most this many timers, in the order you list them, or else in ID order")
     .option("--cursor <cursor>", "Continue a previous command that reached its --limit")
     .option("--dry-run", "Show what would change without changing it")

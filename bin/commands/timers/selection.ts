@@ -15,10 +15,13 @@ import { printable } from "../../format/printable.ts";
 import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
 
 type SelectionFlags = Options<
-  "prefix" | "task" | "error" | "limit" | "cursor" | "payload",
+  "prefix" | "task" | "error" | "queue" | "query" | "limit" | "cursor" | "payload",
   "all" | "dryRun" | "abort" | "catchUp"
 > &
   WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
+
+/** The actions that are commands. To change a priority, use `kron timer update`. */
+export type BulkCommand = Exclude<SelectionAction, "prioritize">;
 
 /** A bulk change may have to scan every timer first. */
 const deadlineMs = 300_000;
@@ -26,16 +29,16 @@ const deadlineMs = 300_000;
 /** Applies the action. Exits with 1 if a timer that was selected by ID couldn't be changed. */
 export async function changeTimers(
   context: CommandContext,
-  action: SelectionAction,
+  action: BulkCommand,
   ids: readonly string[],
   options: SelectionFlags,
 ): Promise<ExitCodeValue> {
-  const { all, prefix, tag, task, state, error, cursor, dryRun, abort, catchUp } = options;
-  const filter = { all, prefix, tags: tag?.flatMap((list) => list.split(",")), task, state, error };
+  const { all, prefix, tag, task, state, error, queue, query, cursor, dryRun, abort, catchUp } = options;
+  const filter = { all, prefix, tags: tag?.flatMap((list) => list.split(",")), task, state, error, queue, query };
   const hasFilter = Object.values(filter).some((value) => value !== undefined);
   const [id] = ids;
   if (id === undefined && !hasFilter) {
-    const hint = `Use kron timer ${action} <id>, or select timers with --all, --prefix, --tag, --task, --state, or --error`;
+    const hint = `Use kron timer ${action} <id>, or select timers with --all, --prefix, --tag, --task, --queue, --state, or --error`;
     throw new CommandError(ExitCode.USAGE, "No timers selected", hint);
   }
   if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true && cursor === undefined)
@@ -60,12 +63,7 @@ export async function changeTimers(
   return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
 }
 
-async function changeSingleTimer(
-  context: CommandContext,
-  action: SelectionAction,
-  id: string,
-  options: SelectionFlags,
-) {
+async function changeSingleTimer(context: CommandContext, action: BulkCommand, id: string, options: SelectionFlags) {
   if (action === "trigger") return timerTrigger(context, id, options);
   await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, options));
   return ExitCode.OK;

@@ -113,6 +113,8 @@ export interface QueueDetails {
   readonly maxGroupRunningCount: number;
   /** The five most common errors among retrying and dead jobs. */
   readonly errors: readonly QueueError[];
+  /** False if there were too many dead jobs to read them all in time, which makes the error counts lower bounds. */
+  readonly hasAllErrors: boolean;
   /** `medianMs` covers a task's last 100 successes, and is absent if there are none. */
   readonly tasks: readonly { readonly task: string; readonly medianMs?: number | undefined }[];
   /** The live processes that handle its tasks, busiest first. */

@@ -30,6 +30,7 @@ import type {
   TimelineView,
   TimerTable,
 } from "../dashboard/responses.ts";
+import { type JobDetails, type JobPage, jobStates, type QueueDetails } from "./job-views.ts";
 import { clearableStates, queueChangeResult, queueChanges, queueView } from "./queue-schemas.ts";
 import type {
   DirectorySizes,
@@ -163,6 +164,11 @@ export const traceparent = optional(
 );
 const idSubstring = string("Match IDs that contain this substring", { min: 1, max: maxTimerIdBytes });
 const searchText = string("", { min: 1, max: 1_000 });
+const jobFilter = {
+  queue: optional(string("Match the jobs in this queue", { min: 1, max: 200 })),
+  query: optional(string("Match jobs by search terms, such as `group:acme error:timeout`", { max: 1_000 })),
+  timezone: optional(string("The time zone for dates in `query`. Default UTC", { max: 100 })),
+};
 const timerSorts = ["id", "next", "last", "duration", "state", "failed", "attention"] as const;
 const startedRunState = oneOf(["running", "waiting"]);
 
@@ -203,7 +209,7 @@ const queueInput = {
   tenant: optional(string("Apply only to this tenant's jobs. Defaults to all jobs", { min: 1, max: 200 })),
   isDeclared: optional(boolean("The caller defines this queue, so accept it even if no process has declared it yet")),
 };
-const changedBy = optional(string("Who made the change. Shown with the queue", { min: 1, max: 100 }));
+const changedBy = optional(string("Who made the change", { min: 1, max: 100 }));
 
 /** The maximum number of timers in one bulk change, which has to fit in a single log entry. */
 export const maxSelectionSize = 10_000;
@@ -212,7 +218,10 @@ export const maxSelectionSize = 10_000;
 export const defaultMaxMetricTimers = 1_000;
 
 /** The actions that can be applied to a selection of timers. */
-export const selectionActions = ["pause", "resume", "cancel", "promote", "trigger", "retry", "remove"] as const;
+export const selectionActions = [
+  ...(["pause", "resume", "cancel", "promote", "prioritize"] as const),
+  ...(["trigger", "retry", "dismiss", "remove"] as const),
+] as const;
 
 /** The maximum number of items in one `search` response. */
 export const maxSearchItems = 1_000;
@@ -312,6 +321,14 @@ export const operations = {
     messages: ["promoted", "was already due or running"],
     http: "POST /v1/timers/:id/promote",
   },
+  "timer.dismiss": {
+    ...change,
+    summary: "Acknowledge a dead or missed job or run, so it's no longer a health issue; it can still be retried",
+    input: object({ id, by: changedBy, requestId }),
+    output: changed,
+    messages: ["dismissed", "had nothing to dismiss"],
+    http: "POST /v1/timers/:id/dismiss",
+  },
   "timer.remove": {
     ...change,
     summary: "Delete a timer or job that isn't running, and free its ID",
@@ -348,7 +365,8 @@ export const operations = {
   },
   "selection.change": {
     ...change,
-    summary: "Pause, resume, cancel, promote, trigger, retry or remove all matching timers atomically",
+    summary:
+      "Pause, resume, cancel, promote, prioritize, trigger, retry, dismiss or remove all matching timers or jobs",
     input: object({
       action: oneOf(selectionActions),
       ids: optional(array(string(), "Select these timers, all of which must exist", maxSelectionSize)),
@@ -356,9 +374,17 @@ export const operations = {
       prefix: optional(string("Match IDs that start with this prefix", { min: 1, max: maxTimerIdBytes })),
       tags,
       task: optional(string("Filter by task", { min: 1, max: 200 })),
-      state: optional(array(oneOf(timerStates), "Defaults to unfinished timers, plus dead ones for `retry`", 100)),
+      state: optional(
+        array(oneOf(timerStates), "Defaults to unfinished timers, plus dead ones for `retry` and `dismiss`", 100),
+      ),
       error: optional(
         string("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
+      ),
+      ...jobFilter,
+      asOfMs: optional(
+        instant(
+          "Select only jobs that were already in their state at this time. With this, `queue` or `query`, any number of jobs are changed, in batches. Otherwise, up to 10,000 timers are changed atomically",
+        ),
       ),
       tenant,
       limit: optional(
@@ -368,6 +394,13 @@ export const operations = {
       dryRun: optional(boolean("Report what would change without changing anything")),
       abort: optional(boolean("For `cancel`: also abort active runs")),
       catchUp: optional(boolean("For `resume`: apply the misfire policy to occurrences that passed while paused")),
+      priority: optional(
+        integer(
+          "For `prioritize`: the new priority. Defaults to one that runs before every other job",
+          -(2 ** 31),
+          2 ** 31 - 1,
+        ),
+      ),
       by,
       requestId,
     }),
@@ -376,6 +409,7 @@ export const operations = {
       isDryRun: boolean(),
       matchedCount: integer("Timers that matched"),
       changedCount: integer("Timers that were changed, or would be in a dry run"),
+      skippedCount: integer("Timers that matched, but that the action didn't apply to"),
       remainingCount: integer("Timers left unchanged because of `limit`"),
       next: optional(string("The `cursor` for the remaining timers, if any")),
       timers: array(
@@ -386,7 +420,7 @@ export const operations = {
           reason: optional(string("Why the timer wasn't changed")),
           code: optional(string("The error code that changing this timer individually would return")),
         }),
-        "Every timer that was changed or listed in `ids`, plus the first 100 others",
+        "Every timer listed in `ids` or changed atomically, plus the first 100 others",
       ),
     }),
     http: "POST /v1/selection",
@@ -566,6 +600,25 @@ export const operations = {
     ),
     http: "POST /v1/jobs",
   },
+  "job.list": {
+    ...read,
+    summary: "Get a page of the jobs in one state, and how many jobs match in each state",
+    input: object({
+      ...jobFilter,
+      state: oneOf(jobStates),
+      tenant,
+      limit: optional(integer("Default 50", 1, 500)),
+      cursor,
+      wait,
+    }),
+    output: typed<JobPage>("`{ asOfMs, rows, next, totals, partialStates }`"),
+  },
+  "job.get": {
+    ...read,
+    summary: "Get a job with its attempts, and every condition that it's waiting for",
+    input: object({ id }),
+    output: typed<JobDetails>("`{ job, timer, idempotencyKey, run, history, conditions, … }`"),
+  },
   "all.pause": {
     ...change,
     summary: "Pause all timers and jobs. Running attempts continue, and new jobs wait",
@@ -596,16 +649,22 @@ export const operations = {
   "queue.list": {
     ...read,
     summary: "List queues, with their job counts, limits and pauses",
-    input: object({ tenant: queueInput.tenant }),
+    input: object({ tenant }),
     output: array(queueView, "queues, sorted by name"),
     http: "GET /v1/queues",
   },
   "queue.get": {
     ...read,
     summary: "Get a queue's job counts, limits and pause",
-    input: object(queueInput),
+    input: object({ ...queueInput, tenant }),
     output: queueView,
     http: "GET /v1/queues/:queue",
+  },
+  "queue.details": {
+    ...read,
+    summary: "Get a queue's busiest groups, most common errors, task durations and processes",
+    input: object({ queue: queueInput.queue, tenant, wait }),
+    output: typed<QueueDetails>("`{ queue, groups, errors, tasks, processes, … }`"),
   },
   "queue.pause": {
     ...change,
@@ -662,7 +721,7 @@ export const operations = {
     input: object({
       query: optional(
         string(
-          "A query such as `dead mail since:yesterday`. Also supports `task:`, `tag:`, `id:`, `error:`, `until:` and `late`",
+          "A query such as `dead mail since:yesterday`. Also supports `task:`, `group:`, `tag:`, `id:`, `error:`, `until:` and `late`",
           {
             max: 1_000,
           },
@@ -1098,7 +1157,7 @@ export const timerChanges = (Object.keys(operations) as OperationName[])
 /** Returns the input properties that users pass as options, with their schemas. */
 export function optionsOf(name: TimerOperationName): (readonly [property: string, schema: JsonSchema])[] {
   return Object.entries(operations[name].input.json.properties).filter(
-    ([property]) => property !== "id" && property !== "requestId",
+    ([property]) => !["id", "by", "requestId"].includes(property),
   );
 }
 

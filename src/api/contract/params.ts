@@ -75,14 +75,32 @@ export interface Selection {
   /** Matches timers that have all of these tags. */
   readonly tags?: readonly string[] | undefined;
   readonly task?: string | undefined;
-  /** Unless `ids` is set, defaults to unfinished timers, plus `dead` ones for `retry`. */
+  /** Unless `ids` is set, defaults to unfinished timers, plus `dead` ones for `retry` and `dismiss`. */
   readonly state?: TimerState | readonly TimerState[] | undefined;
   /** A case-insensitive substring of the name, message or code of the timer's last error. */
   readonly error?: string | undefined;
+  /**
+   * Selects a queue's jobs. With this, `query`, or `asOfMs`, any number of jobs are changed in batches rather than atomically, and states
+   * are the ones that `counts()` uses. Recurring timers are only retried or dismissed, unless they're listed in `ids`.
+   */
+  readonly queue?: string | undefined;
+  /** Selects jobs by search terms, such as `"group:acme error:timeout"`. Dates are in UTC. */
+  readonly query?: string | undefined;
+  /** Selects only jobs that were already in their state at this time, in epoch milliseconds. Defaults to the time of the call. */
+  readonly asOfMs?: number | undefined;
 }
 
 /** The action to apply to each selected timer. */
-export type SelectionAction = "pause" | "resume" | "cancel" | "promote" | "trigger" | "retry" | "remove";
+export type SelectionAction =
+  | "pause"
+  | "resume"
+  | "cancel"
+  | "promote"
+  | "prioritize"
+  | "trigger"
+  | "retry"
+  | "dismiss"
+  | "remove";
 
 /** Options for `changeSelection()`. */
 export interface SelectionOptions {
@@ -99,6 +117,8 @@ export interface SelectionOptions {
   readonly abort?: boolean | undefined;
   /** For `resume`: applies the misfire policy to occurrences that passed while paused. */
   readonly catchUp?: boolean | undefined;
+  /** For `prioritize`: the jobs' new priority. By default, they move to the front of their queues. */
+  readonly priority?: number | undefined;
 }
 
 /** The result of `changeSelection`. */
@@ -109,11 +129,13 @@ export interface SelectionResult {
   readonly matchedCount: number;
   /** The number of timers that were changed, or would be in a dry run. */
   readonly changedCount: number;
+  /** The number of timers that matched, but that the action didn't apply to. */
+  readonly skippedCount: number;
   /** The number of timers left unchanged because of `limit`. */
   readonly remainingCount: number;
   /** The `cursor` for the remaining timers, if any. Absent if Kron had to resend a trigger or retry request. */
   readonly next?: string | undefined;
-  /** Every timer that was changed or listed in `ids`, plus the first 100 others. Empty if Kron had to resend a trigger or retry request. */
+  /** Every timer listed in `ids` or changed atomically, plus the first 100 others. Empty if Kron had to resend a trigger or retry request. */
   readonly timers: readonly SelectedTimer[];
 }
 
@@ -130,8 +152,18 @@ export interface SelectedTimer {
   readonly code?: string | undefined;
 }
 
-const selectionNames: ReadonlySet<string> = new Set(["ids", "all", "prefix", "tags", "task", "state", "error"]);
-const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "cursor", "abort", "catchUp"]);
+const selectionNames: ReadonlySet<string> = new Set([
+  ...["ids", "all", "prefix", "tags", "task", "state", "error"],
+  ...["queue", "query", "asOfMs"],
+]);
+const selectionOptionNames: ReadonlySet<string> = new Set([
+  "dryRun",
+  "limit",
+  "cursor",
+  "abort",
+  "catchUp",
+  "priority",
+]);
 
 /** Builds the `selection.change` input from the arguments of `changeSelection()`. Throws `KRON_OPTION_INVALID`. */
 export function parseSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {
@@ -260,6 +292,7 @@ export function toPlainOptions(options: TimerChanges): RawOptions {
 
 interface PropertySchema {
   readonly type?: unknown;
+  readonly format?: string;
   readonly enum?: readonly string[];
   readonly items?: PropertySchema;
   readonly maxItems?: number;
@@ -272,6 +305,8 @@ interface PropertySchema {
 function validateProperty(value: unknown, label: string, schema: PropertySchema): void {
   const { type, minimum = 0, maximum = Number.MAX_SAFE_INTEGER } = schema;
   if (schema.enum !== undefined) parseChoice(value, label, schema.enum);
+  // An instant is only a string in JSON.
+  else if (schema.format === "date-time") parseInteger(value, label, minimum, maximum);
   else if (type === "string") validateString(value, label, schema);
   else if (type === "boolean") parseBoolean(value, label);
   else if (type === "integer") parseInteger(value, label, minimum, maximum);

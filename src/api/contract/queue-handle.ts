@@ -51,7 +51,7 @@ export interface Queue {
 }
 
 /** The operations on a single queue. */
-export type QueueOperationName = Exclude<MethodName & `queue.${string}`, "queue.list">;
+export type QueueOperationName = Exclude<MethodName & `queue.${string}`, "queue.list" | "queue.details">;
 
 /** Executes a queue operation. */
 export type QueueCaller = <Name extends QueueOperationName>(

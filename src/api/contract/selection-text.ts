@@ -8,6 +8,8 @@ const pastParticiples = {
   resume: "resumed",
   cancel: "cancelled",
   promote: "promoted",
+  prioritize: "prioritized",
+  dismiss: "dismissed",
   remove: "removed",
   trigger: "triggered",
   retry: "retried",

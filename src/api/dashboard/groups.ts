@@ -181,7 +181,9 @@ const dead = outcomeCode("DEAD");
 
 /** Whether the timer's latest run is dead and the timer hasn't been cancelled. This holds until another run finishes. */
 export function isDead({ timers }: State, timerIndex: number): boolean {
-  return timers.lastOutcome.get(timerIndex) === dead && timers.status.get(timerIndex) !== Status.CANCELLED;
+  if (timers.lastOutcome.get(timerIndex) !== dead || timers.dismissedAtMs.get(timerIndex) !== 0) return false;
+  const status = timers.status.get(timerIndex);
+  return status !== Status.CANCELLED && status !== Status.DISMISSED;
 }
 
 /** Whether the timer has an unfinished run or may still become due. */

@@ -5,6 +5,9 @@ import { isPlainObject } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
+import { getJob } from "../jobs/get-job.ts";
+import { listJobs } from "../jobs/list-jobs.ts";
+import { getQueueDetails } from "../queues/queue-details.ts";
 import { activity } from "./activity.ts";
 import { cachedScan, Deadline } from "./aggregates.ts";
 import { explainRun } from "./explain-run.ts";
@@ -23,6 +26,9 @@ export type DashboardQueryName =
   | "timer.table"
   | "failure.list"
   | "run.explain"
+  | "job.list"
+  | "job.get"
+  | "queue.details"
   | "process.list"
   | "tenant.list"
   | "pulse";
@@ -58,6 +64,9 @@ const queries: {
     return listFailures(context, grouping, lastPeriod(context, spanMs), deadline);
   }),
   "run.explain": withGrouping(explainRun),
+  "job.list": (context, input, signal) => listJobs(context, input, deadlineOf(input), signal),
+  "job.get": getJob,
+  "queue.details": (context, input) => getQueueDetails(context, input, deadlineOf(input)),
   "process.list": (context, input) => listProcesses(context, tenantIn(input)),
   "tenant.list": listTenants,
   async pulse(context, input) {

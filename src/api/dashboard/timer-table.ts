@@ -124,7 +124,7 @@ const conditions = {
 /** States that need attention come first. */
 const stateOrder: readonly TimerState[] = [
   ...(["running", "retrying", "waiting", "dead", "missed", "orphaned", "paused"] as const),
-  ...(["scheduled", "completed", "cancelled"] as const),
+  ...(["scheduled", "completed", "dismissed", "cancelled"] as const),
 ];
 
 const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: number) => number | undefined> = {

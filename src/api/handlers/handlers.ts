@@ -15,7 +15,7 @@ import { isPlainObject, optionError, parseInteger, type RawOptions } from "../..
 import { cronOnlyNames } from "../../core/options/option-table.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
-import { stateError } from "../../core/plan/change-plans.ts";
+import { planDismiss, stateError } from "../../core/plan/change-plans.ts";
 import { isOneShot, jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
 import { checkMayDefine } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
@@ -60,6 +60,8 @@ export const handlers = {
   "timer.cancel": ({ commands }, { id, abort = false, requestId }) =>
     commands.cancel(id, abort, timerRequestKey("cancel", id, requestId)),
   "timer.promote": ({ commands }, { id, requestId }) => commands.promote(id, timerRequestKey("promote", id, requestId)),
+  "timer.dismiss": ({ commands }, { id, by, requestId }) =>
+    commands.change(id, planDismiss(by), timerRequestKey("dismiss", id, requestId)),
   "timer.remove": ({ commands }, { id, requestId }) => commands.remove(id, timerRequestKey("remove", id, requestId)),
   "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
     const bytes = loggedBytes(payload);
@@ -69,8 +71,10 @@ export const handlers = {
   "timer.retry": (context, { id, by, requestId }) =>
     runCommands(context).retry(id, timerRequestKey("retry", id, requestId), by),
   async "selection.change"(context, input) {
-    const { changeSelection } = await loadSelection();
-    return changeSelection(context, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));
+    const requestId = requestKey(`${input.action} selection`, input.tenant, input.requestId);
+    if ((input.queue ?? input.query ?? input.asOfMs) === undefined)
+      return (await loadSelection()).changeSelection(context, input, requestId);
+    return (await loadChangeJobs()).changeJobs(context, input, requestId);
   },
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
@@ -106,6 +110,9 @@ export const handlers = {
   "timer.table": dashboardQuery("timer.table"),
   "failure.list": dashboardQuery("failure.list"),
   "run.explain": dashboardQuery("run.explain"),
+  "job.list": dashboardQuery("job.list"),
+  "job.get": dashboardQuery("job.get"),
+  "queue.details": dashboardQuery("queue.details"),
   "process.list": dashboardQuery("process.list"),
   "tenant.list": dashboardQuery("tenant.list"),
   pulse: dashboardQuery("pulse"),
@@ -138,6 +145,7 @@ export function executeOperation<Name extends HandlerName>(
 }
 
 const loadSelection = lazily(() => import("./selection.ts"));
+const loadChangeJobs = lazily(() => import("../jobs/change-jobs.ts"));
 const loadQueues = lazily(() => import("../queues/queue-handlers.ts"));
 const loadClearQueue = lazily(() => import("../queues/clear-queue.ts"));
 const loadSearch = lazily(() => import("./search.ts"));

@@ -44,7 +44,7 @@ export async function search(
   clock = systemClock(),
 ): Promise<SearchPage> {
   const { after, below } = parseCursor(cursor);
-  const filter = parseFilter(query, context.engine.clock.nowMs());
+  const filter = parseSearchFilter(query, context.engine.clock.nowMs());
   const matcher = new Matcher(filter, tenant === "" ? null : tenant);
   const timeSlice = new TimeSlice(clock);
   const items: SearchItem[] = [];
@@ -108,7 +108,11 @@ function parseCursor(cursor: string | undefined): { readonly after?: Position; r
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier search");
 }
 
-function parseFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">, nowMs: number): SearchFilter {
+/** Combines a query's terms with its other fields. Throws `KRON_OPTION_INVALID`. */
+export function parseSearchFilter(
+  query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">,
+  nowMs: number,
+): SearchFilter {
   const { query: words = "", timezone = "UTC", since, until, late, ...fields } = query;
   const timeContext: TimeContext = { nowMs, zone: systemZones().get(timezone) };
   const parseTime = (time: string | number | undefined, label: string): number | undefined => {
@@ -132,13 +136,18 @@ function parseFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor
 interface SearchableFields {
   readonly timerId: string;
   readonly task: string | undefined;
+  readonly group?: string | undefined;
   readonly tags: readonly string[];
   readonly payload: unknown;
-  readonly detail: HistoryDetail | undefined;
+  readonly detail: SearchableDetail | undefined;
+}
+
+interface SearchableDetail extends Pick<HistoryDetail, "log"> {
+  readonly failures?: readonly { readonly error: LoggedError }[];
 }
 
 /** Matches items against a filter. */
-class Matcher {
+export class Matcher {
   readonly filter: SearchFilter;
   /** Undefined for all tenants. */
   readonly tenant: Tenant | undefined;
@@ -206,9 +215,10 @@ class Matcher {
     return isLate && this.matchesText(row);
   }
 
-  /** Checks the prefix, error and text conditions, reading only the properties it needs. */
+  /** Checks the group, prefix, error and text conditions, reading only the properties it needs. */
   matchesText(searchable: SearchableFields): boolean {
-    const { prefix } = this.filter;
+    const { group, prefix } = this.filter;
+    if (group !== undefined && searchable.group !== group) return false;
     const { tenant, name } = splitScopedId(searchable.timerId);
     if (prefix !== undefined && !hasPrefix({ tenant, name }, prefix)) return false;
     if (this.#text.length + this.#error.length === 0) return true;
@@ -323,7 +333,8 @@ class UnfinishedCollector {
     if (!hasTags(tags, filter.tags)) return undefined;
     const payload = payloadOfRun(run?.payload, data.timers.payload(timerIndex));
     const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures ?? [] };
-    const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, tags, payload, detail };
+    const group = data.timers.groups.get(timerIndex);
+    const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, group, tags, payload, detail };
     if (!matcher.matchesText(searchable)) return undefined;
     const view = run && viewRun(this.#engine, run);
     const delay = state === "running" ? undefined : delayedBy(this.#engine, timerIndex);

@@ -1,6 +1,7 @@
 /**
  * Implements `selection.change`, a bulk change. Timers are selected in time slices, like any list. Each one is then rechecked, and all the
- * records are written as a single log entry, so a crash leaves either all of them changed or none.
+ * records are written as a single log entry, so a crash leaves either all of them changed or none. `../jobs/change-jobs.ts` handles
+ * selections by queue or search terms, which can be too large for that.
  */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
@@ -11,7 +12,9 @@ import { optionError } from "../../core/options/option-parser.ts";
 import {
   type ChangePlan,
   planCancel,
+  planDismiss,
   planPause,
+  planPrioritize,
   planPromote,
   planRemove,
   planResume,
@@ -27,17 +30,16 @@ import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { type InputOf, maxSelectionSize, type OutputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
-import { getTimer, paginate, type QueryContext } from "./reads.ts";
+import { getTimer, paginate, type QueryContext, scanTimers } from "./reads.ts";
 
 type Input = InputOf<"selection.change">;
 type SelectionResponse = OutputOf<"selection.change">;
-type Planner = QueryContext & { readonly runs: RunCommands };
 type ResponseItem = SelectionResponse["timers"][number];
 
-/** Selected by default, plus `dead` for a retry. If finished timers were included, triggering a task would rerun all of its jobs. */
+/** If finished timers were selected by default, triggering a task would rerun all of its jobs. */
 const unfinishedStates: readonly TimerState[] = ["scheduled", "running", "retrying", "waiting", "paused", "orphaned"];
 /** The maximum number of unchanged timers listed in a response. */
-const maxUnchanged = 100;
+export const maxUnchanged = 100;
 /** The records must fit in a single log entry. */
 const maxRecordBytes = 8 * 1024 * 1024;
 
@@ -46,6 +48,8 @@ const noOpReasons = {
   resume: "Not paused",
   cancel: "Already finished or cancelled",
   promote: "Already due or running",
+  prioritize: "Already has that priority",
+  dismiss: "Nothing to dismiss",
   remove: "",
   trigger: "Already running or due",
   retry: "The next attempt has already started",
@@ -72,14 +76,15 @@ async function changeWithPins(
 ): Promise<SelectionResponse> {
   const { commands, engine } = context;
   const { action, dryRun: isDryRun = false } = input;
-  validateInput(input);
+  validateSelection(input);
   // Wait so that the selection reflects earlier calls.
   await commands.settled();
   const findEarlierResponse = (): SelectionResponse | undefined => {
     const earlier = requestId === undefined || isDryRun ? undefined : engine.data.requests.get(requestId);
     // The log only stores a request's runs, as two numbers each.
     const count = (earlier?.runs.length ?? 0) / 2;
-    return earlier && { action, isDryRun, matchedCount: count, changedCount: count, remainingCount: 0, timers: [] };
+    const counts = { matchedCount: count, changedCount: count, skippedCount: 0, remainingCount: 0 };
+    return earlier && { action, isDryRun, ...counts, timers: [] };
   };
   const earlier = findEarlierResponse();
   if (earlier !== undefined) return earlier;
@@ -98,21 +103,31 @@ async function changeWithPins(
       isDryRun,
       matchedCount,
       changedCount,
+      skippedCount: matchedCount - changedCount - remainingCount,
       ...remainder,
       timers,
     }
   );
 }
 
-function validateInput({ action, ids, all, prefix, tags, task, state, error, abort, catchUp }: Input): void {
+/** Throws `KRON_OPTION_INVALID` if the selection has no filter, or has an option for another action. */
+export function validateSelection(input: Input): void {
+  const { action, ids, all, prefix, tags, task, state, error, queue, query, abort, catchUp, priority } = input;
   // An empty filter would match every timer. The schema rejects empty strings.
   if (tags?.length === 0) throw optionError("tags", "Expected at least one tag, got an empty array");
-  if (all !== true && [ids, prefix, tags, task, state, error].every((filter) => filter === undefined)) {
-    const hint = "Filter by ids, prefix, tags, task, state or error, or pass all: true to select every timer";
+  if (
+    all !== true &&
+    [ids, prefix, tags, task, state, error, queue, query?.trim() || undefined].every((filter) => filter === undefined)
+  ) {
+    const hint =
+      "Filter by ids, prefix, tags, task, queue, query, state or error, or pass all: true to select every timer";
     throw optionError("selection", "The selection has no filter", hint);
   }
   parseTags(tags);
   if (abort === true && action !== "cancel") throw optionError("abort", `abort only applies to cancel, not ${action}`);
+  if (priority !== undefined && action !== "prioritize") {
+    throw optionError("priority", `priority only applies to prioritize, not ${action}`);
+  }
   if (catchUp === true && action !== "resume") {
     throw optionError("catchUp", `catchUp only applies to resume, not ${action}`);
   }
@@ -128,15 +143,17 @@ async function findChanges(context: QueryContext, input: Input, pinned: Set<stri
     matchedCount: 0,
     remainingCount: 0,
   };
-  const runs = new RunCommands(context.engine, context.commands, context.history);
+  const changePlanOf = await createPlanner(context, input);
   let bytes = 0;
   for await (const { id, timer } of restoreCandidates(context, input, pinned)) {
     if (timeSlice.isOver) await timeSlice.next();
     if (!matchesSelection(timer, input)) continue;
     changes.matchedCount += 1;
     const item = { timerId: tenant === undefined ? id : timer.id, changed: true };
-    const plan = await planOf({ ...context, runs }, id, input);
-    const records = isEvicted(context.engine.data, id) ? planEvicted(timer, input) : context.commands.tryPlan(plan);
+    const plan = planOf(context, id, input, await changePlanOf(id));
+    const records = isEvicted(context.engine.data, id)
+      ? planEvicted(timer.state, input)
+      : context.commands.tryPlan(plan);
     if ("kind" in records || records.length === 0) {
       const isListed = ids !== undefined || changes.responseItems.length - changes.plans.size < maxUnchanged;
       if (isListed) changes.responseItems.push(toResponseItem(input, item, "kind" in records ? records : undefined));
@@ -163,7 +180,7 @@ async function* restoreCandidates(context: QueryContext, input: Input, pinned: S
   for await (const rows of candidates(context, input)) {
     const finished = dryRun
       ? []
-      : rows.filter(({ timer }) => matchesSelection(timer, input) && changesFinishedTimer(timer, input));
+      : rows.filter(({ timer }) => matchesSelection(timer, input) && changesFinishedTimer(timer.state, input));
     const wanted = finished.slice(0, limit - pinned.size);
     for (const { id } of wanted) pinned.add(id);
     await Promise.all(wanted.map((row) => context.engine.finishedTimers.restore(row.id, row)));
@@ -172,17 +189,18 @@ async function* restoreCandidates(context: QueryContext, input: Input, pinned: S
 }
 
 /** Whether the timer is finished and the action would change it. */
-function changesFinishedTimer({ state }: TimerView, { action }: Input): boolean {
+export function changesFinishedTimer(state: TimerState, { action }: Input): boolean {
   if (unfinishedStates.includes(state)) return false;
+  if (action === "dismiss") return state === "dead" || state === "missed";
   return action === "retry" ? state !== "completed" : action === "trigger" || action === "remove";
 }
 
 /**
  * For a timer that's still evicted (in a dry run, or beyond the limit), returns a placeholder for its records, or why it wouldn't change.
  */
-function planEvicted(timer: TimerView, input: Input): readonly unknown[] | Rejection {
-  if (input.action === "cancel") return [];
-  return changesFinishedTimer(timer, input) ? [timer.id] : rejected("KRON_TIMER_STATE", `The timer is ${timer.state}`);
+export function planEvicted(state: TimerState, input: Input): readonly unknown[] | Rejection {
+  if (input.action === "cancel" || (input.action === "dismiss" && state === "dismissed")) return [];
+  return changesFinishedTimer(state, input) ? [state] : rejected("KRON_TIMER_STATE", `The timer is ${state}`);
 }
 
 const rowsPerPage = 256;
@@ -215,9 +233,9 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
 }
 
 /** Returns the states that a selected timer must be in, or undefined if any will do. */
-function selectedStates({ action, ids, state }: Input): readonly TimerState[] | undefined {
+export function selectedStates({ action, ids, state }: Input): readonly TimerState[] | undefined {
   if (state !== undefined || ids !== undefined) return state;
-  return action === "retry" ? [...unfinishedStates, "dead"] : unfinishedStates;
+  return action === "retry" || action === "dismiss" ? [...unfinishedStates, "dead"] : unfinishedStates;
 }
 
 function matchesSelection(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {
@@ -232,12 +250,9 @@ function matchesSelection(timer: TimerView, { prefix = "", tags, task, state, er
 }
 
 /** Returns the plan for one timer. The plan throws if the timer can't be changed or has left the selected states. */
-async function planOf(context: Planner, id: string, input: Input): Promise<TimerPlan> {
+function planOf(context: QueryContext, id: string, input: Input, plan: ChangePlan): TimerPlan {
   const { data, scheduler } = context.engine;
   const states = selectedStates(input);
-  const plan = await changePlan(context, id, input).catch((error: unknown) => (): never => {
-    throw error;
-  });
   return (planning) => {
     const timerIndex = findTimer(data, id);
     const state = stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex));
@@ -253,8 +268,31 @@ function normalizeState(state: TimerState): TimerState {
   return state === "waiting" ? "scheduled" : state;
 }
 
-async function changePlan({ engine, commands, runs }: Planner, id: string, input: Input): Promise<ChangePlan> {
-  const { action, abort = false, catchUp = false, by } = input;
+/** Returns a function that plans the action for one timer. If that fails, the error is thrown by the plan. */
+export async function createPlanner(context: QueryContext, input: Input): Promise<(id: string) => Promise<ChangePlan>> {
+  const { engine, commands, history } = context;
+  const { action, by } = input;
+  if (action !== "retry") {
+    const plan = await sharedPlan(context, action, input);
+    return async () => plan;
+  }
+  const runs = new RunCommands(engine, commands, history);
+  return async (id) => {
+    try {
+      return await runs.planRetry(findTimer(engine.data, id), by);
+    } catch (error) {
+      return () => {
+        throw error;
+      };
+    }
+  };
+}
+
+async function sharedPlan(
+  context: QueryContext,
+  action: Exclude<Input["action"], "retry">,
+  { abort = false, catchUp = false, priority, tenant, by }: Input,
+): Promise<ChangePlan> {
   switch (action) {
     case "pause":
       return planPause;
@@ -267,15 +305,34 @@ async function changePlan({ engine, commands, runs }: Planner, id: string, input
     case "remove":
       return planRemove;
     case "trigger":
-      return commands.planTrigger(undefined, by);
-    case "retry":
-      return runs.planRetry(findTimer(engine.data, id), by);
+      return context.commands.planTrigger(undefined, by);
+    case "dismiss":
+      return planDismiss(by);
+    case "prioritize":
+      return planPrioritize(priority ?? (await frontPriority(context, tenant)));
     default:
       return unreachable(action);
   }
 }
 
-function toResponseItem({ action }: Input, { timerId }: ResponseItem, outcome: Outcome | undefined): ResponseItem {
+/** Returns a priority that runs before each of the tenant's unfinished timers, and before new jobs that have the default. */
+async function frontPriority({ engine }: QueryContext, tenant: string | undefined): Promise<number> {
+  const { evictable, timers } = engine.data;
+  let lowest = 0;
+  await scanTimers({ engine, realClock: systemClock() }, (timerIndex) => {
+    const priority = evictable.has(timerIndex) ? 0 : engine.scheduler.tasks.priorityOf(timerIndex);
+    if (priority < lowest && (tenant === undefined || (timers.tenantOf(timerIndex) ?? "") === tenant))
+      lowest = priority;
+  });
+  return Math.max(lowest - 1, -(2 ** 31));
+}
+
+/** Describes what happened to one timer. `outcome` is undefined for a no-op. */
+export function toResponseItem(
+  { action }: Input,
+  { timerId }: ResponseItem,
+  outcome: Outcome | undefined,
+): ResponseItem {
   if (outcome === undefined) return { timerId, changed: false, reason: noOpReasons[action] };
   if (outcome.kind === "rejected") return { timerId, changed: false, reason: outcome.reason, code: outcome.code };
   return outcome.kind === "run"

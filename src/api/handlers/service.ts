@@ -228,6 +228,7 @@ function isDead(state: State, timerIndex: number): boolean {
   if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;
   const [status, lastOutcome] = [timers.status.get(timerIndex), timers.lastOutcome.get(timerIndex)];
   if (isFinishedStatus(status)) return finishedStateOf(status) === "dead";
+  if (timers.dismissedAtMs.get(timerIndex) !== 0) return false;
   return outcomeOf(lastOutcome) === "DEAD" && !isOneShot(state.definitionOf(timerIndex));
 }
 

@@ -29,7 +29,7 @@ const maxControls = 10_000;
 /** Lists the queues that are declared, have a handler or jobs, or have been paused or updated. */
 export async function listQueues(context: QueryContext, input: InputOf<"queue.list">): Promise<readonly QueueView[]> {
   const tenant = parseTenant(input.tenant);
-  const queues = await findQueues(context, tenant);
+  const queues = await findQueues(context, tenant, input.tenant === undefined);
   return [...queues.keys()].sort().map((name) => viewQueue(context.engine, name, tenant, queues.get(name)));
 }
 
@@ -37,7 +37,7 @@ export async function listQueues(context: QueryContext, input: InputOf<"queue.li
 export async function getQueue(context: QueryContext, input: InputOf<"queue.get">): Promise<QueueView> {
   const name = parseQueueName(input.queue);
   const tenant = parseTenant(input.tenant);
-  const members = (await findQueues(context, tenant)).get(name);
+  const members = (await findQueues(context, tenant, input.tenant === undefined)).get(name);
   if (members !== undefined || input.isDeclared === true) return viewQueue(context.engine, name, tenant, members);
   const { name: queue } = context.engine.queues.of(name, tenant);
   const hint = queue === name ? "Run `kron queue list` to see every queue" : `That task is in queue ${quote(queue)}`;
@@ -106,11 +106,15 @@ function requireRoom(count: number, adjective: string): void {
 }
 
 function parseTenant(tenant: string | undefined): Tenant {
-  return tenant === undefined ? null : parseName(tenant);
+  return tenant === undefined || tenant === "" ? null : parseName(tenant);
 }
 
 /** Finds the queues by name. A tenant sees the shared queues and its own, but not other tenants' queues. */
-async function findQueues({ engine, history }: QueryContext, tenant: Tenant): Promise<Map<string, Members>> {
+async function findQueues(
+  { engine, history }: QueryContext,
+  tenant: Tenant,
+  isAllTenants: boolean,
+): Promise<Map<string, Members>> {
   const { data, clock, queues } = engine;
   const allCounts = await jobCountsOf(data).read(history, () => clock.nowMs());
   const found = new Map<string, Members>();
@@ -124,15 +128,14 @@ async function findQueues({ engine, history }: QueryContext, tenant: Tenant): Pr
     members.tasks.add(task);
     return members;
   };
-  const isVisible = (owner: Tenant): boolean => tenant === null || owner === null || owner === tenant;
+  const isVisible = (owner: Tenant): boolean => isAllTenants || owner === null || owner === tenant;
   for (const counts of allCounts) {
-    if (tenant === null || counts.tenant === tenant) addTask(counts.task, counts.tenant).counts.push(counts);
+    if (isAllTenants || counts.tenant === tenant) addTask(counts.task, counts.tenant).counts.push(counts);
   }
   for (const { timerIndex } of engine.dispatcher.prefetch.runs()) {
     const { target } = data.definitionOf(timerIndex);
     const owner = data.timers.tenantOf(timerIndex);
-    if (target.kind === "task" && (tenant === null || owner === tenant))
-      addTask(target.task, owner).prefetchedCount += 1;
+    if (target.kind === "task" && (isAllTenants || owner === tenant)) addTask(target.task, owner).prefetchedCount += 1;
   }
   for (const [owner, declared] of queues.declared) {
     if (!isVisible(owner)) continue;

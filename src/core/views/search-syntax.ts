@@ -20,6 +20,7 @@ export interface SearchFilter {
   readonly prefix?: string;
   readonly runId?: string;
   readonly task?: string;
+  readonly group?: string;
   readonly tags?: readonly string[];
   readonly outcome?: readonly RunOutcome[];
   readonly state?: readonly SearchState[];
@@ -63,6 +64,7 @@ const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>
   ["prefix", (prefix) => ({ prefix })],
   ["run", (runId) => ({ runId })],
   ["task", (task) => ({ task })],
+  ["group", (group) => ({ group })],
   ["tag", (tag) => ({ tags: parseTags([tag], "tag:") })],
   ["error", (error) => ({ error })],
   ["since", (value, context) => ({ since: parseMoment(value, "since:", context) })],

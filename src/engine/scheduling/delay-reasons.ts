@@ -37,7 +37,8 @@ export function describeTaskDelay(gates: Gates, task: string): string | undefine
   return queueDelays(gates, gates.lanes.queueAt(address), address).join("; ") || undefined;
 }
 
-function queueDelays({ tasks, slots }: Gates, queue: QueueState, address: Address): string[] {
+function queueDelays(gates: Gates, queue: QueueState, address: Address): string[] {
+  const { tasks, slots } = gates;
   const { name, globalConcurrency, rate } = queue.config;
   const { pause } = tasks.queueOf(address.route, address.tenant);
   const workers = tasks.workersFor(address);
@@ -52,12 +53,17 @@ function queueDelays({ tasks, slots }: Gates, queue: QueueState, address: Addres
     reasons.push(`globalConcurrency: ${queue.runningCount} of ${globalConcurrency}`);
   if (rate !== undefined && slots.isClosed("rate", queue, 0))
     reasons.push(`rate ${formatRate(rate.count, rate.withinMs)}`);
-  // A process's own limits only matter if no other process has room.
-  if (workers.some((worker) => slots.freeCountOf(queue, worker) > 0)) return reasons;
-  const isClosed = (gate: Gate): boolean => workers.some((worker) => slots.isClosed(gate, queue, worker));
-  if (isClosed("concurrency")) reasons.push("concurrency");
-  if (isClosed("slots")) reasons.push("all slots are busy");
-  return reasons;
+  const closed = closedProcessGates(gates, queue, address);
+  return [...reasons, ...closed.map((gate) => (gate === "slots" ? "all slots are busy" : gate))];
+}
+
+/** Returns the per-process limits that hold up an address's jobs. They only matter if no process has room. */
+export function closedProcessGates({ tasks, slots }: Gates, queue: QueueState, address: Address): Gate[] {
+  const workers = tasks.workersFor(address);
+  if (workers.some((worker) => slots.freeCountOf(queue, worker) > 0)) return [];
+  return (["concurrency", "slots"] as const).filter((gate) =>
+    workers.some((worker) => slots.isClosed(gate, queue, worker)),
+  );
 }
 
 /** Of a process's routes that are only waiting for a shared slot, returns the one with the oldest job. */

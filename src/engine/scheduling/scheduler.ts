@@ -39,7 +39,7 @@ import type { Logger } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import type { App } from "../execution/apps.ts";
 import type { BlockedReason } from "../views.ts";
-import { describeDelay } from "./delay-reasons.ts";
+import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
 import type { Job } from "./job-table.ts";
 import { type Lane, Lanes, type QueueState } from "./lanes.ts";
 import {
@@ -744,11 +744,21 @@ export class Scheduler {
 
   /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */
   delayedBy(timerIndex: number): string | undefined {
+    return describeDelay(this, this.#state.pauseOf(timerIndex), this.#dueLaneOf(timerIndex));
+  }
+
+  /** Whether the timer's due work is waiting because the shared slots of the processes that could run it are busy. */
+  isAwaitingSharedSlot(timerIndex: number): boolean {
+    const lane = this.#dueLaneOf(timerIndex);
+    return lane !== undefined && closedProcessGates(this, lane.groupState.queue, lane).includes("slots");
+  }
+
+  #dueLaneOf(timerIndex: number): Lane | undefined {
     this.#refresh();
     let lane = this.lanes.laneOf(timerIndex);
     for (const run of lane === undefined ? this.#state.runs.ofTimer(timerIndex) : [])
       lane ??= this.lanes.laneOf(timerIndex, run);
-    return describeDelay(this, this.#state.pauseOf(timerIndex), lane);
+    return lane;
   }
 
   /** Returns why the timer's next run wouldn't start on time, if there's a reason. */

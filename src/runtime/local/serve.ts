@@ -39,6 +39,9 @@ const leaderReads: ReadonlySet<string> = new Set<MethodName>([
   "timer.table",
   "run.status",
   "run.explain",
+  "job.list",
+  "job.get",
+  "queue.details",
   "overview",
   "process.list",
 ]);

@@ -23,6 +23,7 @@ const labels = {
   tags: "tag",
   state: "state",
   error: "error",
+  query: "query",
 } as const;
 
 const maxValuesPerLabel = 10;

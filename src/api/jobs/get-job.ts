@@ -1,0 +1,199 @@
+/** Implements `job.get`: one job, its runs, and everything that stands between it and its next attempt. */
+
+import type { FinishedRun } from "../../core/model/history.ts";
+import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
+import { formatRate } from "../../core/options/queue-options.ts";
+import type { TimerRow } from "../../core/views/views.ts";
+import { isEvicted } from "../../engine/commands/find-timer.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { viewRow, viewRun } from "../../engine/views.ts";
+import { quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { JobDetails, JobState, StartCondition } from "../contract/job-views.ts";
+import type { InputOf } from "../contract/operations.ts";
+import { getTimer, type QueryContext } from "../handlers/reads.ts";
+import {
+  comparePositions,
+  currentRunOf,
+  isFinishedState,
+  JobFilter,
+  type JobStatus,
+  jobStatusOf,
+  positionOf,
+} from "./job-filter.ts";
+import { nameProcesses, viewEvictedJob, viewJob } from "./job-row.ts";
+
+const maxHistoryEntries = 20;
+
+/** Rejects with `KRON_TIMER_NOT_FOUND`, a history read error, or `signal.reason`. */
+export async function getJob(
+  context: QueryContext,
+  { id }: InputOf<"job.get">,
+  signal: AbortSignal,
+): Promise<JobDetails> {
+  const { engine } = context;
+  const { data, clock } = engine;
+  // The slow reads come first, so that everything else describes a single moment. If the job changed in the meantime, start over.
+  for (let tries = 1; ; tries++) {
+    const version = versionOf(engine, id);
+    const peers = await countPeers(context, id, signal);
+    const rows = await readRuns(context, id);
+    const { timer } = (await getTimer(context, { id })) as TimerRow;
+    if (version !== versionOf(engine, id) && tries < maxTries) continue;
+    const asOfMs = clock.nowMs();
+    const [last] = rows;
+    const finished = {
+      asOfMs,
+      timer,
+      history: rows.map((row) => viewRow(id, row)),
+      conditions: [],
+      ...identityOfRow(last),
+    };
+    const timerIndex = data.timers.indexOf(id);
+    if (timerIndex === undefined) {
+      if (last !== undefined) return { ...finished, job: viewEvictedJob(engine, last, timer.state as JobState) };
+      throw new KronError("KRON_TIMER_NOT_FOUND", `Job ${quote(timer.id)} has aged out of the history`);
+    }
+    const status = jobStatusOf(engine, timerIndex, asOfMs) ?? [
+      timer.state as JobState,
+      timer.lastFinishedAtMs ?? asOfMs,
+    ];
+    const [state] = status;
+    if (isFinishedState(state)) return { ...finished, job: await viewJob(context, timerIndex, status) };
+    const run = currentRunOf(data, timerIndex);
+    const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
+    return {
+      ...finished,
+      idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun: run ? keyRunOf(run) : 0, scheduledAtMs }),
+      run: run && viewRun(engine, run),
+      snoozeCount: run?.metadata?.snoozeCount ?? 0,
+      conditions: state === "running" ? [] : conditionsOf(engine, timerIndex, status, peers),
+      job: await viewJob(context, timerIndex, status),
+    };
+  }
+}
+
+const maxTries = 3;
+
+/** Returns a value that changes when the job finishes a run, or is evicted or restored. */
+function versionOf({ data }: Engine, id: string): number {
+  const timerIndex = data.timers.indexOf(id);
+  return timerIndex === undefined ? -Number(isEvicted(data, id)) : data.timers.lastRow.get(timerIndex);
+}
+
+/** Reads a job's newest runs. Without the bounds, finding that there are no more would take a pass over the whole history. */
+async function readRuns({ engine, history }: QueryContext, timerId: string): Promise<FinishedRun[]> {
+  const { timers, tombstones } = engine.data;
+  const timerIndex = timers.indexOf(timerId);
+  const { rowCount = 0, lastRow = 0 } =
+    timerIndex === undefined
+      ? (tombstones.get(timerId) ?? {})
+      : { rowCount: timers.historyCount.get(timerIndex), lastRow: timers.lastRow.get(timerIndex) };
+  const wanted = Math.min(rowCount, maxHistoryEntries);
+  const found: FinishedRun[] = [];
+  if (wanted === 0) return found;
+  for await (const { rows } of history.read({ timerId, below: lastRow + 1 })) {
+    if (found.push(...rows.slice(0, wanted - found.length)) === wanted) break;
+  }
+  return found;
+}
+
+function identityOfRow(row: FinishedRun | undefined): Pick<JobDetails, "idempotencyKey" | "snoozeCount"> {
+  // See `cancelJob`.
+  if (row === undefined || (row.run === 0 && row.scheduledAtMs > row.dueAtMs)) return { snoozeCount: 0 };
+  const { timerId, scheduledAtMs, run, isManual, detail } = row;
+  const keyRun = keyRunOf({ id: run, isManual, metadata: detail });
+  return {
+    idempotencyKey: idempotencyKeyOf({ timerId, keyRun, scheduledAtMs }),
+    snoozeCount: detail?.snoozeCount ?? 0,
+  };
+}
+
+/** The other jobs that a pending job competes with. */
+interface Peers {
+  queueRunningCount: number;
+  groupRunningCount: number;
+  /** Waiting jobs in its group that start before it. */
+  aheadCount: number;
+}
+
+/** Counts from the state rather than asking the scheduler, so that followers and offline reads get the same answer. */
+async function countPeers(context: QueryContext, id: string, signal: AbortSignal): Promise<Peers> {
+  const { engine } = context;
+  const { data, queues, scheduler, clock } = engine;
+  const { timers } = data;
+  const peers = { queueRunningCount: 0, groupRunningCount: 0, aheadCount: 0 };
+  const timerIndex = timers.indexOf(id);
+  if (timerIndex === undefined) return peers;
+  const task = scheduler.tasks.taskOf(timerIndex);
+  const status = jobStatusOf(engine, timerIndex, clock.nowMs());
+  if (task === undefined || status === undefined || status[0] === "running" || isFinishedState(status[0])) return peers;
+  const [tenant, group] = [timers.tenantOf(timerIndex), timers.groups.get(timerIndex)];
+  const { name, key } = queues.of(task, tenant);
+  const position = positionOf(engine, timerIndex, status);
+  // A shared queue's limits count every tenant's attempts.
+  const filter = await JobFilter.create(context, { queue: name });
+  await filter.scan((other, otherStatus) => {
+    const isInGroup = timers.groups.get(other) === group && timers.tenantOf(other) === tenant;
+    if (otherStatus[0] === "running") {
+      const count = timers.runningRuns.get(other);
+      if (queues.of(scheduler.tasks.taskOf(other) as string, timers.tenantOf(other)).key === key)
+        peers.queueRunningCount += count;
+      if (isInGroup) peers.groupRunningCount += count;
+    } else if (isInGroup && otherStatus[0] === "waiting" && other !== timerIndex) {
+      if (comparePositions(positionOf(engine, other, otherStatus), position) < 0) peers.aheadCount += 1;
+    }
+  }, signal);
+  return peers;
+}
+
+function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: JobStatus, peers: Peers): StartCondition[] {
+  const { data, scheduler, clock } = engine;
+  const task = scheduler.tasks.taskOf(timerIndex);
+  const dueAtMs = (state === "paused" ? currentRunOf(data, timerIndex)?.retryAtMs : 0) || atMs;
+  const conditions: StartCondition[] = [{ kind: "dueTime", isBlocking: dueAtMs > clock.nowMs(), dueAtMs }];
+  if (state === "paused") conditions.push({ kind: "jobPause", isBlocking: true });
+  const pause = data.pauseOf(timerIndex);
+  if (pause !== undefined) conditions.push({ kind: "pauseAll", isBlocking: true, pause });
+  if (task !== undefined) conditions.push(...queueConditionsOf(engine, timerIndex, task, peers));
+  else if (scheduler.blockedReasonOf(timerIndex) === "orphaned")
+    conditions.push({ kind: "process", isBlocking: true, processes: [] });
+  if (state !== "waiting") return conditions;
+  if (scheduler.isAwaitingSharedSlot(timerIndex)) conditions.push({ kind: "sharedSlots", isBlocking: true });
+  const { aheadCount } = peers;
+  return task === undefined
+    ? conditions
+    : [...conditions, { kind: "position", isBlocking: aheadCount > 0, aheadCount }];
+}
+
+function queueConditionsOf(engine: Engine, timerIndex: number, task: string, peers: Peers): StartCondition[] {
+  const { data, queues, clock } = engine;
+  const tenant = data.timers.tenantOf(timerIndex);
+  const queue = queues.of(task, tenant);
+  const { pause, rate } = queue;
+  const workers = [...queues.processes()]
+    .filter((process) => (process.tenant ?? tenant) === tenant && process.tasks.includes(task))
+    .map(({ worker }) => worker);
+  const slots = workers.map((worker) => queues.concurrencyOf(queue, worker));
+  const slotCount = slots.includes(0) ? 0 : slots.reduce((sum, count) => sum + count, 0);
+  const usage = (runningCount: number, limit: number) => ({
+    isBlocking: limit > 0 && runningCount >= limit,
+    runningCount,
+    limit: limit || undefined,
+  });
+  const windowStartMs = clock.nowMs() - (rate?.withinMs ?? 0);
+  const startCount = data.taskStarts.of(queue.key).filter((atMs) => atMs > windowStartMs).length;
+  return [
+    { kind: "queuePause", isBlocking: pause !== undefined, pause },
+    { kind: "process", isBlocking: workers.length === 0, processes: nameProcesses(engine, workers) },
+    { kind: "concurrency", ...usage(peers.queueRunningCount, slotCount) },
+    { kind: "globalConcurrency", ...usage(peers.queueRunningCount, queue.globalConcurrency) },
+    { kind: "groupConcurrency", ...usage(peers.groupRunningCount, queue.groupConcurrency) },
+    {
+      kind: "rate",
+      isBlocking: rate !== undefined && startCount >= rate.count,
+      startCount,
+      limit: rate && formatRate(rate.count, rate.withinMs),
+    },
+  ];
+}

@@ -1,0 +1,173 @@
+/** Implements `queue.details`: what a queue's counts are made of. Unlike `queue.get`, this scans its jobs. */
+
+import { errorPattern } from "../../core/apply/error-pattern.ts";
+import type { LoggedError } from "../../core/model/record.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import type { QueueDetails, QueueError, QueueGroup, QueueProcess } from "../contract/job-views.ts";
+import type { InputOf } from "../contract/operations.ts";
+import type { QueueView } from "../contract/queue-schemas.ts";
+import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/aggregates.ts";
+import { median } from "../dashboard/median.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import { JobFilter, lastErrorOf } from "../jobs/job-filter.ts";
+import { nameProcesses } from "../jobs/job-row.ts";
+import { getQueue } from "./queue-handlers.ts";
+
+const topCount = 5;
+const durationSampleSize = 100;
+/** A shorter fragment of a message would match unrelated errors. */
+const minFragmentLength = 4;
+
+type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
+type ErrorCounts = Mutable<Omit<QueueError, "query">>;
+
+/** Rejects with `KRON_QUEUE_NOT_FOUND`, or a history read error. */
+export async function getQueueDetails(
+  context: QueryContext,
+  { queue: name, tenant }: InputOf<"queue.details">,
+  deadline: Deadline,
+): Promise<QueueDetails> {
+  const queue = await getQueue(context, { queue: name, tenant });
+  const [{ runningByWorker, ...usage }, tasks] = await Promise.all([
+    cachedScan(context.engine, queue.tenant, ["queue", name, tenant], () => scanJobs(context, name, tenant, deadline)),
+    readDurations(context, queue.tasks, tenant, deadline),
+  ]);
+  return { queue, ...usage, tasks, processes: processesOf(context, queue, tenant, runningByWorker) };
+}
+
+async function scanJobs(context: QueryContext, queue: string, tenant: string | undefined, deadline: Deadline) {
+  const { data } = context.engine;
+  const groups = new Map<string, Mutable<QueueGroup>>();
+  const errors = new Map<string, ErrorCounts>();
+  const runningByWorker = new Map<number, number>();
+  const countError = (error: LoggedError | undefined, state: "retrying" | "dead"): void => {
+    if (error === undefined) return;
+    const [name, message] = error;
+    getOrCreate(errors, `${name}: ${message}`, () => ({ name, message, retryingCount: 0, deadCount: 0 }))[
+      `${state}Count`
+    ] += 1;
+  };
+  const filter = await JobFilter.create(context, { queue, tenant });
+  await filter.scan((timerIndex, [state]) => {
+    if (state === "retrying" || state === "dead") countError(lastErrorOf(data, timerIndex), state);
+    const running = state === "running" ? data.runs.ofTimer(timerIndex).filter((run) => run.state === "running") : [];
+    for (const { worker } of running) increment(runningByWorker, worker);
+    const group = data.timers.groups.get(timerIndex);
+    if (group === undefined || (state !== "waiting" && state !== "retrying" && state !== "running")) return;
+    const counts = getOrCreate(groups, group, () => ({ group, waitingCount: 0, retryingCount: 0, runningCount: 0 }));
+    if (state === "waiting") counts.waitingCount += 1;
+    else if (state === "retrying") counts.retryingCount += 1;
+    else counts.runningCount += running.length;
+  });
+  let hasAllErrors = true;
+  for await (const { jobs, below } of filter.readEvicted(["dead"])) {
+    for (const { row } of jobs) countError(row.detail?.failures?.at(-1)?.error, "dead");
+    hasAllErrors = below <= 1 || !deadline.isExpired;
+    if (!hasAllErrors) break;
+  }
+  const backlogOf = ({ waitingCount, retryingCount }: QueueGroup): number => waitingCount + retryingCount;
+  return {
+    groups: topOf(groups.values(), (a, b) => backlogOf(b) - backlogOf(a) || b.runningCount - a.runningCount),
+    maxGroupRunningCount: [...groups.values()].reduce((max, { runningCount }) => Math.max(max, runningCount), 0),
+    errors: await topErrors(errors),
+    hasAllErrors,
+    runningByWorker,
+  };
+}
+
+/** Returns the first few items in sort order, without sorting them all. */
+function topOf<Item>(items: Iterable<Item>, compare: (a: Item, b: Item) => number): Item[] {
+  const top: Item[] = [];
+  for (const item of items) {
+    if (top.length === topCount && compare(item, top.at(-1) as Item) >= 0) continue;
+    top.push(item);
+    top.sort(compare).splice(topCount);
+  }
+  return top;
+}
+
+/**
+ * Groups errors that differ only in IDs and numbers. A group is identified by the text that its messages share, and then recounted by
+ * searching for that text, so that its `query` lists the jobs that it counts.
+ */
+async function topErrors(errors: ReadonlyMap<string, ErrorCounts>): Promise<QueueError[]> {
+  const timeSlice = new TimeSlice(systemClock());
+  const totalOf = ({ retryingCount, deadCount }: ErrorCounts): number => retryingCount + deadCount;
+  const groups = new Map<string, ErrorCounts & { readonly fragment: string; total: number }>();
+  for (const counts of errors.values()) {
+    const fragment = fragmentOf(counts);
+    const create = () => ({ ...counts, retryingCount: 0, deadCount: 0, fragment, total: 0 });
+    getOrCreate(groups, fragment.toLowerCase(), create).total += totalOf(counts);
+    if (timeSlice.isOver) await timeSlice.next();
+  }
+  const top = topOf(groups.values(), (a, b) => b.total - a.total);
+  for (const [text, counts] of errors) {
+    const lowercase = text.toLowerCase();
+    for (const group of top.filter(({ fragment }) => lowercase.includes(fragment.toLowerCase()))) {
+      group.retryingCount += counts.retryingCount;
+      group.deadCount += counts.deadCount;
+    }
+    if (timeSlice.isOver) await timeSlice.next();
+  }
+  return top
+    .map(({ fragment, total: _, ...counts }) => ({ ...counts, query: `error:"${fragment}"` }))
+    .sort((a, b) => totalOf(b) - totalOf(a));
+}
+
+/** Returns the longest part of a message that doesn't vary between jobs, and that a search term can quote. */
+function fragmentOf({ name, message }: ErrorCounts): string {
+  const parts = errorPattern(message)
+    .split(/[…"]/)
+    .map((part) => part.trim());
+  const longest = parts.reduce((a, b) => (b.length > a.length ? b : a));
+  return longest.length >= minFragmentLength ? longest : `${name.replaceAll('"', "")}:`;
+}
+
+async function readDurations(
+  { history }: QueryContext,
+  tasks: readonly string[],
+  tenant: string | undefined,
+  deadline: Deadline,
+): Promise<QueueDetails["tasks"]> {
+  const read = async (task: string): Promise<QueueDetails["tasks"][number]> => {
+    const durations: number[] = [];
+    const filter = { task, tenant: tenant === "" ? null : tenant, outcomes: ["SUCCEEDED"] } as const;
+    for await (const { rows } of history.read(filter)) {
+      durations.push(...rows.slice(0, durationSampleSize - durations.length).map(({ tookUs }) => tookUs / 1_000));
+      if (durations.length === durationSampleSize || deadline.isExpired) break;
+    }
+    return { task, medianMs: median(durations) };
+  };
+  const results: QueueDetails["tasks"][number][] = [];
+  for (const task of tasks) results.push(await read(task));
+  return results;
+}
+
+function processesOf(
+  { engine }: QueryContext,
+  { name, tenant: owner, tasks }: QueueView,
+  tenant: string | undefined,
+  runningByWorker: ReadonlyMap<number, number>,
+): QueueProcess[] {
+  const { queues } = engine;
+  const processes = [...queues.processes()].flatMap(({ worker, tenant: workerTenant, tasks: handled }) => {
+    if (tenant !== undefined && workerTenant !== null && workerTenant !== owner) return [];
+    const queue = tasks
+      .filter((task) => handled.includes(task))
+      .map((task) => queues.of(task, owner ?? workerTenant))
+      .find((each) => each.name === name);
+    return queue === undefined ? [] : [{ worker, slots: queues.concurrencyOf(queue, worker) || undefined }];
+  });
+  const names = nameProcesses(
+    engine,
+    processes.map(({ worker }) => worker),
+  );
+  return processes
+    .map(({ worker, slots }, at) => ({
+      name: names[at] as string,
+      runningCount: runningByWorker.get(worker) ?? 0,
+      slots,
+    }))
+    .sort((a, b) => b.runningCount - a.runningCount);
+}

@@ -1,0 +1,309 @@
+/** The queries and bulk changes behind the queue and job screens, on a virtual clock. */
+
+import { equal, is, not, ok } from "uvu/assert";
+import type { JobRow, JobState } from "../../../src/api/contract/job-views.ts";
+import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
+import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { codeOf } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
+
+const test = suite("job screens");
+
+const hour = 3_600_000;
+
+/** An app with a `mail` task, whose payload says what to do: throw that message, `hang`, or succeed if it's empty. */
+class Shop {
+  readonly rig = new EngineRig({ limits: { maxEvictable: 5 }, wantsRoutineRuns: false });
+  readonly started: { readonly id: string; readonly key: string }[] = [];
+  readonly #limits: QueueLimitOptions;
+
+  constructor(limits: QueueLimitOptions = {}) {
+    this.#limits = limits;
+    this.#defineTask();
+  }
+
+  restart(): void {
+    this.rig.restart();
+    this.#defineTask();
+  }
+
+  start<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
+    const { engine, commands, source: history } = this.rig;
+    const events = new EventHub({ has: () => false, emit: () => undefined });
+    return executeOperation({ engine, commands, history, events }, name, input);
+  }
+
+  async call<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
+    const result = this.start(name, input);
+    // Loading a module takes real time, and the rig's log only commits while the clock is settling.
+    const settled = result.then(
+      () => true,
+      () => true,
+    );
+    while (!(await Promise.race([settled, this.rig.clock.settle()])));
+    await this.rig.clock.settle();
+    return result;
+  }
+
+  async enqueue(ids: string | readonly string[], options: object = {}, tenant?: string): Promise<void> {
+    const jobs = [ids].flat().map((id) => ({ task: "mail", id, retry: false, ...options }));
+    await this.call("job.enqueue", { jobs, tenant });
+    await this.rig.clock.advance(1);
+  }
+
+  list(state: JobState, input: Partial<InputOf<"job.list">> = {}) {
+    return this.call("job.list", { queue: "mail", tenant: "", state, ...input });
+  }
+
+  /** Follows the cursor to the end of the list. */
+  async ids(state: JobState, input: Partial<InputOf<"job.list">> = {}): Promise<string[]> {
+    const rows: JobRow[] = [];
+    let cursor: string | undefined;
+    do {
+      const page = await this.list(state, { ...input, cursor });
+      rows.push(...page.rows);
+      cursor = page.next;
+    } while (cursor !== undefined);
+    return rows.map(({ id }) => id);
+  }
+
+  change(action: InputOf<"selection.change">["action"], input: Partial<InputOf<"selection.change">>) {
+    return this.call("selection.change", { action, queue: "mail", tenant: "", ...input });
+  }
+
+  /** Evicts every finished job. */
+  async evict(): Promise<void> {
+    const { data, logWriter } = this.rig.engine;
+    const references = [...data.evictable.keys()].map((timerIndex) => data.timers.reference(timerIndex));
+    await this.rig.settle(logWriter.submit([Kind.TIMERS_EVICTED, references]));
+  }
+
+  #defineTask(): void {
+    this.rig.task(
+      "mail",
+      async ({ timerId: id, idempotencyKey: key, payload }) => {
+        this.started.push({ id, key });
+        await this.rig.sleep(payload === "hang" ? hour : 0);
+        if (payload && payload !== "hang") throw new Error(String(payload));
+      },
+      this.#limits,
+    );
+  }
+}
+
+function names(prefix: string, count: number): string[] {
+  return Array.from({ length: count }, (_, at) => `${prefix}-${at}`);
+}
+
+/** Returns a queue with a job in every state, where one group is at its limit. */
+async function busyShop(): Promise<Shop> {
+  const shop = new Shop({ groupConcurrency: 1 });
+  await shop.enqueue("done");
+  await shop.enqueue(["dead-1", "dismissed"], { payload: "Mailbox 17 is full", group: "acme" });
+  await shop.enqueue("dead-2", { payload: "Mailbox 18 is full" });
+  await shop.enqueue("retrying", { payload: "HTTP 503", retry: { maxAttempts: 3, base: "10m" } });
+  await shop.enqueue(["later", "paused", "cancelled"], { after: "2h" });
+  await shop.enqueue("running", { payload: "hang", group: "acme" });
+  await shop.enqueue(["first", "second"], { group: "acme" });
+  await shop.enqueue("urgent", { group: "acme", priority: -5 });
+  await shop.enqueue("other tenant", { payload: "Secret" }, "other");
+  await shop.call("timer.schedule", { id: "digest", options: { task: "mail", every: "3h" } });
+  await shop.call("timer.pause", { id: "paused" });
+  await shop.call("timer.cancel", { id: "cancelled" });
+  await shop.call("timer.dismiss", { id: "dismissed" });
+  return shop;
+}
+
+test("lists each state in order, with totals that agree with counts(), whether or not jobs are evicted", async () => {
+  const shop = await busyShop();
+  const expected = {
+    waiting: ["urgent", "first", "second"],
+    running: ["running"],
+    retrying: ["retrying"],
+    scheduled: ["later", "digest"],
+    paused: ["paused"],
+    dead: ["dead-2", "dead-1"],
+    dismissed: ["dismissed"],
+    completed: ["done"],
+    cancelled: ["cancelled"],
+    missed: [],
+  };
+  const deadRows = (await shop.list("dead")).rows;
+  for (const _ of ["in the state", "evicted"]) {
+    const { totals, partialStates, rows } = await shop.list("dead");
+    for (const [state, ids] of Object.entries(expected)) {
+      equal([await shop.ids(state as JobState, { limit: 1 }), totals[state as JobState]], [ids, ids.length], state);
+    }
+    const counts = await shop.call("queue.get", { queue: "mail", tenant: "" });
+    for (const state of ["waiting", "running", "retrying", "scheduled", "dead"] as const)
+      is(totals[state], counts[state]);
+    equal([partialStates, rows], [[], deadRows]);
+    equal(await shop.ids("dead", { query: "group:acme" }), ["dead-1"]);
+    equal(await shop.ids("dead", { query: 'error:"18 is" task:mail' }), ["dead-2"]);
+    equal(await shop.ids("dead", { query: "waiting" }), []);
+    equal(await shop.ids("dead", { tenant: "other" }), ["other tenant"]);
+    const filtered = (await shop.list("waiting", { query: "mailbox" })).totals;
+    equal([filtered.waiting, filtered.dead, filtered.dismissed], [0, 2, 1]);
+    await shop.evict();
+  }
+  is(await codeOf(() => shop.list("dead", { cursor: "x" })), "KRON_OPTION_INVALID");
+  is(await codeOf(() => shop.list("dead", { queue: "nope" })), "KRON_QUEUE_NOT_FOUND");
+});
+
+test("job.get has every start condition, and the key that the handler gets", async () => {
+  const shop = await busyShop();
+  await shop.call("queue.pause", { queue: "mail" });
+  const { conditions, idempotencyKey } = await shop.call("job.get", { id: "second" });
+  const blocking = conditions.filter(({ isBlocking }) => isBlocking);
+  equal(
+    blocking.map(({ kind }) => kind),
+    ["queuePause", "groupConcurrency", "position"],
+  );
+  equal(blocking.slice(1), [
+    { kind: "groupConcurrency", isBlocking: true, runningCount: 1, limit: 1 },
+    { kind: "position", isBlocking: true, aheadCount: 2 },
+  ]);
+  const retrying = await shop.call("job.get", { id: "retrying" });
+  equal([retrying.job.attempt, retrying.run?.failures.length, retrying.conditions[0]?.isBlocking], [1, 1, true]);
+  await shop.call("queue.resume", { queue: "mail" });
+  await shop.rig.clock.advance(hour + 10);
+  await shop.evict();
+  const { job, history, ...finished } = await shop.call("job.get", { id: "second" });
+  equal(
+    [job.state, history.length, finished.conditions, finished.idempotencyKey],
+    ["completed", 1, [], idempotencyKey],
+  );
+  is(shop.started.find(({ id }) => id === "second")?.key, idempotencyKey);
+  is(await codeOf(() => shop.call("job.get", { id: "nope" })), "KRON_TIMER_NOT_FOUND");
+});
+
+test("queue.details has groups, processes, and errors whose queries list their jobs", async () => {
+  const shop = await busyShop();
+  await shop.evict();
+  const { groups, errors, tasks, processes } = await shop.call("queue.details", { queue: "mail", tenant: "" });
+  equal(groups, [{ group: "acme", waitingCount: 3, retryingCount: 0, runningCount: 1 }]);
+  equal(
+    errors.map(({ deadCount, retryingCount }) => [deadCount, retryingCount]),
+    [
+      [2, 0],
+      [0, 1],
+    ],
+  );
+  for (const { query, deadCount, retryingCount } of errors) {
+    const { totals } = await shop.list("dead", { query });
+    equal([totals.dead, totals.retrying], [deadCount, retryingCount]);
+  }
+  equal(
+    [tasks.map(({ medianMs }) => typeof medianMs), processes.map(({ runningCount }) => runningCount)],
+    [["number"], [1]],
+  );
+});
+
+test("a bulk retry covers evicted jobs and several batches, keeps their keys, and never repeats", async () => {
+  const shop = new Shop();
+  await shop.enqueue(names("old", 600), { payload: "Down" });
+  await shop.evict();
+  await shop.enqueue(names("new", 3), { payload: "Down" });
+  await shop.enqueue("other tenant", { payload: "Down" }, "other");
+  const { asOfMs, totals } = await shop.list("dead");
+  await shop.rig.clock.advance(1);
+  await shop.enqueue("after the list", { payload: "Down" });
+  const keys = shop.started.splice(0).slice(0, 603);
+  const selection = { state: ["dead"], asOfMs, requestId: "one" } as const;
+  equal([totals.dead, (await shop.change("retry", { ...selection, dryRun: true })).changedCount], [603, 603]);
+  is(shop.started.length, 0);
+  const concurrent = shop.start("selection.change", { action: "retry", queue: "mail", tenant: "", ...selection });
+  const result = await shop.change("retry", selection);
+  equal([result.changedCount, result.skippedCount, await concurrent], [603, 0, result]);
+  await shop.rig.clock.advance(1);
+  // They've all died again. Neither a second click nor a resend after a failover may retry them.
+  is((await shop.change("retry", { ...selection, requestId: "two" })).matchedCount, 0);
+  shop.restart();
+  is((await shop.change("retry", { ...selection, query: "old", asOfMs: undefined })).matchedCount, 0);
+  equal(shop.started.map(({ key }) => key).sort(), keys.map(({ key }) => key).sort());
+  assertLogVerifies(shop.rig.store.entries());
+});
+
+test("bulk changes recheck each job, and leave recurring timers alone", async () => {
+  const shop = await busyShop();
+  const stale = await shop.change("cancel", { state: ["waiting"], ids: ["running", "first", "other tenant"] });
+  equal([stale.changedCount, stale.skippedCount, await shop.ids("running")], [1, 2, ["running"]]);
+  is((await shop.change("prioritize", { state: ["waiting"], ids: ["second"] })).changedCount, 1);
+  equal(await shop.ids("waiting"), ["second", "urgent"]);
+  const promoted = await shop.change("promote", { state: ["scheduled"] });
+  equal([promoted.changedCount, promoted.skippedCount], [1, 1]);
+  is((await shop.change("cancel", { state: ["scheduled"] })).changedCount, 0);
+  is((await shop.change("retry", { state: ["retrying"] })).changedCount, 1);
+  await shop.rig.clock.advance(1);
+  is((await shop.list("retrying")).rows[0]?.attempt, 2);
+  shop.started.length = 0;
+  await shop.rig.clock.advance(hour);
+  equal(
+    shop.started.map(({ id }) => id).filter((id) => id !== "retrying"),
+    ["second", "urgent"],
+  );
+  equal(await shop.ids("scheduled"), ["digest"]);
+  is(await codeOf(() => shop.change("cancel", { limit: 1 })), "KRON_OPTION_INVALID");
+  is(await codeOf(() => shop.change("cancel", { queue: undefined, query: " " })), "KRON_OPTION_INVALID");
+  assertLogVerifies(shop.rig.store.entries());
+});
+
+test("a dismissed job stays dismissed through eviction and restarts, and can be retried", async () => {
+  const shop = new Shop();
+  await shop.enqueue(["a", "b", "c"], { payload: "Down" });
+  await shop.enqueue("pending", { after: "1h" });
+  await shop.evict();
+  equal(await shop.call("timer.dismiss", { id: "a" }), { timerId: "a", changed: true });
+  is((await shop.change("dismiss", { query: "id:b" })).changedCount, 1);
+  is((await shop.call("timer.dismiss", { id: "a" })).changed, false);
+  is(await codeOf(() => shop.call("timer.dismiss", { id: "pending" })), "KRON_TIMER_STATE");
+  await shop.evict();
+  assertLogVerifies(shop.rig.store.entries());
+  shop.restart();
+  is((await shop.call("timer.get", { id: "a" }))?.timer.state, "dismissed");
+  is((await shop.call("queue.get", { queue: "mail" })).dead, 1);
+  // Without a state, a bulk retry only covers the dead jobs.
+  is((await shop.call("selection.change", { action: "retry", task: "mail", dryRun: true })).changedCount, 1);
+  await shop.call("timer.retry", { id: "a" });
+  await shop.rig.clock.advance(1);
+  is(shop.started.at(-1)?.key, shop.started[0]?.key);
+  equal(await shop.ids("dead"), ["a", "c"]);
+});
+
+test("dismissing a recurring timer lasts until its next result", async () => {
+  const shop = new Shop();
+  await shop.call("timer.schedule", {
+    id: "report",
+    options: { task: "mail", every: "1h", payload: "Down", retry: false },
+  });
+  const dismiss = async () => (await shop.call("timer.dismiss", { id: "report" })).changed;
+  const deadCount = async () => (await shop.call("timer.table", { show: "dead" })).rows.length;
+  not(await dismiss());
+  for (const _ of ["first", "second"]) {
+    await shop.rig.clock.advance(hour + 1);
+    equal([await deadCount(), await dismiss(), await deadCount(), await dismiss()], [1, true, 0, false]);
+  }
+  ok((await shop.call("timer.retry", { id: "report" })).isNewRun);
+  assertLogVerifies(shop.rig.store.entries());
+});
+
+test("counts the dead jobs that the history limits drop, unless they were dismissed", async () => {
+  const shop = new Shop();
+  const { data, logWriter } = shop.rig.engine;
+  await shop.enqueue(["evicted", "dismissed"], { payload: "Down" });
+  await shop.call("timer.dismiss", { id: "dismissed" });
+  await shop.evict();
+  await shop.enqueue("in the state", { payload: "Down" });
+  await shop.rig.settle(logWriter.submit([Kind.IDS_DROPPED, data.historyCount, data.historyCount]));
+  equal(data.droppedDeadJobs, { count: 1, lastAtMs: shop.rig.clock.nowMs() });
+  await shop.evict();
+  shop.restart();
+  is(shop.rig.engine.data.droppedDeadJobs.count, 2);
+});
+
+test.run();
