@@ -52,15 +52,15 @@ export interface Viewer {
 }
 
 /**
- * The allowlist of operations that the browser may call. None of them creates a timer or changes what one runs, so a stolen login can't be
- * used to run arbitrary code.
+ * The allowlist of operations that the browser may call. None of them defines new work or changes what a timer runs, so a stolen login
+ * can't be used to run arbitrary code.
  */
 export const allowedOperations = [
   ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
   ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.retry"] as const),
   ...(["run.cancel", "run.retry", "selection.change", "all.pause", "all.resume"] as const),
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
-  ...(["job.list", "job.get", "timer.promote", "timer.dismiss"] as const),
+  ...(["job.list", "job.get", "job.copy", "timer.promote", "timer.dismiss"] as const),
   ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
   ...(["search", "tenant.list", "pulse"] as const),
 ] satisfies readonly HandlerName[];

@@ -619,6 +619,13 @@ export const operations = {
     input: object({ id }),
     output: typed<JobDetails>("`{ job, timer, idempotencyKey, run, history, conditions, … }`"),
   },
+  "job.copy": {
+    ...change,
+    summary:
+      "Enqueue a new job with another job's task, payload and options. It's due now, and has its own idempotency key",
+    input: object({ id, copyId: string("The new job's ID. If it already exists, nothing changes") }),
+    output: typed<ScheduleResult>("`{ timerId, action }`"),
+  },
   "all.pause": {
     ...change,
     summary: "Pause all timers and jobs. Running attempts continue, and new jobs wait",

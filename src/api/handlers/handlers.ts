@@ -12,13 +12,14 @@ import { parseRunId } from "../../core/model/run.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import { parseJobs } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, parseInteger, type RawOptions } from "../../core/options/option-parser.ts";
-import { cronOnlyNames } from "../../core/options/option-table.ts";
+import { cronOnlyNames, jobOptions, scheduleOptions } from "../../core/options/option-table.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
 import { planDismiss, stateError } from "../../core/plan/change-plans.ts";
 import { isOneShot, jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
 import { checkMayDefine } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
+import type { TimerRow } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration, withBatchRequestId } from "../../engine/commands/jobs.ts";
@@ -80,6 +81,7 @@ export const handlers = {
   "timer.next": ({ engine }, { id, count }) =>
     isEvicted(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
   "job.enqueue": ({ engine }, input) => enqueueJobs(engine, input),
+  "job.copy": copyJob,
   "all.pause": pauseAll,
   "all.resume": resumeAll,
   "pause.list": listPauses,
@@ -189,6 +191,21 @@ async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promi
   const traceparent = parseTraceparent(input.traceparent);
   const scoped = jobs.map((job) => scopeToTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job));
   return new Jobs(engine).enqueue(withBatchRequestId(scoped, () => input.requestId));
+}
+
+/** Copies on the server, because a payload's types wouldn't survive a round trip through the browser's JSON. */
+async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy">): Promise<ScheduleResult> {
+  const { definition, timer } = (await getTimer(context, { id })) as TimerRow;
+  const { target } = definition;
+  if (target.kind !== "task" || !isOneShot(definition)) {
+    throw new KronError("KRON_TIMER_STATE", `Cannot copy ${quote(timer.id)}: it isn't a task's job`, {
+      hint: "Trigger it instead",
+    });
+  }
+  const options = Object.entries(timer.options).filter(([name]) => name in jobOptions && !(name in scheduleOptions));
+  const job = { ...Object.fromEntries(options), id: copyId, task: target.task, payload: timer.payload };
+  const [result] = await enqueueJobs(context.engine, { jobs: [job], tenant: timer.tenant ?? undefined });
+  return result as ScheduleResult;
 }
 
 /** Builds the deduplication key for a request about a timer. Keys from different tenants never collide. */
