@@ -18,9 +18,12 @@ import { currentRoute, href, type Route } from "./route.ts";
 import { findZone } from "./schedule-text.ts";
 import { cronScreen } from "./screens/cron.tsx";
 import { failuresScreen } from "./screens/failures.tsx";
+import { jobScreen } from "./screens/job.tsx";
 import { LoginScreen } from "./screens/login.tsx";
 import { overviewScreen } from "./screens/overview.tsx";
 import { processesScreen } from "./screens/processes.tsx";
+import { queueScreen } from "./screens/queue.tsx";
+import { queuesScreen } from "./screens/queues.tsx";
 import { runScreen } from "./screens/run.tsx";
 import { searchScreen } from "./screens/search.tsx";
 import { timerScreen } from "./screens/timer.tsx";
@@ -40,6 +43,9 @@ const screens = new Map<string, (route: Route, zoneName: string) => Promise<Scre
   ["timer", timerScreen],
   ["run", runScreen],
   ["search", searchScreen],
+  ["queues", queuesScreen],
+  ["queue", queueScreen],
+  ["job", jobScreen],
 ]);
 
 /** The root component. */

@@ -11,7 +11,7 @@ import { runHref } from "./route.ts";
 import { outcomeLabels, type TimeFormatter } from "./text.ts";
 
 interface ButtonProps extends WithChildren {
-  readonly variant?: "main" | "bare" | undefined;
+  readonly variant?: "main" | "bare" | "text" | undefined;
   readonly isBusy?: boolean;
 }
 
@@ -59,6 +59,9 @@ export function ConfirmDialog(
       readonly description: ComponentChildren;
       /** Label for the button that calls `onConfirm`. */
       readonly confirmLabel: string;
+      readonly closeLabel?: string;
+      /** Whether it's too early to confirm. */
+      readonly isDisabled?: boolean;
       readonly onConfirm: () => Promise<unknown>;
     },
 ): VNode {
@@ -67,10 +70,11 @@ export function ConfirmDialog(
   const dialog = useRef<HTMLDialogElement>(null);
   const [isBusy, setBusy] = useState(false);
   const [errorMessage, setErrorMessage] = useState("");
+  const isDisabled = isBusy || isOffline || props.isDisabled === true;
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const submit = (event: Event): void => {
     event.preventDefault();
-    if (isBusy || isOffline) return;
+    if (isDisabled) return;
     setBusy(true);
     refreshAfter(props.onConfirm()).then(
       () => dialog.current?.close(),
@@ -97,10 +101,10 @@ export function ConfirmDialog(
         )}
         <div class="actions">
           <button type="button" onClick={() => dialog.current?.close()}>
-            Close
+            {props.closeLabel ?? "Close"}
           </button>
-          <button type="submit" class="main" aria-disabled={isBusy || isOffline}>
-            {props.confirmLabel}
+          <button type="submit" class="main" aria-disabled={isDisabled}>
+            {isBusy ? "Working…" : props.confirmLabel}
           </button>
         </div>
       </form>

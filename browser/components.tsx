@@ -23,18 +23,28 @@ export interface WithChildren {
   readonly children?: ComponentChildren;
 }
 
+const triangle = "M8 2.5l6.2 11H1.8zM8 6.8v2.6m0 2v.1";
 const circle = "M2.5 8a5.5 5.5 0 1 0 11 0a5.5 5.5 0 1 0-11 0";
+const cross = "M4 4l8 8m0-8l-8 8";
+const check = "M3 8.5l3.2 3.2L13 5";
+const rotation = "M13 8a5 5 0 1 1-1.6-3.7M13 2v3h-3";
 const icons = {
-  failed: ["bad", "M4 4l8 8m0-8l-8 8"],
+  failed: ["bad", cross],
   missed: ["warn", "M2.5 6V4h2m2.5 0h2m2.5 0h2v2m0 4v2h-2M9 12H7m-2.5 0h-2v-2"],
   waiting: ["warn", `${circle}M5.5 8h5`],
   running: ["live", "M5 3.5l7 4.5-7 4.5z"],
-  succeeded: ["", "M3 8.5l3.2 3.2L13 5"],
+  succeeded: ["", check],
   scheduled: ["faint", `${circle}M8 5v3l2 1.5`],
   paused: ["faint", "M5.5 4v8m5-8v8"],
   cancelled: ["faint", `${circle}M4.2 11.8l7.6-7.6`],
   skipped: ["faint", "M3.5 4l4 4-4 4m5-8l4 4-4 4"],
-  started: ["faint", "M13 8a5 5 0 1 1-1.6-3.7M13 2v3h-3"],
+  started: ["faint", rotation],
+  retrying: ["warn", rotation],
+  dismissed: ["faint", cross],
+  passed: ["faint", check],
+  critical: ["bad", triangle],
+  warning: ["warn", triangle],
+  held: ["warn", "M5.5 4v8m5-8v8"],
   theme: ["", `${circle}M8 3v10m1.5-9.5v9M11 4v8m1.25-6v4`],
   none: ["", ""],
 } as const;
@@ -73,13 +83,17 @@ export function Time({ atMs, children }: WithChildren & { readonly atMs: number 
 /** A screen's heading, summary line, and controls. */
 export function Title({
   name,
+  badge,
   description,
   children,
-}: WithChildren & { readonly name: string; readonly description: ComponentChildren }): VNode {
+}: WithChildren & { readonly name: string; readonly badge?: VNode; readonly description: ComponentChildren }): VNode {
   return (
     <div class="title">
       <div>
-        <h1>{name}</h1>
+        <h1>
+          {name}
+          {badge && <> {badge}</>}
+        </h1>
         <p class="description">{description}</p>
       </div>
       {children}
@@ -240,14 +254,16 @@ export function Filter({ label }: { readonly label: string }): VNode {
 export function StableList<Row>(props: {
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string;
+  /** Holds the rows regardless of the pointer, and hides the button. */
+  readonly isHeld?: boolean;
   readonly children: (rows: readonly Row[]) => ComponentChildren;
 }): VNode {
-  const { rows, keyOf } = props;
+  const { rows, keyOf, isHeld = false } = props;
   const element = useRef<HTMLDivElement>(null);
   const shown = useRef<readonly Row[]>([]);
   const redraw = useForceUpdate();
   const latest = new Map(rows.map((row) => [keyOf(row), row]));
-  const isFrozen = shown.current.length > 0 && element.current?.matches(":hover, :focus-within") === true;
+  const isFrozen = shown.current.length > 0 && (isHeld || element.current?.matches(":hover, :focus-within") === true);
   shown.current = isFrozen ? shown.current.map((row) => latest.get(keyOf(row)) ?? row) : rows;
   const newCount = rows.length - shown.current.filter((row) => latest.has(keyOf(row))).length;
   const showAll = (): void => {
@@ -256,7 +272,7 @@ export function StableList<Row>(props: {
   };
   return (
     <div class="stable-list" ref={element} onPointerLeave={redraw}>
-      {newCount > 0 && (
+      {newCount > 0 && !isHeld && (
         <button type="button" class="new" onClick={showAll}>
           {formatCount(newCount)} new
         </button>

@@ -16,6 +16,7 @@ import { zoneCity } from "./text.ts";
 /** The tabs, in the order of their number-key shortcuts. */
 export const tabs = [
   ["overview", "Overview"],
+  ["queues", "Queues"],
   ["timers", "Timers"],
   ["timeline", "Timeline"],
   ["failures", "Failures"],

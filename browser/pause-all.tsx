@@ -35,9 +35,7 @@ export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
 /** Prompts for a reason and an end time. */
 export function PauseAllDialog({ close }: DialogProps): VNode {
   const { times } = usePageState();
-  const [endTimes] = useState(() => pauseEndChoices(times));
-  const [untilMs, setUntilMs] = useState(endTimes[0]);
-  const [reason, setReason] = useState("");
+  const { reason, untilMs, fields } = usePauseFields();
   const end = untilMs === undefined ? {} : { until: untilMs };
   const preview = useLive(String(untilMs), () => callApi("all.pause", { ...end, dryRun: true }));
   const { runningCount = 0 } = preview.value ?? {};
@@ -53,6 +51,30 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
       close={close}
       onConfirm={() => callApi("all.pause", { ...end, reason })}
     >
+      {fields}
+      <p class="box soft" role="status">
+        {describePreview(
+          preview,
+          ({ asOfMs, dueCount }) => `${pluralize(dueCount, "run")} will come due before ${times.when(asOfMs)}.`,
+          "afterward",
+        )}
+      </p>
+    </ConfirmDialog>
+  );
+}
+
+/** The form fields for a pause's reason and end time, and their values. */
+export function usePauseFields(): {
+  readonly reason: string;
+  readonly untilMs: number | undefined;
+  readonly fields: VNode;
+} {
+  const { times } = usePageState();
+  const [endTimes] = useState(() => pauseEndChoices(times));
+  const [untilMs, setUntilMs] = useState(endTimes[0]);
+  const [reason, setReason] = useState("");
+  const fields = (
+    <>
       <label class="field">
         <span>Reason (visible to everyone)</span>
         <input
@@ -74,15 +96,9 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
           ))}
         </div>
       </fieldset>
-      <p class="box soft" role="status">
-        {describePreview(
-          preview,
-          ({ asOfMs, dueCount }) => `${pluralize(dueCount, "run")} will come due before ${times.when(asOfMs)}.`,
-          "afterward",
-        )}
-      </p>
-    </ConfirmDialog>
+    </>
   );
+  return { reason, untilMs, fields };
 }
 
 function ResumeAllDialog({ close, pause }: DialogProps & { readonly pause: Pause }): VNode {

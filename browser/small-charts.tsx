@@ -5,7 +5,7 @@ import type { LastRun } from "../src/api/dashboard/responses.ts";
 import type { AttemptOutcome } from "../src/core/model/outcome.ts";
 import { dayMs, minuteMs } from "../src/core/time/units.ts";
 import type { HistoryEntry } from "../src/core/views/views.ts";
-import { formatDurationLabel, formatList, pluralize, sentence } from "../src/text/prose.ts";
+import { formatDurationLabel, formatList, formatRoughDuration, pluralize, sentence } from "../src/text/prose.ts";
 import { usePageState, useWidth } from "./live.ts";
 import { runHref } from "./route.ts";
 import { outcomeLabels } from "./text.ts";
@@ -135,8 +135,17 @@ export interface Attempt {
 
 const minAttemptWidth = 20;
 
-/** A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched. */
-export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }): VNode {
+/**
+ * A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched. Only the last attempt of
+ * a dead run is red.
+ */
+export function Attempts({
+  attempts,
+  isDead,
+}: {
+  readonly attempts: readonly Attempt[];
+  readonly isDead: boolean;
+}): VNode {
   const { times } = usePageState();
   const [element, width] = useWidth();
   const fromMs = attempts[0]?.fromMs ?? 0;
@@ -161,14 +170,13 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
             const at = left + 64 > width ? ({ x: width, "text-anchor": "end" } as const) : { x: left };
             const waitLabel = `waited ${formatDurationLabel((next?.fromMs ?? 0) - toMs)}`;
             const waitWidth = next === undefined ? 0 : leftOf(index + 1) - right;
-            const className =
-              outcome === "SUCCEEDED" || outcome === "RUNNING" || outcome === "CANCELLED"
-                ? outcomeLabels[outcome]
-                : "failed";
+            const isFailure = outcome === "FAILED" || outcome === "TIMED_OUT" || outcome === "LOST";
+            const failureClass = isDead && next === undefined ? "failed" : "retried";
+            const className = isFailure ? failureClass : outcomeLabels[outcome];
             return (
               <g key={attempt}>
                 <rect class={className} x={left} y={20} width={right - left} height={20} rx={4} />
-                {className === "failed" && <path class="cross" d={`M${(left + right) / 2 - 3} 27l6 6m0-6l-6 6`} />}
+                {isFailure && <path class="cross" d={`M${(left + right) / 2 - 3} 27l6 6m0-6l-6 6`} />}
                 {waitWidth > 4 && <rect class="waited" x={right + 2} y={24} width={waitWidth - 4} height={12} />}
                 {waitWidth > textWidth(waitLabel) + 100 && (
                   <text class="faint" x={right + waitWidth / 2} y={57} text-anchor="middle">
@@ -190,6 +198,32 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
           })}
       </svg>
     </div>
+  );
+}
+
+/** How long a job has waited, hatched, followed by the estimated wait up to `untilMs`. */
+export function WaitingTime({ sinceMs, untilMs }: { readonly sinceMs: number; readonly untilMs: number }): VNode {
+  const { times } = usePageState();
+  const waitedMs = Math.max(0, times.nowMs - sinceMs);
+  const now = `${Math.max(1, (100 * waitedMs) / (waitedMs + untilMs - times.nowMs))}%`;
+  return (
+    <svg class="chart" width="100%" height={62} aria-hidden="true">
+      <text class="faint" y={12}>
+        Waiting for {formatRoughDuration(waitedMs)}
+      </text>
+      <text class="faint" x="100%" y={12} text-anchor="end">
+        Earliest start
+      </text>
+      <rect class="waiting" y={24} width={now} height={12} />
+      <line class="dots" x1={now} x2="100%" y1={30} y2={30} />
+      <rect class="running" x={now} y={22} width={2} height={16} />
+      <text class="faint" y={57}>
+        {times.when(sinceMs)}
+      </text>
+      <text class="faint" x="100%" y={57} text-anchor="end">
+        about {times.when(untilMs)}
+      </text>
+    </svg>
   );
 }
 

@@ -36,6 +36,7 @@ import {
   Section,
   ShellCommand,
   Title,
+  type WithChildren,
 } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
@@ -60,7 +61,6 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
   const attempts = listAttempts(view, times.nowMs);
   const relatedEvents = findRelatedEvents(details, times);
   const tenant = session.tenant ?? currentRoute().query.get("tenant");
-  const { log = [], droppedLineCount = 0 } = view;
   return (
     <>
       <Breadcrumbs
@@ -82,8 +82,8 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
       </Title>
       <div class="columns">
         <div>
-          {attempts.length > 0 && <Attempts attempts={attempts} />}
-          <Errors failures={view.failures} hasRecovered={entry?.outcome === "SUCCEEDED"} />
+          {attempts.length > 0 && <Attempts attempts={attempts} isDead={entry?.outcome === "DEAD"} />}
+          <Errors failures={view.failures} hasRecovered={entry?.outcome === "SUCCEEDED"} isRetrying={view === run} />
           {relatedEvents.length > 0 && (
             <Section name="Related events">
               <ul class="lines">
@@ -101,32 +101,7 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
               </ul>
             </Section>
           )}
-          {log.length > 0 && (
-            <Section
-              name="Log"
-              note={droppedLineCount > 0 && `${pluralize(droppedLineCount, "line")} omitted after the first 10`}
-            >
-              <Code wraps>
-                {log.map(({ atMs, level, message, fields }, index) => (
-                  <span key={String(index)} class="block">
-                    <span class="faint">{times.clock(atMs, true)}</span>
-                    {`  ${level === "info" ? "" : `${level}: `}${message}`}
-                    {fields && <span class="soft"> {JSON.stringify(fields)}</span>}
-                  </span>
-                ))}
-              </Code>
-            </Section>
-          )}
-          {output.length > 0 && (
-            <Section name="Output" note={output.length >= 200 && "last 200 lines"}>
-              <Code wraps>{output.join("\n")}</Code>
-            </Section>
-          )}
-          {entry?.result !== undefined && (
-            <Section name="Result">
-              <Code wraps>{formatJson(entry.result)}</Code>
-            </Section>
-          )}
+          <RunOutput view={view} output={output} />
         </div>
         <div>
           <Section name="Details">
@@ -282,17 +257,64 @@ function EditPayloadDialog({
   );
 }
 
-/** Shows the last error with its stack trace, plus any earlier errors with a different message. */
-function Errors({
+/** A run's log lines, captured output, and result. */
+export function RunOutput({
+  view,
+  output,
+}: {
+  readonly view: HistoryEntry | RunView;
+  readonly output: readonly string[];
+}): VNode {
+  const { times } = usePageState();
+  const { log = [], droppedLineCount = 0 } = view;
+  const entry = "outcome" in view ? view : undefined;
+  return (
+    <>
+      {log.length > 0 && (
+        <Section
+          name="Log"
+          note={droppedLineCount > 0 && `${pluralize(droppedLineCount, "line")} omitted after the first 10`}
+        >
+          <Code wraps>
+            {log.map(({ atMs, level, message, fields }, index) => (
+              <span key={String(index)} class="block">
+                <span class="faint">{times.clock(atMs, true)}</span>
+                {`  ${level === "info" ? "" : `${level}: `}${message}`}
+                {fields && <span class="soft"> {JSON.stringify(fields)}</span>}
+              </span>
+            ))}
+          </Code>
+        </Section>
+      )}
+      {output.length > 0 && (
+        <Section name="Output" note={output.length >= 200 && "last 200 lines"}>
+          <Code wraps>{output.join("\n")}</Code>
+        </Section>
+      )}
+      {entry?.result !== undefined && (
+        <Section name="Result">
+          <Code wraps>{formatJson(entry.result)}</Code>
+        </Section>
+      )}
+    </>
+  );
+}
+
+/** Shows the last error with its stack trace, plus any earlier errors with a different message. `children` follow its summary. */
+export function Errors({
   failures,
   hasRecovered,
-}: {
+  isRetrying,
+  children,
+}: WithChildren & {
+  readonly isRetrying: boolean;
   readonly failures: readonly AttemptView[];
   readonly hasRecovered: boolean;
 }): VNode | null {
   const last = failures.at(-1);
   if (last === undefined) return null;
   const { error, attempt } = last;
+  const { noRetry: _, ...details } = error.details ?? {};
   const others = failures.filter((other) => other.error.message !== error.message);
   const where =
     others.length === 0 && failures.length > 1
@@ -300,20 +322,22 @@ function Errors({
       : `attempt ${attempt}`;
   return (
     <section aria-label="Error">
-      <div class={`error ${hasRecovered ? "past" : ""} ${error.message.length > 200 ? "long" : ""}`}>
+      <div
+        class={`error ${hasRecovered ? "past" : ""} ${isRetrying ? "retrying" : ""} ${error.message.length > 200 ? "long" : ""}`}
+      >
         <strong dir="auto">{error.message || error.name}</strong>
         <p class="soft">
           {sentence(
             error.name !== "Error" && error.name,
             !error.message.includes(error.code ?? "") && error.code,
           ).replace(/\.$/, ". ")}
-          {capitalize(where)}
+          {capitalize(where)}. {children}
         </p>
       </div>
       <Stack error={error} />
-      {error.details !== undefined && (
+      {Object.keys(details).length > 0 && (
         <div class="below">
-          <Code wraps>{formatJson(error.details)}</Code>
+          <Code wraps>{formatJson(details)}</Code>
         </div>
       )}
       {others.length > 0 && (
@@ -389,7 +413,8 @@ function summary({ entry, run, timer, typicalMs }: RunExplanation, times: TimeFo
   );
 }
 
-function listAttempts(view: HistoryEntry | RunView, nowMs: number): Attempt[] {
+/** Returns a run's attempts, oldest first. */
+export function listAttempts(view: HistoryEntry | RunView, nowMs: number): Attempt[] {
   const all: Attempt[] = view.failures.map(({ attempt, outcome, endedAtMs, durationMs }) => ({
     attempt,
     outcome,
@@ -440,8 +465,8 @@ function detailRows(
   ];
 }
 
-/** Workers written in other languages can report progress in any shape. */
-function formatProgress(progress: unknown): string {
+/** Formats a run's progress. Workers written in other languages can report it in any shape. */
+export function formatProgress(progress: unknown): string {
   if (progress === undefined || progress === null) return "";
   const { fraction, note } = progress as { readonly fraction?: unknown; readonly note?: unknown };
   if (typeof fraction !== "number") return JSON.stringify(progress);

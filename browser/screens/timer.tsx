@@ -1,4 +1,4 @@
-/** The detail screen for a timer or job: its schedule, recent and upcoming runs, and policies. */
+/** The detail screen for a timer: its schedule, recent and upcoming runs, and policies. */
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -29,7 +29,7 @@ import {
 } from "../components.tsx";
 import { ApiError, callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { href, type Route, runHref, searchHref, searchTerm } from "../route.ts";
+import { href, jobHref, type Route, runHref, searchHref, searchTerm } from "../route.ts";
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
 import { outcomeLabels } from "../text.ts";
@@ -46,7 +46,7 @@ interface TimerData {
   readonly dueMs: readonly number[];
 }
 
-/** Route: `#/timer/report?cron=…`. */
+/** Route: `#/timer/report?cron=…`. Redirects a task's job to its own screen. */
 export async function timerScreen({ id }: Route): Promise<ScreenView> {
   const [row, history, runs, dueMs] = await Promise.all([
     callApi("timer.get", { id }),
@@ -55,6 +55,8 @@ export async function timerScreen({ id }: Route): Promise<ScreenView> {
     callApi("timer.next", { id, count: nextCount }),
   ]);
   if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
+  const { target, schedule } = row.definition;
+  if (target.kind === "task" && schedule.kind !== "cron" && schedule.kind !== "every") location.replace(jobHref(id));
   return { title: id, content: <Timer row={row} entries={history.items} runs={runs.items} dueMs={dueMs} /> };
 }
 

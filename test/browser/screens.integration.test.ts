@@ -164,11 +164,11 @@ test("shows a job-only tenant's job count, and elides the middle of a long ID", 
 
 test("views, rows, search and timeline marks are all keyboard accessible", async () => {
   await open("now");
-  await page.keyboard.press("2");
+  await page.keyboard.press("3");
   await waitForText("1,000 timers");
   for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);
   await waitForHeading("stock-import");
-  await page.keyboard.press("3");
+  await page.keyboard.press("4");
   await link("price-sync").focus();
   await page.keyboard.press("Shift+ArrowLeft");
   await waitForText("2 runs missed");

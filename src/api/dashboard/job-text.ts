@@ -3,6 +3,8 @@
  * it. The text includes user data, such as IDs and errors, so escape it for display.
  */
 
+import { errorPattern } from "../../core/apply/error-pattern.ts";
+import type { ErrorInfo } from "../../core/views/views.ts";
 import { formatCount } from "../../text/format.ts";
 import {
   bidiIsolate,
@@ -216,7 +218,8 @@ export function explainJob({ job, conditions, history }: JobDetails, times: Time
     default: {
       const count = history[0]?.attempts ?? attempt;
       const failed = count > 1 ? `Failed after ${count} attempts, most recently` : "Failed";
-      return `${failed} ${times.at(atMs)}. It won't run again unless you retry it.`;
+      const cause = job.error?.details?.noRetry === true && "with an error that isn't retried";
+      return sentences(sentence(`${failed} ${times.at(atMs)}`, cause), "It won't run again unless you retry it.");
     }
   }
 }
@@ -260,10 +263,15 @@ function aheadCountOf(conditions: readonly StartCondition[]): number | undefined
  */
 export function estimateWaitMs({ conditions }: JobDetails, completedPerMinute: number | undefined): number | undefined {
   const aheadCount = aheadCountOf(conditions);
-  const isStopped = conditions.some(
-    ({ kind, isBlocking }) => isBlocking && (kind === "pauseAll" || kind === "queuePause" || kind === "process"),
+  if (!aheadCount || !completedPerMinute || isStopped(conditions)) return undefined;
+  return (aheadCount / completedPerMinute) * 60_000;
+}
+
+/** Whether a pause or a missing process is in the way. Unlike a limit, those don't clear up as other jobs finish. */
+export function isStopped(conditions: readonly StartCondition[]): boolean {
+  return conditions.some(
+    ({ kind, isBlocking }) => isBlocking && ["jobPause", "pauseAll", "queuePause", "process"].includes(kind),
   );
-  return !aheadCount || !completedPerMinute || isStopped ? undefined : (aheadCount / completedPerMinute) * 60_000;
 }
 
 /** Returns a start condition's name and its current value. */
@@ -330,4 +338,16 @@ export function describePause(
   const { untilMs, reason, by } = pause;
   const end = untilMs === undefined ? "resumed" : times.when(untilMs);
   return `Paused${by ? ` by ${bidiIsolate(by)}` : ""} until ${end}${reason ? `: ${bidiIsolate(reason)}` : ""}`;
+}
+
+/** A shorter fragment of a message would match unrelated errors. */
+const minFragmentLength = 4;
+
+/** Returns the longest part of a message that doesn't vary between jobs, and that a search term can quote. */
+export function errorFragment({ name, message }: Pick<ErrorInfo, "name" | "message">): string {
+  const parts = errorPattern(message)
+    .split(/[…"]/)
+    .map((part) => part.trim());
+  const longest = parts.reduce((a, b) => (b.length > a.length ? b : a));
+  return longest.length >= minFragmentLength ? longest : `${name.replaceAll('"', "")}:`;
 }

@@ -5,10 +5,11 @@ import type { Health, HealthIssue } from "../../core/health/health.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { minuteMs } from "../../core/time/units.ts";
 import { formatCount } from "../../text/format.ts";
-import { formatRoughDuration, pluralize, sentences } from "../../text/prose.ts";
+import { bidiIsolate, formatRoughDuration, pluralize, sentences } from "../../text/prose.ts";
 import type { JobState, QueueDetails } from "../contract/job-views.ts";
 import type { QueueView } from "../contract/queue-schemas.ts";
 import type { ActivitySeries, RecentActivity } from "./activity-view.ts";
+import { median } from "./median.ts";
 
 /** A few words about a queue, and how serious they are. */
 export interface Verdict {
@@ -90,14 +91,39 @@ export function describeResuming({ waiting, slots, processCount }: QueueView): s
   return `${jobs} will start${slots !== undefined && slots < waiting ? `, up to ${formatCount(slots)} at a time` : ""}.`;
 }
 
-/** Estimates how many jobs arrive per minute, from the last five whole minutes of a one-hour series. Undefined if there's a gap in them. */
+/**
+ * Estimates how many jobs arrive per minute, from the last five whole minutes of a one-hour series. It's their median, so that one bulk
+ * enqueue isn't mistaken for a trend. Undefined if there's no data.
+ */
 export function arrivalsPerMinute({ buckets }: ActivitySeries): number | undefined {
   const window = buckets.slice(-7, -1);
-  const [first, ...rest] = window.filter((bucket) => bucket !== null);
-  const last = rest.at(-1);
-  if (first === undefined || last === undefined || rest.length + 1 < window.length) return undefined;
-  const finishedCount = rest.reduce((sum, { completed, dead }) => sum + completed + dead, 0);
-  return Math.max(0, finishedCount + last.waiting + last.retrying - first.waiting - first.retrying) / rest.length;
+  const counts = window.flatMap((bucket, at) => {
+    const before = window[at - 1];
+    if (!bucket || !before) return [];
+    const growth = bucket.waiting + bucket.retrying - before.waiting - before.retrying;
+    return Math.max(0, bucket.completed + bucket.dead + growth);
+  });
+  return median(counts);
+}
+
+/** Summarizes the work in one queue or several. */
+export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "running">): string {
+  if (waiting === 0)
+    return running === 0 ? "Nothing is waiting or running." : `${pluralize(running, "job is", "jobs are")} running.`;
+  return `${pluralize(waiting, "job is", "jobs are")} waiting and ${running === 0 ? "none are" : pluralize(running, "is", "are")} running.`;
+}
+
+/** Names the concurrency limit that's holding up a queue's waiting jobs, or returns an empty string if none is. */
+export function describeBottleneck({ queue, groups }: QueueDetails): string {
+  const { waiting, running, slots, limits, isPaused, processCount } = queue;
+  if (waiting === 0 || isPaused) return "";
+  if (processCount === 0) return "No running process handles them.";
+  if (slots !== undefined && running >= slots) return "Every slot is in use.";
+  const limit = limits.groupConcurrency ?? Infinity;
+  const full = groups.find(({ waitingCount, runningCount }) => waitingCount > 0 && runningCount >= limit);
+  return full === undefined
+    ? ""
+    : `Group ${bidiIsolate(full.group)} is at its concurrency limit of ${formatCount(limit)}.`;
 }
 
 /** Previews the effect of new limits. The count is an upper bound, since the rate limit and the process's own limit also apply. */

@@ -1,6 +1,5 @@
 /** Implements `queue.details`: what a queue's counts are made of. Unlike `queue.get`, this scans its jobs. */
 
-import { errorPattern } from "../../core/apply/error-pattern.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
@@ -8,6 +7,7 @@ import type { QueueDetails, QueueError, QueueGroup, QueueProcess } from "../cont
 import type { InputOf } from "../contract/operations.ts";
 import type { QueueView } from "../contract/queue-schemas.ts";
 import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/aggregates.ts";
+import { errorFragment } from "../dashboard/job-text.ts";
 import { median } from "../dashboard/median.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { JobFilter, lastErrorOf } from "../jobs/job-filter.ts";
@@ -16,8 +16,6 @@ import { getQueue } from "./queue-handlers.ts";
 
 const topCount = 5;
 const durationSampleSize = 100;
-/** A shorter fragment of a message would match unrelated errors. */
-const minFragmentLength = 4;
 
 type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 type ErrorCounts = Mutable<Omit<QueueError, "query">>;
@@ -96,7 +94,7 @@ async function topErrors(errors: ReadonlyMap<string, ErrorCounts>): Promise<Queu
   const totalOf = ({ retryingCount, deadCount }: ErrorCounts): number => retryingCount + deadCount;
   const groups = new Map<string, ErrorCounts & { readonly fragment: string; total: number }>();
   for (const counts of errors.values()) {
-    const fragment = fragmentOf(counts);
+    const fragment = errorFragment(counts);
     const create = () => ({ ...counts, retryingCount: 0, deadCount: 0, fragment, total: 0 });
     getOrCreate(groups, fragment.toLowerCase(), create).total += totalOf(counts);
     if (timeSlice.isOver) await timeSlice.next();
@@ -113,15 +111,6 @@ async function topErrors(errors: ReadonlyMap<string, ErrorCounts>): Promise<Queu
   return top
     .map(({ fragment, total: _, ...counts }) => ({ ...counts, query: `error:"${fragment}"` }))
     .sort((a, b) => totalOf(b) - totalOf(a));
-}
-
-/** Returns the longest part of a message that doesn't vary between jobs, and that a search term can quote. */
-function fragmentOf({ name, message }: ErrorCounts): string {
-  const parts = errorPattern(message)
-    .split(/[…"]/)
-    .map((part) => part.trim());
-  const longest = parts.reduce((a, b) => (b.length > a.length ? b : a));
-  return longest.length >= minFragmentLength ? longest : `${name.replaceAll('"', "")}:`;
 }
 
 async function readDurations(

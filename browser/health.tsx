@@ -1,0 +1,38 @@
+/** The page's one poll of the `health` operation, shared by the header's badge and every screen. */
+
+import { createContext } from "preact";
+import { useContext } from "preact/hooks";
+import type { Health, HealthIssue } from "../src/core/health/health.ts";
+import type { IconName } from "./components.tsx";
+import type { ApiError } from "./connection.ts";
+
+/** The latest health report. */
+export interface HealthState {
+  /** Undefined until the first response. */
+  readonly health?: Health | undefined;
+  /** True if the connection is lost or `health` is too old to vouch for. */
+  readonly isStale: boolean;
+  /** Set if the latest request failed. */
+  readonly apiError?: ApiError | undefined;
+}
+
+/** Provided by the page, from `useHealthPoll`. */
+export const HealthContext = createContext<HealthState>({ isStale: false });
+
+/** Returns the latest health report, even if it's stale. */
+export function useHealth(): HealthState {
+  return useContext(HealthContext);
+}
+
+/** Returns the latest health report, or undefined if there's none or it's stale. */
+export function useFreshHealth(): Health | undefined {
+  const { health, isStale } = useHealth();
+  return isStale ? undefined : health;
+}
+
+/** Returns the icon for an issue. Critical issues are red, and warnings are amber. */
+export function issueIcon({ check, severity }: Pick<HealthIssue, "check" | "severity">): IconName {
+  if (severity === "critical") return check === "dead-jobs" ? "failed" : "critical";
+  if (check === "pauses") return "held";
+  return check === "missed-runs" ? "missed" : check === "backlog-age" ? "waiting" : "warning";
+}

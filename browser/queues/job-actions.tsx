@@ -1,0 +1,146 @@
+/** Actions on one job or many, and their confirmation. */
+
+import type { VNode } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import type { JobState } from "../../src/api/contract/job-views.ts";
+import {
+  confirmJobAction,
+  describeJobResult,
+  type JobAction,
+  jobActions,
+  minCountForTypedConfirmation,
+} from "../../src/api/dashboard/job-text.ts";
+import { minuteMs } from "../../src/core/time/units.ts";
+import { capitalize } from "../../src/text/prose.ts";
+import { ConfirmDialog, type DialogProps } from "../changes.tsx";
+import { DescriptionList, formatApiError } from "../components.tsx";
+import { callApi, connection, newRequestId, toApiError } from "../connection.ts";
+import { useLive, usePageState } from "../live.ts";
+
+/** The jobs to act on: those in `ids`, or else all that match. Jobs that have left `state` by the time of the change are skipped. */
+export interface JobSelection {
+  readonly queue: string | undefined;
+  readonly state: JobState;
+  readonly query?: string | undefined;
+  readonly ids?: readonly string[] | undefined;
+  /** Excludes jobs that are newer than this. Defaults to when the dialog opens. */
+  readonly asOfMs?: number | undefined;
+}
+
+/** Applies an action, and returns how many jobs it changed, or would change. */
+export async function changeJobs(
+  action: JobAction,
+  { queue, state, query, ids, asOfMs }: JobSelection,
+  options: { readonly timezone: string } & ({ readonly dryRun: true } | { readonly requestId: string }),
+): Promise<number> {
+  // Passing a `query`, even an empty one, makes the server skip a job that's gone instead of rejecting the request.
+  const filter = ids === undefined ? { query, asOfMs } : { query: "", ids: [...ids] };
+  const input = { ...jobActions[action].change, queue, state: [state], ...filter, ...options };
+  return (await callApi("selection.change", input)).changedCount;
+}
+
+/** Confirms an action with the exact number of jobs that it will change, then reports the result to `onResult`. */
+export function JobActionDialog(
+  props: DialogProps & {
+    readonly action: JobAction;
+    readonly selection: JobSelection;
+    readonly onResult: (message: string) => void;
+  },
+): VNode {
+  const { action, close, onResult } = props;
+  const { times } = usePageState();
+  const timezone = times.zone.name;
+  // The request is fixed when the dialog opens, so the change is the one that was confirmed, and is safe to submit again after an error.
+  const [{ selection, requestId }] = useState(() => ({
+    selection: { ...props.selection, asOfMs: props.selection.asOfMs ?? connection.nowMs() },
+    requestId: newRequestId(),
+  }));
+  const { queue, state, query, ids, asOfMs } = selection;
+  const id = ids?.length === 1 ? ids[0] : undefined;
+  const [count, setCount] = useState<number>();
+  const [countError, setCountError] = useState("");
+  const [typed, setTyped] = useState("");
+  useEffect(() => {
+    if (id !== undefined) return;
+    changeJobs(action, selection, { timezone, dryRun: true }).then(setCount, (error: unknown) =>
+      setCountError(formatApiError(toApiError(error))),
+    );
+  }, []);
+  const jobs = id ?? count;
+  const text = confirmJobAction(action, state, jobs ?? 0);
+  const needsTyping = action === "cancel" && (count ?? 0) >= minCountForTypedConfirmation;
+  const confirm = async (): Promise<void> => {
+    const changedCount = await changeJobs(action, selection, { timezone, requestId });
+    onResult(describeJobResult(action, state, jobs ?? 0, changedCount));
+  };
+  return (
+    <ConfirmDialog
+      {...text}
+      {...(jobs === undefined && {
+        title: countError ? "Couldn't count the jobs" : "Counting jobs…",
+        confirmLabel: jobActions[action].label,
+      })}
+      {...(countError && { description: countError })}
+      {...(count === 0 && { title: "No jobs to change", description: "This action no longer applies to any of them." })}
+      isDisabled={!jobs || (needsTyping && typed !== queue)}
+      close={close}
+      onConfirm={confirm}
+    >
+      {id === undefined && (
+        <DescriptionList
+          items={[
+            ["Queue", queue],
+            ["State", capitalize(state)],
+            ["Filter", query && <code>{query}</code>],
+            ["As of", ids === undefined && `${times.when(asOfMs, true)}. Newer jobs aren't affected.`],
+          ]}
+        />
+      )}
+      {queue !== undefined && action !== "cancel" && action !== "dismiss" && (
+        <StartNote queue={queue} action={action} />
+      )}
+      {needsTyping && (
+        <label class="field">
+          <span>Type {queue} to confirm</span>
+          <input autocomplete="off" value={typed} onInput={({ currentTarget }) => setTyped(currentTarget.value)} />
+        </label>
+      )}
+    </ConfirmDialog>
+  );
+}
+
+/** Warns about anything that would keep the jobs from starting or succeeding. */
+function StartNote({ queue, action }: { readonly queue: string; readonly action: JobAction }): VNode {
+  const { pulse } = usePageState();
+  const { value } = useLive(
+    queue,
+    () => Promise.all([callApi("queue.get", { queue }), callApi("activity", { queue })]),
+    minuteMs,
+  );
+  const [view, activity] = value ?? [];
+  const isFailing = action === "retryNow" && (activity?.recent.failedPerMinute ?? 0) > 0;
+  const warning =
+    (pulse.pause !== undefined && "Everything is paused, so nothing starts until it's resumed.") ||
+    (view?.isPaused && "The queue is paused, so nothing starts until it's resumed.") ||
+    (view?.processCount === 0 && "No running process has a handler, so nothing starts until one does.") ||
+    (isFailing && "Attempts have failed in the last 5 minutes, so the retries may fail too.");
+  return (
+    <p class="box soft">
+      {warning && <span class="warn block">{warning}</span>}
+      Queue limits still apply.
+    </p>
+  );
+}
+
+/** Announces an action's result. It takes the focus, because the button that had it is usually gone. */
+export function ResultMessage({ children }: { readonly children: VNode | string | undefined }): VNode {
+  const element = useRef<HTMLSpanElement>(null);
+  useEffect(() => {
+    if (children) element.current?.focus({ preventScroll: true });
+  }, [children]);
+  return (
+    <span ref={element} class="result live" role="status" tabIndex={-1}>
+      {children}
+    </span>
+  );
+}

@@ -1,0 +1,312 @@
+/** The job list: a tab for each state, a filter, paging, and bulk actions. The URL has the `state`, the filter `q`, and the page, `after`. */
+
+import type { VNode } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type JobPage, type JobRow, type JobState, jobStates } from "../../src/api/contract/job-views.ts";
+import {
+  actionsFor,
+  describeJobRow,
+  type JobAction,
+  jobActions,
+  jobStateText,
+} from "../../src/api/dashboard/job-text.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { capitalize } from "../../src/text/prose.ts";
+import { ActionButton } from "../changes.tsx";
+import { formatApiError, LoadError, StableList, useQueryParam } from "../components.tsx";
+import { callApi } from "../connection.ts";
+import { useLive, usePageState } from "../live.ts";
+import { currentRoute, hrefWithQuery, jobHref, timerHref } from "../route.ts";
+import { JobActionDialog, type JobSelection, ResultMessage } from "./job-actions.tsx";
+
+/** A page of jobs, and the request for it. While a new request is loading or invalid, the previous page stays on screen. */
+interface LoadedPage extends JobPage {
+  readonly queue: string | undefined;
+  readonly state: JobState;
+  readonly query: string;
+  readonly cursor: string;
+}
+
+type Selected =
+  | { readonly kind: "ids"; readonly ids: readonly string[] }
+  | { readonly kind: "all"; readonly asOfMs: number; readonly total: string };
+
+/** These states only get a tab while they have jobs. */
+const rareStates: readonly JobState[] = ["paused", "dismissed", "missed"];
+
+/** Lists one queue's jobs or, without `queue`, everyone's. Bulk actions need a queue. */
+export function JobList(props: { readonly queue?: string; readonly defaultState: JobState }): VNode {
+  const { queue } = props;
+  const { times, session } = usePageState();
+  // The default depends on the counts, and mustn't switch tabs as they change.
+  const [defaultState] = useState(props.defaultState);
+  const params = currentRoute().query;
+  const state = jobStates.find((name) => name === params.get("state")) ?? defaultState;
+  const [query, cursor] = [params.get("q")?.trim() ?? "", params.get("after") ?? ""];
+  const key = JSON.stringify([state, query, cursor]);
+  const live = useLive(key, async (): Promise<LoadedPage> => {
+    const input = { queue, state, query: query || undefined, cursor: cursor || undefined, timezone: times.zone.name };
+    return { ...(await callApi("job.list", input)), queue, state, query, cursor };
+  });
+  const page = live.value;
+  const apiError = live.error?.key === key ? live.error.apiError : undefined;
+  const isFilterInvalid = query !== "" && apiError?.code === "KRON_OPTION_INVALID";
+
+  const [filter, setFilter] = useQueryParam("q");
+  const [selected, setSelected] = useState<Selected>();
+  const [result, setResult] = useState("");
+  const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
+  const select = (next: Selected | undefined): void => {
+    setSelected(next);
+    setResult("");
+  };
+  useLayoutEffect(() => select(undefined), [live.key]);
+  const canSelect = page !== undefined && queue !== undefined && session.canChange && actionsFor(page.state).length > 0;
+
+  return (
+    <section class="job-list" aria-busy={live.key !== key && apiError === undefined}>
+      <h2 class="sr-only">Jobs</h2>
+      <StateTabs selected={state} page={page} />
+      <div class="toolbar">
+        <input
+          type="search"
+          aria-label="Filter jobs"
+          aria-invalid={isFilterInvalid}
+          placeholder="Filter by text, group:, task:, error:"
+          maxLength={500}
+          value={filter}
+          onInput={({ currentTarget }) => setFilter(currentTarget.value)}
+        />
+        <div class="selection">
+          {page !== undefined && selected !== undefined && (
+            <SelectionSummary page={page} selected={selected} select={select} />
+          )}
+          {selected === undefined && !result && <span class="faint">{jobStateText[page?.state ?? state].order}</span>}
+          <ResultMessage>{result}</ResultMessage>
+        </div>
+        {page !== undefined && selected !== undefined && (
+          <div class="actions">
+            {actionsFor(page.state).map((action) => (
+              <ActionButton
+                key={action}
+                variant={action === jobStateText[page.state].primary ? "main" : undefined}
+                onClick={() =>
+                  setRequest({ action, selection: { queue, state: page.state, query: page.query, ...selected } })
+                }
+              >
+                {`${jobActions[action].label}${action === "cancel" ? " jobs" : ""}…`}
+              </ActionButton>
+            ))}
+          </div>
+        )}
+        {isFilterInvalid && (
+          <p class="bad" role="alert">
+            {formatApiError(apiError)}
+          </p>
+        )}
+      </div>
+      {apiError !== undefined && !isFilterInvalid && <LoadError subject="jobs" apiError={apiError} />}
+      {page !== undefined && (live.key === key || apiError === undefined || isFilterInvalid) && (
+        <>
+          <StableList key={live.key} rows={page.rows} keyOf={({ id }) => id} isHeld={selected !== undefined}>
+            {(rows) =>
+              rows.length === 0 ? (
+                <EmptyList page={page} />
+              ) : (
+                <JobTable page={page} rows={rows} selected={selected} select={canSelect ? select : undefined} />
+              )
+            }
+          </StableList>
+          <Pager page={page} />
+        </>
+      )}
+      {request !== undefined && (
+        <JobActionDialog
+          {...request}
+          close={() => setRequest(undefined)}
+          onResult={(message) => {
+            setRequest(undefined);
+            setSelected(undefined);
+            setResult(message);
+          }}
+        />
+      )}
+    </section>
+  );
+}
+
+function formatTotal({ totals, partialStates }: JobPage, state: JobState): string {
+  return `${formatCount(totals[state])}${partialStates.includes(state) ? "+" : ""}`;
+}
+
+function StateTabs({ selected, page }: { readonly selected: JobState; readonly page: JobPage | undefined }): VNode {
+  const element = useRef<HTMLElement>(null);
+  // On a phone, the selected tab may be off to the right.
+  useLayoutEffect(() => {
+    const tab = element.current?.querySelector<HTMLElement>("[aria-current]");
+    if (tab) element.current?.scrollTo({ left: tab.offsetLeft - element.current.clientWidth / 2 });
+  }, [selected, page === undefined]);
+  const states = jobStates.filter((state) => !rareStates.includes(state) || state === selected || page?.totals[state]);
+  return (
+    <nav ref={element} class="tabs" aria-label="Job state">
+      {states.map((state) => (
+        <a key={state} href={hrefWithQuery({ state, after: "" })} aria-current={state === selected || undefined}>
+          {capitalize(state)}{" "}
+          <span class={state === "dead" && page?.totals.dead ? "bad" : "faint"}>
+            {page && formatTotal(page, state)}
+          </span>
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+interface SelectionProps {
+  readonly page: LoadedPage;
+  readonly selected: Selected;
+  readonly select: (selected: Selected | undefined) => void;
+}
+
+function SelectionSummary({ page, selected, select }: SelectionProps): VNode {
+  const total = formatTotal(page, page.state);
+  const hasMore =
+    selected.kind === "ids" &&
+    (selected.ids.length < page.totals[page.state] || page.partialStates.includes(page.state));
+  return (
+    <>
+      <b>{selected.kind === "all" ? `All ${selected.total} matching` : selected.ids.length} selected</b>
+      <button
+        type="button"
+        class="text"
+        onClick={() => select(hasMore ? { kind: "all", asOfMs: page.asOfMs, total } : undefined)}
+      >
+        {hasMore ? `Select all ${total} matching` : "Clear"}
+      </button>
+    </>
+  );
+}
+
+/** Has checkboxes if `select` is set. A recurring timer has none, and links to its own screen, which has the actions that suit it. */
+function JobTable(props: {
+  readonly page: LoadedPage;
+  readonly rows: readonly JobRow[];
+  readonly selected: Selected | undefined;
+  readonly select: SelectionProps["select"] | undefined;
+}): VNode {
+  const { page, rows, selected, select } = props;
+  const { times } = usePageState();
+  const { detail, time } = jobStateText[page.state];
+  const pageIds = rows.flatMap(({ id, isRecurring }) => (isRecurring ? [] : [id]));
+  const ids = selected === undefined ? [] : selected.kind === "all" ? pageIds : selected.ids;
+  const selectIds = (ids: readonly string[]): void => select?.(ids.length === 0 ? undefined : { kind: "ids", ids });
+  const hasGroups = rows.some(({ group }) => group !== undefined);
+  const showsAttempts = page.state !== "waiting" && page.state !== "scheduled" && page.state !== "paused";
+  return (
+    <table class="job-table">
+      <thead>
+        <tr>
+          {select && (
+            <th class="select">
+              <span class="sr-only">Select</span>
+              <input
+                type="checkbox"
+                aria-label="Select this page"
+                checked={ids.length > 0 && ids.length === pageIds.length}
+                indeterminate={ids.length > 0 && ids.length < pageIds.length}
+                onChange={() => selectIds(ids.length < pageIds.length ? pageIds : [])}
+              />
+            </th>
+          )}
+          <th class="id">Job</th>
+          {page.queue === undefined && <th class="medium group">Queue</th>}
+          {hasGroups && <th class="wide group">Group</th>}
+          <th class="medium right number">{showsAttempts ? "Attempts" : "Priority"}</th>
+          <th class="medium gap">{detail}</th>
+          <th class="right time">{time}</th>
+        </tr>
+      </thead>
+      <tbody>
+        {rows.map((job) => {
+          const { id, isRecurring } = job;
+          const [what, when] = describeJobRow(job, times);
+          const isSelected = ids.includes(id);
+          return (
+            <tr key={id} class={isSelected ? "selected" : undefined}>
+              {select && (
+                <td class="select">
+                  {!isRecurring && (
+                    <input
+                      type="checkbox"
+                      aria-label={`Select ${id}`}
+                      checked={isSelected}
+                      onChange={() => selectIds(isSelected ? ids.filter((other) => other !== id) : [...ids, id])}
+                    />
+                  )}
+                </td>
+              )}
+              <td class="truncate">
+                <a href={isRecurring ? timerHref(id) : jobHref(id)} title={id}>
+                  <b>{id}</b>
+                </a>
+                <span class="second soft truncate">{what}</span>
+              </td>
+              {page.queue === undefined && <td class="medium soft truncate">{job.queue}</td>}
+              {hasGroups && <td class="wide soft truncate">{job.group}</td>}
+              <td class="medium right soft">{showsAttempts ? `${job.attempt} of ${job.maxAttempts}` : job.priority}</td>
+              <td class="medium gap soft truncate" title={what}>
+                <bdi>{what}</bdi>
+              </td>
+              <td class="right soft time">{when}</td>
+            </tr>
+          );
+        })}
+      </tbody>
+    </table>
+  );
+}
+
+function EmptyList({ page: { state, query, cursor, next } }: { readonly page: LoadedPage }): VNode {
+  if (next !== undefined)
+    return <p class="empty-list">No matches so far. Go to the next page to search further back.</p>;
+  if (cursor !== "") return <p class="empty-list">No more {state} jobs.</p>;
+  if (query === "") return <p class="empty-list">No {state} jobs.</p>;
+  return (
+    <p class="empty-list">
+      No {state} jobs match this filter. <a href={hrefWithQuery({ state, q: "" })}>Clear filter</a>
+    </p>
+  );
+}
+
+/** Cursors only lead forward, so this records the way back. After a reload or from a shared link, it can only offer the first page. */
+function Pager({ page }: { readonly page: LoadedPage }): VNode | null {
+  const { state, cursor, next, rows } = page;
+  const [visited] = useState(() => new Map<string, { readonly previous: string; readonly offset: number }>());
+  const offset = cursor === "" ? 0 : visited.get(cursor)?.offset;
+  const previous = visited.get(cursor)?.previous;
+  if (cursor === "" && next === undefined) return null;
+  const onNext = (): void => {
+    if (next !== undefined && offset !== undefined)
+      visited.set(next, { previous: cursor, offset: offset + rows.length });
+  };
+  const range =
+    offset === undefined || rows.length === 0
+      ? rows.length
+      : `${formatCount(offset + 1)}–${formatCount(offset + rows.length)}`;
+  return (
+    <nav class="pager" aria-label="Pages">
+      <span class="faint">
+        {range} of {formatTotal(page, state)}
+      </span>
+      {cursor !== "" && (
+        <a class="link" href={hrefWithQuery({ state, after: previous })}>
+          {previous === undefined ? "First page" : "Previous"}
+        </a>
+      )}
+      {next !== undefined && (
+        <a class="link" href={hrefWithQuery({ state, after: next })} onClick={onNext}>
+          Next
+        </a>
+      )}
+    </nav>
+  );
+}

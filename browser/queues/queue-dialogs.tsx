@@ -1,0 +1,162 @@
+/** The buttons and dialogs that pause a queue, resume it, and edit its limits. */
+
+import { Fragment, type VNode } from "preact";
+import { useId, useState } from "preact/hooks";
+import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import { describePause } from "../../src/api/dashboard/job-text.ts";
+import {
+  arrivalsPerMinute,
+  describePausing,
+  describeResuming,
+  limitNames,
+  limitText,
+  previewLimits,
+} from "../../src/api/dashboard/queue-text.ts";
+import type { QueueChanges } from "../../src/core/options/queue-options.ts";
+import { minuteMs } from "../../src/core/time/units.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { pluralize, sentence, sentences, shortId } from "../../src/text/prose.ts";
+import { ConfirmDialog, DialogButton, type DialogProps } from "../changes.tsx";
+import { ApiError, callApi } from "../connection.ts";
+import { useLive, usePageState } from "../live.ts";
+import { usePauseFields } from "../pause-all.tsx";
+
+interface QueueProps {
+  readonly queue: QueueView;
+}
+
+interface ButtonProps extends QueueProps {
+  readonly variant?: "main" | "bare" | "text" | undefined;
+}
+
+/** "Pause…", or "Resume…" if the queue is paused. */
+export function PauseButton({ queue, variant }: ButtonProps): VNode {
+  return (
+    <DialogButton variant={variant} renderDialog={(close) => <PauseOrResumeDialog queue={queue} close={close} />}>
+      {queue.isPaused ? "Resume…" : "Pause…"}
+    </DialogButton>
+  );
+}
+
+/** Stays the dialog that was opened, even if someone else pauses or resumes the queue in the meantime. */
+function PauseOrResumeDialog(props: QueueProps & DialogProps): VNode {
+  const [wasPaused] = useState(props.queue.isPaused);
+  return wasPaused ? <ResumeDialog {...props} /> : <PauseDialog {...props} />;
+}
+
+function PauseDialog({ queue, close }: QueueProps & DialogProps): VNode {
+  const { times } = usePageState();
+  const { name, waiting } = queue;
+  const { reason, untilMs, fields } = usePauseFields();
+  const activity = useLive(name, () => callApi("activity", { queue: name }), minuteMs).value;
+  const rate = activity && arrivalsPerMinute(activity);
+  const backlog = waiting + ((rate ?? 0) * ((untilMs ?? 0) - times.nowMs)) / minuteMs;
+  const preview =
+    untilMs === undefined
+      ? sentences(
+          rate !== undefined &&
+            rate >= 1 &&
+            `The backlog will grow by about ${pluralize(Math.round(rate), "job")} per minute.`,
+          "After 1 hour, the pause shows up as an issue.",
+        )
+      : rate
+        ? `Resumes ${times.at(untilMs)}. At the current rate, the backlog will be about ${formatCount(Number(backlog.toPrecision(2)))}.`
+        : `Resumes ${times.at(untilMs)}. ${pluralize(waiting, "job is", "jobs are")} waiting now.`;
+  return (
+    <ConfirmDialog
+      title={`Pause ${shortId(name)}?`}
+      description={describePausing(queue)}
+      confirmLabel="Pause queue"
+      close={close}
+      onConfirm={() => callApi("queue.pause", { queue: name, reason, until: untilMs })}
+    >
+      {fields}
+      <p class="box soft" role="status">
+        {preview}
+      </p>
+    </ConfirmDialog>
+  );
+}
+
+function ResumeDialog({ queue, close }: QueueProps & DialogProps): VNode {
+  const { times } = usePageState();
+  const { name, pause } = queue;
+  const resume = async (): Promise<void> => {
+    if (!(await callApi("queue.resume", { queue: name })).queue.isPaused) return;
+    const message = "This queue is paused for all tenants, so it can't be resumed for just one";
+    throw new ApiError({ error: { code: "KRON_FORBIDDEN", message } });
+  };
+  return (
+    <ConfirmDialog
+      title={`Resume ${shortId(name)}?`}
+      description={describeResuming(queue)}
+      confirmLabel="Resume queue"
+      close={close}
+      onConfirm={resume}
+    >
+      {pause && (
+        <p class="box soft">
+          {sentences(sentence(describePause(pause, times)), `The pause started ${times.at(pause.sinceMs)}.`)}
+        </p>
+      )}
+    </ConfirmDialog>
+  );
+}
+
+/** "Edit limits…". */
+export function EditLimitsButton({ queue, variant }: ButtonProps): VNode {
+  return (
+    <DialogButton variant={variant} renderDialog={(close) => <EditLimitsDialog queue={queue} close={close} />}>
+      Edit limits…
+    </DialogButton>
+  );
+}
+
+function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
+  const { name, declared, override } = queue;
+  const fieldId = useId();
+  // Only edited fields are sent, so someone else's change to another limit isn't undone.
+  const [edits, setEdits] = useState<Readonly<Record<string, string>>>({});
+  const details = useLive(name, () => callApi("queue.details", { queue: name })).value;
+  const changes: QueueChanges = Object.fromEntries(
+    Object.entries(edits).map(([limit, text]) => [
+      limit,
+      text.trim() === "" ? null : limit === "rate" ? text.trim() : Number(text),
+    ]),
+  );
+  const overridden = { ...override?.limits, ...changes };
+  const limits = Object.fromEntries(limitNames.map((limit) => [limit, overridden[limit] ?? declared[limit]]));
+  return (
+    <ConfirmDialog
+      title={`Edit limits for ${shortId(name)}`}
+      description="Changes apply right away and override your code, even after a deploy. Leave a field blank to use the value in code."
+      confirmLabel="Save limits"
+      close={close}
+      onConfirm={() => callApi("queue.update", { queue: name, limits: changes })}
+    >
+      <div class="limit-fields">
+        <span />
+        <span class="faint">In code</span>
+        <span class="faint">Override</span>
+        {limitNames.map((limit) => (
+          <Fragment key={limit}>
+            <label for={fieldId + limit}>
+              {limitText[limit].name}
+              {limit === "rate" && <span class="faint">, such as 100/1m</span>}
+            </label>
+            <span class="soft">{declared[limit] ?? "None"}</span>
+            <input
+              id={fieldId + limit}
+              {...(limit === "rate" ? { maxLength: 100 } : { type: "number", min: 1 })}
+              value={edits[limit] ?? override?.limits[limit] ?? ""}
+              onInput={({ currentTarget }) => setEdits({ ...edits, [limit]: currentTarget.value })}
+            />
+          </Fragment>
+        ))}
+      </div>
+      <p class="box soft" role="status">
+        {details === undefined ? "Calculating…" : previewLimits(details, limits)}
+      </p>
+    </ConfirmDialog>
+  );
+}

@@ -1,0 +1,370 @@
+/** The Job screen: its state, why it hasn't started, its attempts, and the actions that its state allows. */
+
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import type { JobDetails, JobRow, JobState } from "../../src/api/contract/job-views.ts";
+import {
+  actionsFor,
+  describeCondition,
+  describeJobResult,
+  errorFragment,
+  estimateWaitMs,
+  explainJob,
+  isStopped,
+  type JobAction,
+  jobActions,
+  jobStateText,
+} from "../../src/api/dashboard/job-text.ts";
+import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
+import { capitalize, formatDurationLabel, formatRoughDuration, pluralize, shortId } from "../../src/text/prose.ts";
+import { ActionButton, ConfirmDialog, DialogButton, type DialogProps } from "../changes.tsx";
+import {
+  Breadcrumbs,
+  Code,
+  DescriptionList,
+  formatApiError,
+  formatJson,
+  Icon,
+  type IconName,
+  iconTone,
+  type ScreenView,
+  Section,
+  ShellCommand,
+  Time,
+  Title,
+} from "../components.tsx";
+import { ApiError, callApi, newRequestId, toApiError } from "../connection.ts";
+import { refreshAfter, useLive, usePageState } from "../live.ts";
+import { changeJobs, JobActionDialog, type JobSelection, ResultMessage } from "../queues/job-actions.tsx";
+import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
+import { currentRoute, href, jobHref, queueHref, type Route, runHref, searchTerm, timerHref } from "../route.ts";
+import { type Attempt, Attempts, WaitingTime } from "../small-charts.tsx";
+import { outcomeLabels } from "../text.ts";
+import { Errors, formatProgress, listAttempts, RunOutput } from "./run.tsx";
+
+const stateIcons: Readonly<Record<JobState, IconName>> = {
+  waiting: "waiting",
+  running: "running",
+  retrying: "retrying",
+  scheduled: "scheduled",
+  paused: "paused",
+  dead: "failed",
+  dismissed: "dismissed",
+  completed: "succeeded",
+  cancelled: "cancelled",
+  missed: "missed",
+};
+
+/** The `kron job` command that does what a state's main button does. */
+const commands: Partial<Readonly<Record<JobState, string>>> = {
+  running: "cancel",
+  retrying: "promote",
+  scheduled: "promote",
+  paused: "resume",
+  dead: "retry",
+  dismissed: "retry",
+  missed: "retry",
+};
+
+/** Route: `#/job/<id>`. */
+export async function jobScreen({ id }: Route): Promise<ScreenView> {
+  const details = await callApi("job.get", { id }).catch((error: unknown) => {
+    const { code } = toApiError(error);
+    if (code !== "KRON_TIMER_NOT_FOUND") throw error;
+    throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });
+  });
+  if (details.job.isRecurring) location.replace(timerHref(id));
+  return { title: id, content: <Job details={details} /> };
+}
+
+function Job({ details }: { readonly details: JobDetails }): VNode {
+  const { times, session } = usePageState();
+  const { job, timer, run, history, conditions, idempotencyKey } = details;
+  const { id, queue, state } = job;
+  const [result, setResult] = useState<VNode | string>();
+  const activity = useLive(state === "waiting" ? queue : undefined, () => callApi("activity", { queue })).value;
+  const waitMs = estimateWaitMs(details, activity?.recent.completedPerMinute);
+  // A pending job's history is from before it was retried or replaced.
+  const view = run ?? (conditions.length === 0 ? history[0] : undefined);
+  const attempts = view === undefined ? [] : listAttempts(view, times.nowMs);
+  const earlierRuns = history.filter((entry) => entry !== view);
+  // Before a job is due, the limits say nothing about when it will start.
+  const hasConditions = state === "waiting" || isStopped(conditions);
+  const hasTenant = (session.tenant ?? currentRoute().query.get("tenant")) !== null;
+  const badge = (
+    <span class={`badge ${iconTone(stateIcons[state])}`}>
+      <Icon name={stateIcons[state]} />
+      {capitalize(state)}
+    </span>
+  );
+  return (
+    <>
+      <Breadcrumbs
+        steps={
+          queue === undefined
+            ? [["Timers", href("timers")], [shortId(id)]]
+            : [
+                ["Queues", href("queues")],
+                [shortId(queue), queueHref(queue)],
+                [capitalize(state), queueHref(queue, { state })],
+              ]
+        }
+      />
+      <Title
+        name={shortId(id)}
+        badge={badge}
+        description={
+          <>
+            <ResultMessage>{result}</ResultMessage> {explainJob(details, times, waitMs)}
+          </>
+        }
+      >
+        <Actions job={job} onResult={setResult} />
+      </Title>
+      <div class="columns">
+        <div>
+          {waitMs !== undefined && <WaitingTime sinceMs={job.atMs} untilMs={times.nowMs + waitMs} />}
+          {waitMs === undefined && attempts.length > 1 && <Attempts attempts={attempts} isDead={isDead(view)} />}
+          {hasConditions && <Conditions details={details} />}
+          {view !== undefined && (
+            <Errors failures={view.failures} hasRecovered={state === "completed"} isRetrying={view === run}>
+              <SameErrorLink job={job} />
+            </Errors>
+          )}
+          {view !== undefined && <Output job={job} view={view} />}
+          {view !== undefined && attempts.length > 0 && <AttemptList job={job} view={view} attempts={attempts} />}
+          {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
+          {!hasConditions && attempts.length + earlierRuns.length === 0 && <p class="soft">No attempts.</p>}
+        </div>
+        <div>
+          <Details details={details} />
+          {idempotencyKey !== undefined && (
+            <Section name="Idempotency key">
+              <p class="soft">
+                <code>{idempotencyKey}</code>
+              </p>
+            </Section>
+          )}
+          {timer.payload !== undefined && timer.payload !== null && (
+            <Section name="Payload">
+              <Code wraps>{formatJson(timer.payload)}</Code>
+            </Section>
+          )}
+          {!hasTenant && <ShellCommand args={["kron", "job", commands[state] ?? "status", id]} />}
+        </div>
+      </div>
+    </>
+  );
+}
+
+function isDead(view: HistoryEntry | RunView | undefined): boolean {
+  return view !== undefined && "outcome" in view && view.outcome === "DEAD";
+}
+
+interface ActionProps {
+  readonly job: JobRow;
+  readonly onResult: (message: VNode | string) => void;
+}
+
+function Actions({ job, onResult }: ActionProps): VNode {
+  const { times } = usePageState();
+  const { id, queue, state, task } = job;
+  const [isBusy, setBusy] = useState(false);
+  // Held here rather than by its button, which disappears if the job's state changes while the dialog is open.
+  const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
+  const finish = (message: VNode | string): void => {
+    setRequest(undefined);
+    setBusy(false);
+    onResult(message);
+  };
+  const start = (action: JobAction): void => {
+    const selection = { queue, state, ids: [id] };
+    if (jobActions[action].needsConfirmation) {
+      setRequest({ action, selection });
+      return;
+    }
+    setBusy(true);
+    refreshAfter(changeJobs(action, selection, { timezone: times.zone.name, requestId: newRequestId() })).then(
+      (changedCount) => finish(describeJobResult(action, state, id, changedCount)),
+      (error: unknown) => finish(<span class="bad">{formatApiError(toApiError(error))}</span>),
+    );
+  };
+  return (
+    <div class="actions">
+      {actionsFor(state).map((action) => {
+        const { label, needsConfirmation } = jobActions[action];
+        return (
+          <ActionButton
+            key={action}
+            variant={action === jobStateText[state].primary ? "main" : undefined}
+            isBusy={isBusy}
+            onClick={() => start(action)}
+          >
+            {`${label}${action === "cancel" ? " job" : ""}${needsConfirmation ? "…" : ""}`}
+          </ActionButton>
+        );
+      })}
+      {(state === "completed" || state === "cancelled") && task !== undefined && (
+        <DialogButton renderDialog={(close) => <CopyDialog job={job} onResult={onResult} close={close} />}>
+          Enqueue a copy…
+        </DialogButton>
+      )}
+      {request !== undefined && <JobActionDialog {...request} close={() => setRequest(undefined)} onResult={finish} />}
+    </div>
+  );
+}
+
+function CopyDialog({ job: { id, task }, onResult, close }: ActionProps & DialogProps): VNode {
+  const [copyId] = useState(() => `${task?.slice(0, 100)}:copy:${newRequestId()}`);
+  const copy = async (): Promise<void> => {
+    const { timerId } = await callApi("job.copy", { id, copyId });
+    close();
+    onResult(
+      <>
+        Enqueued <a href={jobHref(timerId)}>a copy</a>.
+      </>,
+    );
+  };
+  return (
+    <ConfirmDialog
+      title={`Enqueue a copy of ${shortId(id)}?`}
+      description="The copy has the same payload but a new ID and idempotency key, so any side effects will happen again."
+      confirmLabel="Enqueue copy"
+      close={close}
+      onConfirm={copy}
+    />
+  );
+}
+
+/** Lists every start condition, and puts the fix next to the first one that the dashboard can lift. */
+function Conditions({ details: { job, conditions } }: { readonly details: JobDetails }): VNode {
+  const { times } = usePageState();
+  const fixable = conditions.find(
+    ({ kind, isBlocking }) => isBlocking && (kind === "queuePause" || kind === "rate" || /concurrency$/i.test(kind)),
+  );
+  const queue = useLive(fixable && job.queue, () => callApi("queue.get", { queue: job.queue ?? "" })).value;
+  const Fix = fixable?.kind === "queuePause" ? PauseButton : EditLimitsButton;
+  return (
+    <Section name={job.attempt === 0 ? "Why it hasn't started" : "Why its next attempt hasn't started"}>
+      <ul class="lines">
+        {conditions.map((condition) => {
+          const { kind, isBlocking } = condition;
+          const [name, value] = describeCondition(condition, job, times);
+          return (
+            <li key={kind}>
+              <Icon name={isBlocking ? "waiting" : "passed"} />
+              <span class={isBlocking ? "label warn" : "label"}>
+                {name}
+                {isBlocking && <span class="sr-only"> (blocking)</span>}
+              </span>
+              <span class={isBlocking ? "rest" : "rest soft"}>{value}</span>
+              {condition === fixable && queue !== undefined && <Fix queue={queue} variant="text" />}
+            </li>
+          );
+        })}
+      </ul>
+    </Section>
+  );
+}
+
+function SameErrorLink({ job: { queue, state, error } }: { readonly job: JobRow }): VNode | null {
+  if (queue === undefined || error === undefined) return null;
+  const q = searchTerm("error", errorFragment(error));
+  return <a href={queueHref(queue, { state, q })}>View {state} jobs with this error</a>;
+}
+
+/** The run's result and log. Only commands and modules have captured output, and those have no task. */
+function Output({ job, view }: { readonly job: JobRow; readonly view: HistoryEntry | RunView }): VNode {
+  const { runId } = view;
+  const live = useLive(job.task === undefined ? runId : undefined, () => callApi("run.explain", { id: job.id, runId }));
+  return <RunOutput view={view} output={(live.key === runId && live.value?.output) || []} />;
+}
+
+function AttemptList(props: {
+  readonly job: JobRow;
+  readonly view: HistoryEntry | RunView;
+  readonly attempts: readonly Attempt[];
+}): VNode {
+  const { job, view, attempts } = props;
+  const { times } = usePageState();
+  return (
+    <Section name="Attempts" note={`${job.attempt} of ${job.maxAttempts} used`}>
+      <ul class="lines">
+        {attempts.toReversed().map(({ attempt, outcome, fromMs, toMs }, index) => {
+          const { process, workerId } = view.failures.find((failure) => failure.attempt === attempt) ?? view;
+          const where = process?.name ?? workerId;
+          const isFailure = outcome !== "SUCCEEDED" && outcome !== "RUNNING" && outcome !== "CANCELLED";
+          const icon = isFailure ? (index === 0 && isDead(view) ? "failed" : "retrying") : outcomeLabels[outcome];
+          return (
+            <li key={attempt}>
+              <Icon name={icon} />
+              <span class="label">Attempt {attempt}</span>
+              <span class="rest soft">
+                {capitalize(outcome.toLowerCase().replaceAll("_", " "))}
+                {where && ` on ${where}`}
+              </span>
+              <span class="soft nowrap medium">
+                <Time atMs={fromMs}>{times.when(fromMs, true)}</Time>
+              </span>
+              <span class="end faint duration">
+                {(outcome === "RUNNING" ? formatRoughDuration : formatDurationLabel)(toMs - fromMs)}
+              </span>
+            </li>
+          );
+        })}
+      </ul>
+    </Section>
+  );
+}
+
+function EarlierRuns({ id, entries }: { readonly id: string; readonly entries: readonly HistoryEntry[] }): VNode {
+  return (
+    <Section name="Earlier runs">
+      <ul class="lines">
+        {entries.map(({ runId, outcome, finishedAtMs, attempts, failures, reason }) => (
+          <li key={`${runId} ${finishedAtMs}`}>
+            <Icon name={outcomeLabels[outcome]} />
+            <span class="label">
+              <Time atMs={finishedAtMs} />
+            </span>
+            <span class="rest soft truncate">
+              {capitalize(outcomeLabels[outcome])}
+              {attempts > 1 && ` after ${attempts} attempts`}
+              {outcome === "DEAD" ? `: ${failures.at(-1)?.error.message ?? ""}` : reason && `: ${reason}`}
+            </span>
+            {runId !== undefined && (
+              <a class="link nowrap" href={runHref(id, runId)}>
+                View run
+              </a>
+            )}
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
+
+function Details({ details: { job, timer, snoozeCount } }: { readonly details: JobDetails }): VNode {
+  const { times } = usePageState();
+  const { queue, state, task, group, priority, createdAtMs } = job;
+  const filterLink = (name: string, value: string | undefined): VNode | string | undefined =>
+    value && queue ? <a href={queueHref(queue, { state, q: searchTerm(name, value) })}>{value}</a> : value;
+  return (
+    <Section name="Details">
+      <DescriptionList
+        items={[
+          ["ID", shortId(job.id) !== job.id && job.id],
+          ["Task", filterLink("task", task)],
+          ["Queue", queue && <a href={queueHref(queue)}>{queue}</a>],
+          ["Group", filterLink("group", group)],
+          ["Priority", `${priority} (lower runs first)`],
+          ["Enqueued", <Time atMs={createdAtMs}>{times.when(createdAtMs, true)}</Time>],
+          ["Retry policy", job.maxAttempts === 1 ? "No retries" : `Up to ${job.maxAttempts} attempts`],
+          ["Snoozed", snoozeCount > 0 && pluralize(snoozeCount, "time")],
+          ["Progress", formatProgress(job.progress)],
+          ["Tags", timer.tags.join(", ")],
+        ]}
+      />
+    </Section>
+  );
+}

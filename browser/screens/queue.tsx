@@ -1,0 +1,228 @@
+/** The Queue screen: its activity, its jobs, and what's using its limits. */
+
+import type { VNode } from "preact";
+import type { QueueDetails } from "../../src/api/contract/job-views.ts";
+import { describePause } from "../../src/api/dashboard/job-text.ts";
+import {
+  defaultJobState,
+  describeBottleneck,
+  describeWork,
+  limitNames,
+  limitText,
+  type QueueStatus,
+  queueStatus,
+} from "../../src/api/dashboard/queue-text.ts";
+import { describeIssue } from "../../src/core/health/describe.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { bidiIsolate, formatDurationLabel, pluralize, sentence, sentences, shortId } from "../../src/text/prose.ts";
+import { ActivityChart } from "../activity/chart.tsx";
+import { Breadcrumbs, type ScreenView, Section, Title } from "../components.tsx";
+import { callApi } from "../connection.ts";
+import { useFreshHealth } from "../health.tsx";
+import { usePageState } from "../live.ts";
+import { JobList } from "../queues/job-list.tsx";
+import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
+import { href, hrefWithQuery, queueHref, type Route, searchTerm } from "../route.ts";
+import { Count, toneOf } from "./queues.tsx";
+
+/** Route: `#/queue/media?state=dead&q=…&range=24h`. */
+export async function queueScreen({ id }: Route): Promise<ScreenView> {
+  return { title: id, content: <Queue details={await callApi("queue.details", { queue: id })} /> };
+}
+
+interface DetailsProps {
+  readonly details: QueueDetails;
+}
+
+function Queue({ details }: DetailsProps): VNode {
+  const { queue, groups, errors, tasks, processes } = details;
+  const { name } = queue;
+  const status = queueStatus(queue, useFreshHealth());
+  return (
+    <>
+      <Breadcrumbs steps={[["Queues", href("queues")], [shortId(name)]]} />
+      <Title name={name} description={<Summary details={details} status={status} />}>
+        <div class="actions">
+          <EditLimitsButton queue={queue} />
+          <PauseButton queue={queue} variant={queue.isPaused ? "main" : undefined} />
+        </div>
+      </Title>
+      <div class="columns">
+        <div>
+          <ActivityChart queue={name} />
+          <JobList queue={name} defaultState={defaultJobState(queue, status.issue)} />
+        </div>
+        <div>
+          <Limits details={details} />
+          {groups.length > 0 && <Groups details={details} />}
+          {errors.length > 0 && <TopErrors details={details} />}
+          {tasks.length > 0 && (
+            <Section name="Tasks" note="Median duration">
+              <ul class="lines">
+                {tasks.map(({ task, medianMs }) => (
+                  <li key={task}>
+                    <a class="link truncate" href={hrefWithQuery({ q: searchTerm("task", task), after: "" })}>
+                      {task}
+                    </a>
+                    <span class="end soft">{medianMs !== undefined && formatDurationLabel(medianMs)}</span>
+                  </li>
+                ))}
+              </ul>
+            </Section>
+          )}
+          <Section name="Processes">
+            <ul class="lines">
+              {processes.map(({ name, runningCount }, index) => (
+                <li key={name + String(index)}>
+                  <span class="truncate">{name}</span>
+                  <span class="end soft">{formatCount(runningCount)} running</span>
+                </li>
+              ))}
+              {processes.length === 0 && <li class="soft">No running process handles this queue.</li>}
+            </ul>
+          </Section>
+        </div>
+      </div>
+    </>
+  );
+}
+
+function Summary({ details, status }: DetailsProps & { readonly status: QueueStatus }): VNode {
+  const { times } = usePageState();
+  const { pause } = details.queue;
+  const { issue, label } = status;
+  const text = issue && describeIssue(issue, times.nowMs);
+  return (
+    <>
+      {pause !== undefined && issue?.check !== "pauses" && <b class="warn">{sentence(describePause(pause, times))} </b>}
+      {text !== undefined && <b class={toneOf(status)}>{label}. </b>}
+      {label === "Healthy" && "Healthy. "}
+      {text?.cause ?? sentences(describeWork(details.queue), describeBottleneck(details))}{" "}
+      {text?.error && <code>{bidiIsolate(text.error)}</code>}
+    </>
+  );
+}
+
+function Limits({ details: { queue, processes, maxGroupRunningCount } }: DetailsProps): VNode {
+  const { times } = usePageState();
+  const { running, slots, limits, override } = queue;
+  const used = {
+    concurrency: Math.max(0, ...processes.map(({ runningCount }) => runningCount)),
+    globalConcurrency: running,
+    groupConcurrency: maxGroupRunningCount,
+  };
+  return (
+    <Section
+      name="Limits"
+      note={slots !== undefined && `${formatCount(running)} of ${pluralize(slots, "slot")} in use`}
+    >
+      <ul class="lines">
+        {limitNames.map((name) => {
+          const limit = limits[name];
+          return (
+            <li key={name}>
+              <span class="truncate">
+                {limitText[name].name}
+                {override?.limits[name] !== undefined && " *"}
+              </span>
+              {name !== "rate" && typeof limit === "number" ? (
+                <span class={`end usage ${used[name] >= limit ? "warn" : "soft"}`}>
+                  <progress max={limit} value={used[name]} aria-hidden="true" />
+                  <span>{`${formatCount(used[name])} of ${formatCount(limit)}`}</span>
+                </span>
+              ) : (
+                <span class={`end ${limit ? "soft" : "faint"}`}>{limit ?? "No limit"}</span>
+              )}
+            </li>
+          );
+        })}
+      </ul>
+      {override !== undefined && (
+        <p class="faint">
+          * Overrides the value in code. Set{override.by && ` by ${bidiIsolate(override.by)}`} {times.at(override.atMs)}
+          .
+        </p>
+      )}
+    </Section>
+  );
+}
+
+function Groups({ details: { queue, groups } }: DetailsProps): VNode {
+  const limit = queue.limits.groupConcurrency;
+  const hasRetries = groups.some(({ retryingCount }) => retryingCount > 0);
+  return (
+    <section>
+      <table class="group-table">
+        <thead>
+          <tr>
+            <th>
+              <h2>Busiest groups</h2>
+            </th>
+            <th class="right">Waiting</th>
+            {hasRetries && <th class="right">Retrying</th>}
+            <th class="right">Running</th>
+          </tr>
+        </thead>
+        <tbody>
+          {groups.map(({ group, waitingCount, retryingCount, runningCount }) => {
+            const link = (state: string): string => queueHref(queue.name, { state, q: searchTerm("group", group) });
+            const isFull = limit !== undefined && runningCount >= limit;
+            return (
+              <tr key={group}>
+                <td class="truncate">
+                  <a
+                    class="link"
+                    href={link(waitingCount > 0 ? "waiting" : retryingCount > 0 ? "retrying" : "running")}
+                  >
+                    {group}
+                  </a>
+                </td>
+                <td class="right">
+                  <Count count={waitingCount} href={link("waiting")} />
+                </td>
+                {hasRetries && (
+                  <td class="right">
+                    <Count count={retryingCount} href={link("retrying")} />
+                  </td>
+                )}
+                <td class={`right ${isFull ? "warn" : "soft"}`}>
+                  <Count count={runningCount} href={link("running")} />
+                  {limit !== undefined && runningCount > 0 && ` of ${formatCount(limit)}`}
+                </td>
+              </tr>
+            );
+          })}
+        </tbody>
+      </table>
+    </section>
+  );
+}
+
+/** Lists an error once for its dead jobs and once for its retrying ones, so that each count is one list. */
+function TopErrors({ details: { queue, errors, hasAllErrors } }: DetailsProps): VNode {
+  const rows = errors.flatMap(({ name, message, query, deadCount, retryingCount }) => [
+    { text: message || name, query, state: "dead", count: deadCount },
+    { text: message || name, query, state: "retrying", count: retryingCount },
+  ]);
+  return (
+    <Section name="Top errors">
+      <ul class="lines">
+        {rows
+          .filter(({ count }) => count > 0)
+          .map(({ text, query, state, count }) => {
+            const link = queueHref(queue.name, { state, q: query });
+            return (
+              <li key={link}>
+                <a class="link truncate" href={link} title={text} dir="auto">
+                  {text}
+                </a>
+                <a class="end soft" href={link}>
+                  {`${formatCount(count)}${state === "dead" && !hasAllErrors ? "+" : ""} ${state}`}
+                </a>
+              </li>
+            );
+          })}
+      </ul>
+    </Section>
+  );
+}

@@ -1,0 +1,236 @@
+/** The Queues screen: one row per queue, with the queues that have issues first. */
+
+import type { VNode } from "preact";
+import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { ActivitySeries } from "../../src/api/dashboard/activity-view.ts";
+import {
+  describeWork,
+  drainsIn,
+  formatLimits,
+  type QueueStatus,
+  queueStatus,
+  sortByUrgency,
+  type Verdict,
+} from "../../src/api/dashboard/queue-text.ts";
+import { formatPercent } from "../../src/core/health/describe.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, pluralize, sentences } from "../../src/text/prose.ts";
+import { formatRate } from "../activity/shapes.ts";
+import { ActivitySparkline } from "../activity/sparkline.tsx";
+import { Code, Icon, type ScreenView, StableList, Title } from "../components.tsx";
+import { callApi } from "../connection.ts";
+import { issueIcon, useFreshHealth } from "../health.tsx";
+import { useLive } from "../live.ts";
+import { JobList } from "../queues/job-list.tsx";
+import { PauseButton } from "../queues/queue-dialogs.tsx";
+import { currentRoute, href, queueHref } from "../route.ts";
+
+/** The states that get a column, and the CSS classes that hide some of them on narrow screens. */
+const columns = [
+  ["waiting", "right"],
+  ["running", "right medium running"],
+  ["retrying", "right"],
+  ["scheduled", "right wide"],
+  ["dead", "right dead"],
+] as const;
+
+const example = `kron.task("hello", ({ payload }) => console.log(payload));
+await kron.start();
+await kron.enqueue("hello", { name: "world" });`;
+
+/** Route: `#/queues`. With `?state=dead`, it also lists that state's jobs from every queue. */
+export async function queuesScreen(): Promise<ScreenView> {
+  const queues = await callApi("queue.list", {});
+  return { title: "Queues", content: queues.length === 0 ? <NoQueues /> : <Queues queues={queues} /> };
+}
+
+function NoQueues(): VNode {
+  return (
+    <div class="standalone">
+      <h1 class="lead">
+        No queues yet. <span>Define a task, and its queue will show up here.</span>
+      </h1>
+      <Code wraps>{example}</Code>
+    </div>
+  );
+}
+
+function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
+  const health = useFreshHealth();
+  const activity = useLive("", () => callApi("activity", { byQueue: true })).value;
+  const series = new Map(activity?.queues.map((queue) => [queue.name, queue]));
+  const total = (state: (typeof columns)[number][0]): number => queues.reduce((sum, queue) => sum + queue[state], 0);
+  const statuses = queues.map((queue) => queueStatus(queue, health));
+  const issueCount = statuses.filter(({ issue }) => issue !== undefined).length;
+  const isHealthy = statuses.every(({ label }) => label === "Healthy");
+  const description = sentences(
+    issueCount > 0 &&
+      `${issueCount} of ${pluralize(queues.length, "queue")} ${issueCount === 1 ? "needs" : "need"} attention.`,
+    isHealthy && (queues.length === 1 ? "1 queue, healthy." : `${pluralize(queues.length, "queue")}, all healthy.`),
+    describeWork({ waiting: total("waiting"), running: total("running") }),
+  );
+  const totalRate = activity?.queues.reduce((sum, { recent }) => sum + (recent.completedPerMinute ?? 0), 0);
+  return (
+    <>
+      <Title name="Queues" description={description} />
+      <StableList rows={sortByUrgency(queues, health)} keyOf={({ name }) => name}>
+        {(rows) => (
+          <table class="queue-table">
+            <Headings />
+            <tbody>
+              {rows.map((queue) => (
+                <QueueRow
+                  key={queue.name}
+                  queue={queue}
+                  status={queueStatus(queue, health)}
+                  series={series.get(queue.name)}
+                  hasActivity={activity?.isComplete === true}
+                />
+              ))}
+            </tbody>
+            {rows.length > 1 && (
+              <tfoot>
+                <tr>
+                  <td>
+                    <div class="named">
+                      <Icon name="none" />
+                      Total
+                    </div>
+                  </td>
+                  <td class="medium" />
+                  {columns.map(([state, classes]) => (
+                    <td key={state} class={classes}>
+                      <Count count={total(state)} href={href("queues", { state })} />
+                      {state === "running" && <span class="slots" />}
+                    </td>
+                  ))}
+                  <td class="right throughput">{totalRate !== undefined && formatRate(totalRate)}</td>
+                </tr>
+              </tfoot>
+            )}
+          </table>
+        )}
+      </StableList>
+      {currentRoute().query.has("state") ? (
+        <JobList defaultState="waiting" />
+      ) : (
+        <p class="faint below wide">
+          Sparklines cover the last hour. Latency is the age of the oldest waiting job. Error rate is the share of
+          attempts that failed in the last 10 minutes. Drain time assumes the net rate of the last 5 minutes.
+        </p>
+      )}
+    </>
+  );
+}
+
+function Headings(): VNode {
+  return (
+    <thead>
+      <tr>
+        <th>Queue</th>
+        <th class="medium status">Status</th>
+        {columns.map(([state, classes]) => (
+          <th key={state} class={classes}>
+            {capitalize(state)}
+          </th>
+        ))}
+        <th class="gap throughput">
+          <div class="named">
+            Throughput <span class="end">/min</span>
+          </div>
+        </th>
+        <th class="right wide">Error rate</th>
+        <th class="right medium">Latency</th>
+        <th class="right drain">Drains in</th>
+        <th class="gap widest limits">Limits</th>
+        <th class="medium">
+          <span class="sr-only">Actions</span>
+        </th>
+      </tr>
+    </thead>
+  );
+}
+
+function QueueRow(props: {
+  readonly queue: QueueView;
+  readonly status: QueueStatus;
+  readonly series: ActivitySeries | undefined;
+  /** False until the rates are known, so that they aren't shown as zero. */
+  readonly hasActivity: boolean;
+}): VNode {
+  const { queue, status, series, hasActivity } = props;
+  const { name, slots, oldestWaitingMs } = queue;
+  const { issue } = status;
+  const { completedPerMinute, errorRate } = series?.recent ?? {};
+  const drain = drainsIn(queue, series?.recent);
+  const isStorm = issue?.check === "retry-storms";
+  const tones: Readonly<Record<string, string | undefined>> = { dead: "bad", retrying: isStorm ? "warn" : undefined };
+  return (
+    <tr>
+      <td>
+        <div class="named">
+          <Icon name={issue ? issueIcon(issue) : queue.isPaused ? "held" : "none"} />
+          <a class="truncate" href={queueHref(name)} title={name}>
+            <b>{name}</b>
+          </a>
+        </div>
+        {status.severity && <span class={`second truncate ${toneOf(status)}`}>{status.label}</span>}
+      </td>
+      <td class={`medium truncate ${toneOf(status) ?? "faint"}`}>{status.label}</td>
+      {columns.map(([state, classes]) => (
+        <td key={state} class={classes}>
+          {state === "running" && slots !== undefined && queue.running === 0 ? (
+            <span class="faint">0</span>
+          ) : (
+            <Count count={queue[state]} href={queueHref(name, { state })} tone={tones[state]} />
+          )}
+          {state === "running" && <span class="slots">{slots !== undefined && `/ ${formatCount(slots)}`}</span>}
+        </td>
+      ))}
+      <td class="gap throughput">
+        <div class="named">
+          <ActivitySparkline series={series} />
+          <span class="end">{completedPerMinute ? formatRate(completedPerMinute) : hasActivity && <Zero />}</span>
+        </div>
+      </td>
+      <td class={`right wide ${isStorm ? "warn" : "soft"}`}>
+        {errorRate ? formatPercent(errorRate) : hasActivity && <Zero />}
+      </td>
+      <td class={`right medium ${issue?.filter?.state === "waiting" ? "warn" : "soft"}`}>
+        {queue.waiting > 0 ? formatDurationLabel(oldestWaitingMs) : <Zero />}
+      </td>
+      <td class={`right drain ${toneOf(drain) ?? "soft"}`}>{drain.label || <Zero />}</td>
+      <td class="gap widest soft truncate" title={formatLimits(queue.limits)}>
+        {formatLimits(queue.limits) || <Zero />}
+      </td>
+      <td class="right medium">
+        <PauseButton queue={queue} variant="bare" />
+      </td>
+    </tr>
+  );
+}
+
+/** A count that links to its jobs, or a dash for zero. */
+export function Count(props: {
+  readonly count: number;
+  readonly href: string;
+  readonly tone?: string | undefined;
+}): VNode {
+  const { count, href, tone } = props;
+  return count === 0 ? (
+    <Zero />
+  ) : (
+    <a class={tone} href={href}>
+      {formatCount(count)}
+    </a>
+  );
+}
+
+function Zero(): VNode {
+  return <span class="zero" role="img" aria-label="None" />;
+}
+
+/** Returns the CSS class for a verdict's color, if it has one. */
+export function toneOf({ severity }: Verdict): string | undefined {
+  return severity && { critical: "bad", warning: "warn" }[severity];
+}
