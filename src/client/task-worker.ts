@@ -194,7 +194,12 @@ export class TaskWorker {
   async workOnce(waitMs: number): Promise<boolean> {
     const { signal } = this.#stopped;
     try {
-      const count = await this.#claim(1, waitMs, randomId(this.#deps.random), signal);
+      let [count, remainingMs] = [0, waitMs];
+      do {
+        const pollMs = Math.min(remainingMs, this.#maxPollMs);
+        count = await this.#claim(1, pollMs, randomId(this.#deps.random), signal);
+        remainingMs -= pollMs;
+      } while (count === 0 && remainingMs > 0 && !this.#stopping.signal.aborted);
       await this.#whenDone();
       return count > 0;
     } catch (error) {
@@ -293,8 +298,7 @@ export class TaskWorker {
     this.#pollsInFlight += 1;
     await this.#retry(async () => {
       const sentAtMs = clock.monotonicMs();
-      // We count a claim's lease from when the poll was sent, so the poll must end in time for the first heartbeat.
-      const waitMs = Math.min(claimWaitMs, Math.ceil(this.#leaseMs / heartbeatsPerLease));
+      const waitMs = Math.min(claimWaitMs, this.#maxPollMs);
       const count = await this.#claim(max, waitMs, requestId, signal);
       if (count === 0 && clock.monotonicMs() - sentAtMs < Math.min(emptyPollDelayMs, waitMs / 2))
         await sleep(clock, emptyPollDelayMs, signal);
@@ -302,6 +306,11 @@ export class TaskWorker {
     this.#requestedRuns -= max;
     this.#pollsInFlight -= 1;
     this.#fillSlots();
+  }
+
+  /** We count a claim's lease from when the poll was sent, so the poll must end in time for the first heartbeat. */
+  get #maxPollMs(): number {
+    return Math.ceil(this.#leaseMs / heartbeatsPerLease);
   }
 
   /** Resolves to the number of runs claimed. */

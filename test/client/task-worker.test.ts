@@ -165,6 +165,24 @@ test("a run claimed late in a poll has time for its first heartbeat, even with a
   await worker.stop(1_000);
 });
 
+test("workOnce() executes a run that arrives after waiting for longer than the lease", async () => {
+  const { clock, server, started, worker } = rig({ leaseMs: 5_000 }, true);
+  const dueAtMs = clock.monotonicMs() + 12_000;
+  server.claim = async ({ waitMs }, signal) => {
+    const untilDueMs = dueAtMs - clock.monotonicMs();
+    await sleep(clock, Math.min(waitMs, untilDueMs), signal);
+    return untilDueMs <= waitMs ? [claimOf("mail", 1, { leaseMs: 5_000 })] : [];
+  };
+  const tooShort = worker.workOnce(6_000);
+  await clock.advance("6s");
+  assert.is(await tooShort, false);
+  const longEnough = worker.workOnce(20_000);
+  await clock.advance("20s");
+  assert.is(await longEnough, true);
+  assert.is(started.length, 1);
+  assert.is(server.reported[0]?.outcome, "succeeded");
+});
+
 test("an idle worker with the shortest lease always has a poll open", async () => {
   const { clock, server, worker } = rig({ leaseMs: 1_000 });
   let openPolls = 0;
