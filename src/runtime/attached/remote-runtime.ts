@@ -123,6 +123,8 @@ export class RemoteRuntime implements Runtime {
   #lastLeader: { readonly mode: string; readonly uuid: string } | undefined;
   /** Resolves once the leader knows that this process has stopped accepting runs. */
   #drained: Promise<void> | undefined;
+  /** Whether a task or queue was defined while we couldn't tell the leader. */
+  #hasUnsentTasks = false;
 
   private constructor(dataDir: string, deps: RemoteRuntimeDeps) {
     const attempts = deps.attempts ?? new AppAttempts(deps.settings);
@@ -183,8 +185,8 @@ export class RemoteRuntime implements Runtime {
     return this.#call((calls) => calls.checkpoint(), false);
   }
 
-  async stats(): Promise<RuntimeStats> {
-    return this.#requireConnection().stats();
+  stats(): Promise<RuntimeStats> {
+    return this.#call((calls) => calls.stats(), false);
   }
 
   async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
@@ -203,20 +205,33 @@ export class RemoteRuntime implements Runtime {
   }
 
   #registerTasks(tasks: [string, TaskHandler][], queues: QueueDeclaration[]): void {
-    // During startup and after a reconnect, all tasks are registered together.
-    if (this.#phase === "starting") return;
-    this.#connection?.registerTasks(tasks, queues).catch((err: unknown) => {
+    if (this.#phase === "starting" || this.#connection === undefined) {
+      this.#hasUnsentTasks = true;
+      return;
+    }
+    this.#connection.registerTasks(tasks, queues).catch((err: unknown) => {
       const message =
         "Failed to register a task or queue with the leader. It will be registered on the next connection";
       this.#deps.settings.logger.warn({ err, task: tasks[0]?.[0], queue: queues[0]?.[0] }, message);
     });
   }
 
+  /** Registers every task and queue. Follow it with `#registerLateTasks`, since more may be defined before the connection is in use. */
+  #registerAllTasks(connection: AppConnection): Promise<void> {
+    this.#hasUnsentTasks = false;
+    return connection.registerTasks();
+  }
+
+  #registerLateTasks(): void {
+    if (this.#hasUnsentTasks) this.#registerTasks([...this.#handlers.tasks], [...this.#handlers.queues.values()]);
+  }
+
   async ready(): Promise<void> {
     const connection = this.#requireConnection();
     // Rules are declared only once, so that an old process reconnecting after a deploy doesn't restore its outdated ones.
-    await Promise.all([connection.registerTasks(), connection.declareRules()]);
+    await Promise.all([this.#registerAllTasks(connection), connection.declareRules()]);
     if (this.#phase === "starting") this.#phase = "ready";
+    this.#registerLateTasks();
     await Promise.all([connection.ready(), this.#deps.remoteEvents.whenLive()]);
   }
 
@@ -363,6 +378,7 @@ export class RemoteRuntime implements Runtime {
 
   #use(connection: AppConnection): void {
     this.#setTarget({ kind: "connected", calls: connection });
+    this.#registerLateTasks();
     if (this.#drained !== undefined) this.#drained = connection.drain();
     this.#deps.remoteEvents.connect(connection.client);
     connection.client.onClose((error) => this.#onDisconnected(error));
@@ -416,7 +432,7 @@ export class RemoteRuntime implements Runtime {
       return await this.#tryPromote(disconnected, error);
     }
     try {
-      await connection.registerTasks();
+      await this.#registerAllTasks(connection);
       const unknownIds = await connection.register([...this.#handlers.callbacks.keys()]);
       const message = "Some timers were removed while this process was disconnected";
       if (unknownIds.length > 0) this.#deps.settings.logger.warn({ timers: unknownIds.slice(0, 20) }, message);

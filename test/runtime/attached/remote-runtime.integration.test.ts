@@ -268,6 +268,34 @@ test("reconnecting restores all callbacks, and calls made in the meantime wait f
   await close(attached, again);
 });
 
+test("registers tasks that are defined at any point while connecting or reconnecting", async () => {
+  const dataDir = scratchDirectory();
+  const [leader, attached] = [createKron(dataDir), createKron(dataDir)];
+  await leader.start();
+  const proxy = await cutConnections(dataDir);
+  const tasks: string[] = [];
+  const defineTask = (): void => void tasks.push(attached.task(`task-${tasks.length}`, () => undefined).name);
+  const runEveryTask = async (): Promise<void> => {
+    proxy.onRequest = undefined;
+    for (const task of tasks) await leader.enqueue(task);
+    const isFinished = async () => (await leader.list()).every(({ state }) => state === "completed");
+    await until(isFinished, "every task has run");
+  };
+  defineTask();
+  proxy.onRequest = defineTask;
+  await attached.start({ attach: true });
+  await runEveryTask();
+  const disconnected = new Promise((resolve) => attached.once("warning", resolve));
+  proxy.cutOnce();
+  const read = attached.list();
+  await disconnected;
+  proxy.onRequest = defineTask;
+  await read;
+  await runEveryTask();
+  await close(attached, leader);
+  proxy.close();
+});
+
 test("retries trigger() after a lost response, and creates only one run", async () => {
   const dataDir = scratchDirectory();
   const leader = createKron(dataDir);
@@ -474,6 +502,7 @@ async function cutConnections(dataDir: string) {
   const cutter = {
     cuts: 0,
     isArmed: false,
+    onRequest: undefined as (() => void) | undefined,
     cutOnce(): void {
       cutter.isArmed = true;
     },
@@ -482,6 +511,7 @@ async function cutConnections(dataDir: string) {
   const server = createServer((client) => {
     const runtime = connect(realPath);
     client.on("data", (bytes) => runtime.write(bytes)).on("error", () => undefined);
+    client.on("data", () => cutter.onRequest?.());
     client.on("close", () => runtime.destroy());
     runtime.on("error", () => undefined).on("close", () => client.destroy());
     runtime.on("data", (bytes) => {
