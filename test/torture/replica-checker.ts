@@ -72,7 +72,7 @@ type Identifiers = Extract<ReplicaFact, { kind: "identifiers" }>;
 type Row = Extract<ReplicaFact, { kind: "row" }>;
 
 interface KnownTimer {
-  /** `there` means either active or paused. */
+  /** `exists` means either active or paused. */
   readonly state: "absent" | "active" | "paused" | "exists" | "cancelled";
   readonly mark: string | undefined;
 }

@@ -72,6 +72,8 @@ const retryableStartCodes = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_
 let markCount = 0;
 /** Timers that no other process changes. */
 const ownTimerIds = Array.from({ length: ownTimers }, nextMark);
+/** The own timers whose current schedule runs once. */
+const ownJobIds = new Set<string>();
 
 process.on("uncaughtException", reportError);
 process.on("unhandledRejection", reportError);
@@ -183,12 +185,20 @@ async function change(index: number): Promise<void> {
       return applyChange("active", () => kron.resume(id));
     case 2:
       return applyChange("cancelled", () => kron.cancel(id));
-    case 3:
-      return request(undefined, () => kron.trigger(id, { payload: { order: nextMark() } }));
+    case 3: {
+      const mark = nextMark();
+      const trigger = () => kron.trigger(id, { payload: { order: mark, mark } });
+      // Triggering a finished job reactivates it and replaces its payload.
+      return ownJobIds.has(id) ? applyChange({ mark }, trigger) : request(undefined, trigger);
+    }
     default: {
       const mark = nextMark();
       const options = randomOptions(random, mark, Date.now()) as Parameters<typeof task.schedule>[1];
-      return applyChange({ mark }, () => task.schedule(id, options));
+      return applyChange({ mark }, async () => {
+        await task.schedule(id, options);
+        if ("after" in options || "at" in options) ownJobIds.add(id);
+        else ownJobIds.delete(id);
+      });
     }
   }
 }
