@@ -1,0 +1,127 @@
+/** Runs each program in `examples/` the way its header says to. */
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { copyFileSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { KronProcess } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
+import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+
+const test = suite("examples", 120_000);
+
+const running: ChildProcess[] = [];
+
+test.afterEach(() => {
+  for (const child of running.splice(0)) child.kill("SIGKILL");
+});
+
+test("express: enqueues from a route, reports each job's state, and serves the dashboard", async () => {
+  const port = await freePort();
+  const app = startExample("express", [], { PORT: String(port) });
+  await app.waitFor("Listening");
+  const origin = `http://127.0.0.1:${port}`;
+  for (const [email, expectedState] of [
+    ["ada@example.org", "completed"],
+    ["nobody", "dead"],
+  ]) {
+    const request = {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ email }),
+    };
+    const response = await fetch(`${origin}/signups`, request);
+    assert.is(response.status, 202);
+    const status = async () => (await fetch(origin + response.headers.get("location"))).json();
+    await until(async () => Object(await status()).state === expectedState, `the job is ${expectedState}`);
+  }
+  await app.waitFor("ada@example.org");
+  assert.is((await fetch(`${origin}/emails/none`)).status, 404);
+  assert.match((await fetch(`${origin}/kron`)).headers.get("content-type") ?? "", "text/html");
+});
+
+test("crontab: runs its commands and stores their output", async () => {
+  // The backup is written next to the config file, so work on a copy.
+  const cwd = scratchDirectory();
+  mkdirSync(join(cwd, "node_modules"));
+  symlinkSync(repositoryPath(""), join(cwd, "node_modules/kron-scheduler"), "dir");
+  writeFileSync(join(cwd, "package.json"), '{ "type": "module" }');
+  copyFileSync(repositoryPath("examples/crontab/kron.config.js"), join(cwd, "kron.config.js"));
+  const kron = async (...args: string[]) => {
+    const command = new KronProcess(args, { cwd });
+    return { ...(await command.exited()), stdout: command.stdout };
+  };
+  running.push(new KronProcess(["runtime", "start"], { cwd }).child);
+  await until(async () => (await kron("timer", "trigger", "disk-usage", "--wait")).exitCode === 0, "df has run");
+  assert.match((await kron("run", "logs", "disk-usage")).stdout, "Filesystem");
+  assert.is((await kron("timer", "trigger", "backup", "--wait")).exitCode, 0);
+  assert.is(readdirSync(join(cwd, "backups")).length, 1);
+});
+
+test("three boards: only n2 opens the valve, and it carries on when n1 dies", async () => {
+  const addresses = await Promise.all([1, 2, 3].map(async () => `127.0.0.1:${await freePort()}`));
+  const env = { PEERS: addresses.join(), CLUSTER_SECRET: "an-example-secret-for-local-use-only" };
+  const startBoard = (id: string) => startExample("three-boards", [id], env);
+  const [n1, n2, n3] = [startBoard("n1"), startBoard("n2"), startBoard("n3")];
+  for (const board of [n1, n2, n3]) await board.waitFor("Ready");
+  await n1.kill();
+  const reportCount = (): number => n2.count("Reporting") + n3.count("Reporting");
+  const [reports, openings] = [reportCount(), n2.count("Opening")];
+  await until(() => reportCount() > reports && n2.count("Opening") > openings, "both timers have run again");
+  assert.is(n1.count("Opening") + n3.count("Opening"), 0);
+});
+
+test.skipRest(postgresMissing);
+
+test("replicas: share the invoices, and one carries on when the other dies", async () => {
+  const server = await PostgresServer.start("fsync=off");
+  try {
+    const startReplica = () => startExample("replicas", [], { DATABASE_URL: server.url });
+    const first = startReplica();
+    await first.waitFor("Ready");
+    const second = startReplica();
+    for (const replica of [first, second]) await replica.waitFor("Sent an invoice");
+    await first.kill();
+    const sentCount = second.count("Sent an invoice");
+    await until(() => second.count("Sent an invoice") > sentCount + 4, "another billing round has started");
+    await second.kill();
+  } finally {
+    await server.remove();
+  }
+});
+
+test.run();
+
+/** Starts `examples/<name>/app.js` in an empty working directory. */
+function startExample(name: string, args: readonly string[], env: Readonly<Record<string, string>>) {
+  const { KRON_HOME: _home, ...inherited } = process.env;
+  const child = spawn(process.execPath, [repositoryPath(`examples/${name}/app.js`), ...args], {
+    cwd: scratchDirectory(),
+    env: { ...inherited, ...env },
+  });
+  running.push(child);
+  let output = "";
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.setEncoding("utf8").on("data", (text: string) => {
+      output += text;
+    });
+  }
+  const count = (text: string): number => output.split(text).length - 1;
+  return {
+    count,
+    waitFor: (text: string) =>
+      until(() => {
+        assert.is(child.exitCode, null, output);
+        return count(text) > 0;
+      }, `${name} has printed "${text}"`),
+    async kill(): Promise<void> {
+      child.kill("SIGKILL");
+      await once(child, "close");
+    },
+  };
+}
