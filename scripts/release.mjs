@@ -1,8 +1,8 @@
 /**
  * Publishes a release: `npm run release -- <version> [--dry-run]`. See CONTRIBUTING.md.
  *
- * Everything happens in a fresh clone, so the package only contains committed files. The release commit and tag reach this repository after
- * publishing succeeds, so a failed release leaves it unchanged.
+ * It prepares and checks the release in a fresh clone, then pushes the commit and tag together, so a failed release changes nothing. The tag
+ * starts `.github/workflows/publish.yml`, which publishes the package with provenance.
  */
 
 import { spawnSync } from "node:child_process";
@@ -40,14 +40,23 @@ function release(version, isDryRun) {
   run(clone, "git", ...author, "commit", "--quiet", "--all", "--message", `release: publish ${version}`);
   run(clone, "git", ...author, "tag", "--annotate", tag, "--message", `Kron ${version}`);
   run(clone, "bash", ".ci/run");
-  run(clone, "npm", "publish", "--tag", version.includes("-") ? "next" : "latest", ...(isDryRun ? ["--dry-run"] : []));
   if (isDryRun) return console.log(`${version} is ready to release. Nothing was published or changed.`);
-  run(repository, "git", "fetch", "--quiet", clone, "tag", tag);
-  run(repository, "git", "merge", "--quiet", "--no-edit", tag);
-  console.log(`Published ${version}. Now run: git push --follow-tags`);
+  run(repository, "git", "fetch", "--quiet", "--no-tags", clone, `refs/tags/${tag}`);
+  run(
+    repository,
+    "git",
+    "push",
+    "--quiet",
+    "--atomic",
+    "origin",
+    "FETCH_HEAD^{commit}:refs/heads/main",
+    `FETCH_HEAD:refs/tags/${tag}`,
+  );
+  run(repository, "git", "pull", "--quiet", "--no-rebase", "--no-edit", "--tags", "origin", "main");
+  console.log(`Pushed ${tag}. The Publish workflow will now publish it to npm.`);
 }
 
-/** Returns the problems we can detect before the slow checks. A dry run doesn't need an npm login or a repository URL. */
+/** Returns the problems we can detect before the slow checks. A dry run doesn't need a remote or a repository URL. */
 function findProblems(version, isDryRun) {
   const manifest = JSON.parse(readFileSync("package.json", "utf8"));
   const numbersOf = (text) => text.split("-")[0];
@@ -64,7 +73,7 @@ function findProblems(version, isDryRun) {
     !isDryRun &&
       !manifest.repository &&
       "package.json has no repository URL. Run: npm pkg set repository.url=git+https://…",
-    !isDryRun && capture("npm", "whoami") === "" && "You aren't logged in to npm. Run: npm login",
+    !isDryRun && capture("git", "remote", "get-url", "origin") === "" && "There's no remote named origin to push to",
   ].filter((problem) => problem !== false);
 }
 

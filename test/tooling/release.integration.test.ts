@@ -1,7 +1,7 @@
-/** Tests `npm run release` in a small repository. npm is stubbed, so nothing can be published. */
+/** Tests `npm run release` in a small repository. Its remote is a local directory, and npm is stubbed. */
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
@@ -12,10 +12,11 @@ const test = suite("release");
 
 let directory = "";
 let binDirectory = "";
+let remote = "";
 const git = (...args: readonly string[]): string =>
   execFileSync("git", args, { cwd: directory, encoding: "utf8" }).trim();
 
-/** Runs the release script. Returns its exit code, its stderr, and the calls it made to CI and npm. */
+/** Runs the release script. Returns its exit code, its stderr, and whether it ran the checks. */
 function release(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
   const calls = join(binDirectory, "calls");
   writeFileSync(calls, "");
@@ -24,11 +25,11 @@ function release(args: readonly string[], env: Readonly<Record<string, string>> 
     encoding: "utf8",
     env: { ...process.env, PATH: `${binDirectory}:${process.env.PATH}`, CALLS: calls, ...env },
   });
-  return { status, stderr, calls: readFileSync(calls, "utf8").replace(/^(whoami|version).*\n/gm, "") };
+  return { status, stderr, isChecked: readFileSync(calls, "utf8").includes("checks") };
 }
 
 test.before(() => {
-  [directory, binDirectory] = [scratchDirectory(), scratchDirectory()];
+  [directory, binDirectory, remote] = [scratchDirectory(), scratchDirectory(), scratchDirectory()];
   writeFileSync(join(binDirectory, "npm"), '#!/bin/sh\necho "$*" | tee -a "$CALLS"\n', { mode: 0o755 });
   mkdirSync(join(directory, ".ci"));
   writeFileSync(join(directory, ".ci/run"), 'echo checks >> "$CALLS"; test -z "$FAILS"\n');
@@ -39,20 +40,29 @@ test.before(() => {
   git("config", "user.email", "ada@example.org");
   git("add", ".");
   git("commit", "--quiet", "--message", "first");
+  git("clone", "--quiet", "--bare", ".", remote);
+  git("remote", "add", "origin", remote);
 });
 
-test("dry runs and failed checks don't publish or change anything", () => {
-  assert.is(release(["0.10.0", "--dry-run"]).calls, "checks\npublish --tag latest --dry-run\n");
-  assert.is(release(["1.0.0-rc.1"], { npm_config_dry_run: "true" }).calls, "checks\npublish --tag next --dry-run\n");
+test("dry runs, failed checks, and a rejected push don't change anything", () => {
+  const passed = { status: 0, stderr: "", isChecked: true };
+  assert.equal(release(["0.10.0", "--dry-run"]), passed);
+  assert.equal(release(["1.0.0-rc.1"], { npm_config_dry_run: "true" }), passed);
   const failed = release(["0.10.0"], { FAILS: "1" });
-  assert.equal([failed.status, failed.calls], [1, "checks\n"]);
+  assert.equal([failed.status, failed.isChecked], [1, true]);
   assert.match(release(["0.8.0"]).stderr, "Expected 0.9.0 or a later version");
-  assert.equal([git("log", "--format=%s"), git("tag"), git("status", "--porcelain")], ["first", "", ""]);
+  const hook = join(remote, "hooks/update");
+  writeFileSync(hook, '#!/bin/sh\ntest "$1" != refs/heads/main\n', { mode: 0o755 });
+  assert.is(release(["0.10.0"]).status, 1);
+  rmSync(hook);
+  assert.is(git("status", "--porcelain"), "");
+  for (const path of [directory, remote])
+    assert.equal([git("-C", path, "log", "--format=%s"), git("-C", path, "tag")], ["first", ""]);
 });
 
-test("checks, publishes, commits, and tags a release, and rejects a repeat", () => {
-  assert.equal(release(["0.10.0"]), { status: 0, stderr: "", calls: "checks\npublish --tag latest\n" });
-  assert.is(git("describe"), "v0.10.0");
+test("checks, commits, tags, and pushes a release, and rejects a repeat", () => {
+  assert.equal(release(["0.10.0"]), { status: 0, stderr: "", isChecked: true });
+  for (const path of [directory, remote]) assert.is(git("-C", path, "describe"), "v0.10.0");
   assert.match(
     readFileSync(join(directory, "CHANGELOG.md"), "utf8"),
     /^## Unreleased\n\n## 0\.10\.0 - [\d-]+\n\n- A change/,
@@ -60,7 +70,7 @@ test("checks, publishes, commits, and tags a release, and rejects a repeat", () 
   writeFileSync(join(directory, "forgotten.txt"), "");
   const again = release(["0.10.0"]);
   assert.match(again.stderr, /tag v0\.10\.0 already exists\n.*uncommitted changes\n.*lists no changes/);
-  assert.is(again.calls, "");
+  assert.is(again.isChecked, false);
 });
 
 test.run();
