@@ -23,6 +23,8 @@ export const ExitCode = {
   PROBLEMS: 6,
   /** A shutdown interrupted attempts that outlasted the drain timeout. They run again after the next start. */
   INCOMPLETE: 7,
+  /** `health` found a critical issue, or couldn't run every check. */
+  UNHEALTHY: 8,
   /** A second SIGINT forced a runtime, supervisor, server or worker to exit. */
   FORCED_BY_SIGINT: 130,
   /** A second SIGTERM forced a runtime, supervisor, server or worker to exit. */

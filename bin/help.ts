@@ -33,6 +33,7 @@ const exitCodeSummaries = [
   [ExitCode.LOCKED, "Locked by another process"],
   [ExitCode.PROBLEMS, "Integrity problems found"],
   [ExitCode.INCOMPLETE, "Shutdown interrupted active runs"],
+  [ExitCode.UNHEALTHY, "Unhealthy (kron health)"],
 ] as const;
 
 /** The help layout. Subcommands inherit it, so set it before adding them. */
@@ -170,7 +171,7 @@ function renderFooter({ notes, examples }: KronCommand, width: number): string[]
 function exitCodeLines(width: number): string[] {
   const lines = exitCodeSummaries.map(([code, summary]) => `  ${code}  ${summary}`);
   const rows = Math.ceil(lines.length / 2);
-  const paired = lines.slice(0, rows).map((line, at) => line.padEnd(18) + (lines[rows + at] ?? ""));
+  const paired = lines.slice(0, rows).map((line, at) => line.padEnd(32) + (lines[rows + at] ?? ""));
   return paired.every((line) => line.length <= width) ? paired : lines;
 }
 

@@ -36,6 +36,17 @@ export {
 } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
+export type {
+  Health,
+  HealthCheck,
+  HealthCheckName,
+  HealthIssue,
+  HealthSeverity,
+  IssueDetails,
+  IssueFilter,
+  IssueSubject,
+  ResolvedIssue,
+} from "./core/health/health.ts";
 export type { StandardSchema } from "./core/model/payload.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";

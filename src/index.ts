@@ -40,6 +40,17 @@ export {
   type RuntimeOptions,
 } from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
+export type {
+  Health,
+  HealthCheck,
+  HealthCheckName,
+  HealthIssue,
+  HealthSeverity,
+  IssueDetails,
+  IssueFilter,
+  IssueSubject,
+  ResolvedIssue,
+} from "./core/health/health.ts";
 export type { Isolation, OverlapPolicy } from "./core/model/definition.ts";
 export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/model/notification.ts";
 export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";

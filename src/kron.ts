@@ -41,6 +41,7 @@ import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
 import { extractCallback, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
+import type { Health } from "./core/health/health.ts";
 import { lookupId, parseName, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload.ts";
 import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
@@ -102,6 +103,7 @@ type OtherMethod =
   | "pauseAll"
   | "resumeAll"
   | "pauses"
+  | "health"
   | "queues"
   | "cancelRun"
   | "retryRun"
@@ -443,6 +445,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       run: (runId: string) => this.#runFor(tenant, runId),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
+      health: () => this.#lifecycle.health(tenant),
       pauses: () => this.#lifecycle.read("pause.list", { tenant }),
       queue: (queue: string) => this.#queueFor(tenant, parseQueueName(queue)),
       queues: () => this.#lifecycle.read("queue.list", { tenant }),
@@ -602,6 +605,18 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #changePause(name: "all.pause" | "all.resume", tenant: string | undefined, options: PauseAllOptions) {
     const input = { ...parsePauseOptions(name, options), tenant };
     return this.#lifecycle.change((runtime) => runtime.execute(name, input), { kind: "many" });
+  }
+
+  /**
+   * Runs the nine health checks, and returns the issues that need attention. If this process can't reach a leader, that's reported as a
+   * critical issue. See docs/operations/health.md.
+   *
+   * @example
+   * const { status, issues } = await kron.health();
+   * if (status === "critical") console.error(issues.map((issue) => issue.message));
+   */
+  async health(): Promise<Health> {
+    return this.#lifecycle.health(undefined);
   }
 
   /** Returns the `pauseAll` pauses that are in effect, both global and per tenant. */

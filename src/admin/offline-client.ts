@@ -50,6 +50,7 @@ export function createOfflineClient(
     realClock: clock,
     snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning()), onWritten: () => noop },
     phase: () => (runtime.state === "never" ? "new" : "stopped"),
+    isRunningElsewhere: runtime.state === "running",
     drainMs: () => 0,
     shutdown: () => Promise.reject(notRunning()),
     apps: () => [],

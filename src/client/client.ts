@@ -38,6 +38,7 @@ import type { HttpName, RouteInput, RouteOutput } from "../api/contract/routes.t
 import { fillPage, parseSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
 import type { TimerResponse } from "../api/contract/timer-schemas.ts";
 import type { WorkerInfo } from "../api/contract/work-api.ts";
+import type { Health } from "../core/health/health.ts";
 import { maxTimerIdBytes } from "../core/model/ids.ts";
 import { checkPayload } from "../core/model/payload.ts";
 import { type Job, type JobOptions, parseEnqueueArguments } from "../core/options/job-options.ts";
@@ -267,6 +268,11 @@ export class Client implements Disposable {
   /** Lists every queue, sorted by name, with its job counts, limits, and pause. */
   async queues(): Promise<readonly QueueView[]> {
     return this.#call("queue.list", {});
+  }
+
+  /** Runs the nine health checks, and returns the issues that need attention. A client with a tenant gets only that tenant's. */
+  async health(): Promise<Health> {
+    return this.#call("health", {});
   }
 
   /** Lists the active pauses, or only those that affect the client's tenant. */

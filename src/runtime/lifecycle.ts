@@ -12,6 +12,7 @@ import type { HandlerName } from "../api/handlers/handlers.ts";
 import type { EmbeddedNodeSettings } from "../config/cluster-options.ts";
 import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
 import type { StoreSettings } from "../config/store-options.ts";
+import type { Health } from "../core/health/health.ts";
 import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
@@ -33,6 +34,7 @@ import {
   stoppedError,
 } from "./call-arguments.ts";
 import { drain, InFlightCalls } from "./drain.ts";
+import { callHealth } from "./health-call.ts";
 import { type CallSite, findCallSite, openWithHotReload } from "./hot-reload.ts";
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
@@ -168,6 +170,12 @@ export class Lifecycle {
   read<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const query = (runtime: TimerCalls) => runtime.execute(name, input);
     return this.#state === "new" ? this.beforeStart.query(query) : this.call(query);
+  }
+
+  /** Runs the health checks. Before `start()`, they run on the stored state. */
+  health(tenant: string | undefined): Promise<Health> {
+    if (this.#state === "new") return this.read("health", { tenant });
+    return this.call((runtime) => callHealth(runtime, tenant, this.#settings.clock));
   }
 
   /** Like `call`, but before `start()` it queues the change. */

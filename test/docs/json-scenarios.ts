@@ -52,6 +52,7 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.print(["pause", "--all", "--for", "2h", "--reason", "move", "--dry-run", ...targetArgs]);
   await outputs.print(["resume", "--all", "--dry-run", ...targetArgs]);
   await outputs.print(["explain", "30 3 * * *", "--tz", "Europe/Riga"]);
+  await outputs.print(["health", ...targetArgs], 8);
   await outputs.print(["doctor", ...targetArgs]);
   await outputs.print(["journal", "verify", ...targetArgs]);
   await outputs.print(["journal", "dump", ...targetArgs]);

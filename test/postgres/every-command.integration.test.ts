@@ -95,6 +95,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   [`config print --config ${writeConfig("synced", { synced: yearly })}`],
   [`sync --config ${writeConfig("synced", { synced: yearly })}`],
   ["notify test", NOT_FOUND, NOT_FOUND],
+  ["health", OK, ExitCode.UNHEALTHY],
   ["doctor"],
   ["journal verify"],
   ["journal dump"],

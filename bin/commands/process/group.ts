@@ -27,6 +27,14 @@ const eventTypeChoices = [...eventTypeNames, ...new Set(Object.values(eventTypes
 
 /** Adds the process and monitoring commands to `program`. */
 export function addRuntimeCommands(program: KronCommand): void {
+  program
+    .command("health")
+    .description("Check for dead jobs, backlogs, hung runs, and other issues")
+    .option("--tenant <name>", "Check only this tenant's timers and jobs")
+    .note("Exits with 8 if an issue is critical or a check couldn't run, and with 0 if there are only warnings.")
+    .example("kron health", "See what needs attention")
+    .example("kron health --json", "Run from a monitoring script")
+    .handler(() => import("./health.ts"), "health");
   const runtime = program.command("runtime").description("Start, inspect, or shut down the scheduler");
   addConfigOptions(runtime.command("start"))
     .description("Start a standalone scheduler for command, HTTP, and module timers")

@@ -20,7 +20,9 @@ const identity = {
 const issue = object({
   ...identity,
   message: string("The problem and its cause, for people"),
-  filter: optional(object({ queue: string(), state: string(), task: optional(string()) })),
+  filter: optional(
+    object({ queue: string(), state: string(), task: optional(string()), ids: optional(array(string())) }),
+  ),
   count: optional(integer("How many jobs, runs or timers are involved")),
   error: optional(string("Their most common error")),
   errorCount: optional(integer("How many have that error")),

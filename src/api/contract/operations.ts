@@ -30,6 +30,7 @@ import type {
   TimelineView,
   TimerTable,
 } from "../dashboard/responses.ts";
+import { health } from "./health-schemas.ts";
 import { type JobDetails, type JobPage, jobStates, type QueueDetails } from "./job-views.ts";
 import { clearableStates, queueChangeResult, queueChanges, queueView } from "./queue-schemas.ts";
 import type {
@@ -476,6 +477,17 @@ export const operations = {
     ...read,
     summary: "List the events of the last 1,000 occurrences, oldest first, in Kron for Python's format",
     http: "GET /v1/timers/:id/history",
+  },
+  health: {
+    ...read,
+    // A node without a leader has to be able to report that.
+    isLinearizable: false,
+    audit: "rejections",
+    summary:
+      "Run the health checks, and list the issues that need attention and those that cleared in the last 24 hours",
+    input: object({ tenant, wait }),
+    output: health,
+    http: "GET /v1/health",
   },
   overview: {
     ...read,

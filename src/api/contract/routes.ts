@@ -94,7 +94,7 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     const { http, input, output = string() } = operation;
     if (http === undefined) return [];
     const [method, path] = http.split(" ") as [Route["method"], string];
-    const [noun = "", verb] = name.split(".");
+    const [noun = "", verb = "get"] = name.split(".");
     const id = `${verb}${noun.charAt(0).toUpperCase()}${noun.slice(1)}`;
     const schemas: RouteSchemas = routeSchemas[name as keyof typeof routeSchemas] ?? {};
     const defaults = { ...operation, method, path, id, action: name };

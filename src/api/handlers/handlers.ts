@@ -106,6 +106,7 @@ export const handlers = {
   },
   "sync.marks": ({ engine }) => engine.data.syncMarks.all,
   "sync.mark": setMarks,
+  health: async (context, input) => (await loadHealth()).checkHealth(context, input),
   overview: dashboardQuery("overview"),
   activity: dashboardQuery("activity"),
   timeline: dashboardQuery("timeline"),
@@ -151,6 +152,7 @@ const loadChangeJobs = lazily(() => import("../jobs/change-jobs.ts"));
 const loadQueues = lazily(() => import("../queues/queue-handlers.ts"));
 const loadClearQueue = lazily(() => import("../queues/clear-queue.ts"));
 const loadSearch = lazily(() => import("./search.ts"));
+const loadHealth = lazily(() => import("../health/health-monitor.ts"));
 const loadMetricsModule = lazily(() => import("../telemetry/metrics.ts"));
 const loadDashboardQueries = lazily(() => import("../dashboard/queries.ts"));
 

@@ -61,8 +61,10 @@ export type HealthSeverity = "critical" | "warning";
 /** Selects exactly the jobs that an issue is about. */
 export interface IssueFilter {
   readonly queue: string;
-  readonly state: "waiting" | "running" | "retrying" | "dead";
+  readonly state: "waiting" | "running" | "retrying" | "dead" | "missed";
   readonly task?: string | undefined;
+  /** For hung runs, which of the running jobs they are. Up to 100, oldest first. */
+  readonly ids?: readonly string[] | undefined;
 }
 
 /** What an issue is about. An issue with the runtime has only `tenant`. */

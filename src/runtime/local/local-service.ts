@@ -55,6 +55,7 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
     taskProcesses: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskProcesses() ?? [])],
     hosts: () => host.hosts?.views() ?? [],
     cluster: () => host.cluster,
+    isRunningElsewhere: false,
     attaching: {
       output,
       isOwn,

@@ -1,0 +1,225 @@
+/**
+ * Implements `health`: collects the facts, and passes them to the rules in `core/health`.
+ *
+ * Facts are collected for all tenants at once, so concurrent callers share the work. A healthy system costs one scan of the timers, and a
+ * read of the history's new dead runs. Only tasks and timers that show a symptom have their recent runs read.
+ */
+
+import { assessHealth, emptyHealthMemory, type HealthMemory, updateHealthMemory } from "../../core/health/assess.ts";
+import type { HealthFacts, Workload } from "../../core/health/facts.ts";
+import type { Health } from "../../core/health/health.ts";
+import { needsRecentRuns } from "../../core/health/rules.ts";
+import { thresholds } from "../../core/health/thresholds.ts";
+import { type FinishedRun, newestRun } from "../../core/model/history.ts";
+import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { queueKey } from "../../core/policy/queue.ts";
+import { parseDuration } from "../../core/time/duration.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { isKronError } from "../../primitives/errors.ts";
+import type { InputOf } from "../contract/operations.ts";
+import {
+  type Aggregate,
+  cachedScan,
+  Deadline,
+  IncrementalAggregate,
+  withFirstRequestDeadline,
+} from "../dashboard/aggregates.ts";
+import { scanAllTimers } from "../dashboard/groups.ts";
+import { jobCountsOf } from "../queues/job-counts.ts";
+import { RunSample } from "./run-sample.ts";
+import { type HealthContext, knownQueuesOf, listTaskProcesses, pauseFactsOf, runtimeFactsOf } from "./runtime-facts.ts";
+import { WorkloadScan } from "./workload-scan.ts";
+
+/** How much longer than `wait` a follower waits for the leader's response. */
+const leaderGraceMs = 3_000;
+/** A sample that's too slow to refresh within one request can be used until it's this old. */
+const maxSampleAgeMs = 30_000;
+/** How far past its deadline a request waits for a sample. */
+const sampleGraceMs = 150;
+/** Each of these needs a history lookup. Any more are left to the Missed runs check. */
+const maxMaybeDeadTimers = 200;
+
+const monitors = new WeakMap<Engine, HealthMonitor>();
+
+/** Runs the health checks. A cluster's follower asks the leader, which alone knows the processes, and falls back to its own state. */
+export async function checkHealth(context: HealthContext, input: InputOf<"health">): Promise<Health> {
+  const waitMs = parseDuration(input.wait ?? 2_000, "wait", { minMs: 0, maxMs: 4_000 });
+  const cluster = context.cluster?.();
+  if (cluster !== undefined && !cluster.isLeading && cluster.view().leaderId !== null) {
+    const signal = AbortSignal.timeout(waitMs + leaderGraceMs);
+    try {
+      return (await cluster.request("health", { tenant: input.tenant, wait: waitMs }, signal)) as Health;
+    } catch (error) {
+      if (!isKronError(error) && !signal.aborted) throw error;
+    }
+  }
+  const monitor = monitors.get(context.engine) ?? new HealthMonitor(context.engine);
+  monitors.set(context.engine, monitor);
+  return monitor.check(context, input.tenant === undefined ? undefined : input.tenant || null, new Deadline(waitMs));
+}
+
+/** When one of each task's jobs last died, even if it has since been retried, dismissed, or removed. */
+class LastDeaths implements Aggregate {
+  readonly byTask = new Map<string, { readonly tenant: Tenant; readonly task: string; readonly atMs: number }>();
+
+  add({ timerId, task, isOneShot, finishedAtMs: atMs }: FinishedRun): void {
+    if (task === undefined || !isOneShot) return;
+    const tenant = tenantOf(timerId);
+    const key = queueKey(tenant, task);
+    if (atMs > (this.byTask.get(key)?.atMs ?? 0)) this.byTask.set(key, { tenant, task, atMs });
+  }
+}
+
+type Miss = NonNullable<Workload["missed"]> & { readonly atMs: number };
+
+/** Holds an engine's caches, and its open and resolved issues. */
+class HealthMonitor {
+  readonly #deaths: IncrementalAggregate<LastDeaths>;
+  #samples = new Map<string, { readonly sample: RunSample; refreshedAtMs: number }>();
+  /** By history row. Null means that a user's change caused the miss. */
+  #misses = new Map<number, Miss | null>();
+  #memory: HealthMemory = emptyHealthMemory;
+  /** The log index of the newest scan that `#memory` reflects. Concurrent requests may finish out of order. */
+  #memoryIndex = 0;
+
+  constructor({ clock }: Engine) {
+    const sinceMs = clock.nowMs() - thresholds.maxWindowMs;
+    this.#deaths = new IncrementalAggregate(new LastDeaths(), { outcomes: ["DEAD"], sinceMs });
+  }
+
+  async check(context: HealthContext, tenant: Tenant | undefined, deadline: Deadline): Promise<Health> {
+    const { engine } = context;
+    const pendingScan = cachedScan(engine, null, ["health"], () => this.#scan(context));
+    const scan = await withFirstRequestDeadline(engine, null, ["health"], pendingScan, deadline);
+    const areDeathsKnown = await this.#deaths.catchUp(context, deadline.halfway());
+    const nowMs = scan?.nowMs ?? engine.clock.nowMs();
+    const processes = listTaskProcesses(context);
+    const workloads = scan && this.#withDeaths(engine, scan.workloads, nowMs);
+    await this.#addRecentRuns(context, workloads ?? [], nowMs, deadline);
+    for (const workload of workloads ?? []) workload.hasProcess &&= !areAllUnresponsive(processes, workload);
+    const facts: HealthFacts = {
+      nowMs,
+      runtime: runtimeFactsOf(context, processes),
+      pauses: pauseFactsOf(engine),
+      workloads,
+      areDeathsKnown,
+      tenants: scan?.tenants ?? [],
+      queues: knownQueuesOf(engine),
+    };
+    if (scan !== undefined && scan.appliedIndex >= this.#memoryIndex) {
+      this.#memory = updateHealthMemory(facts, this.#memory);
+      this.#memoryIndex = scan.appliedIndex;
+    }
+    return assessHealth(facts, this.#memory, tenant);
+  }
+
+  async #scan(context: HealthContext) {
+    const { engine, history } = context;
+    const { timers, tombstones, appliedIndex } = engine.data;
+    const scan = new WorkloadScan(engine);
+    await scanAllTimers(context, (timerIndex) => scan.visit(timerIndex));
+    await this.#addMisses(context, scan);
+    for (const reference of scan.maybeDead.slice(0, maxMaybeDeadTimers)) {
+      const timerId = timers.idOf(timers.resolve(reference) ?? -1);
+      const run = timerId && (await newestRun(history, { timerId, outcomes: ["SUCCEEDED", "DEAD"] }));
+      const timerIndex = timers.resolve(reference);
+      if (run && run.outcome === "DEAD" && timerIndex !== undefined) scan.addDeadTimer(timerIndex, run.finishedAtMs);
+    }
+    const evicted = tombstones.counts.dead === 0 ? [] : await jobCountsOf(engine.data).read(history, () => scan.nowMs);
+    for (const { tenant, task, evictedDead } of evicted) {
+      if (evictedDead === 0) continue;
+      const workload = scan.workloadOf(tenant, task);
+      workload.dead ??= { count: 0, sinceMs: scan.nowMs, errorCount: 0 };
+      workload.dead.count += evictedDead;
+    }
+    return { ...scan.finish(), nowMs: scan.nowMs, appliedIndex };
+  }
+
+  /** Looks up why occurrences were missed. Those that a user caused, by pausing or changing a timer, aren't issues. */
+  async #addMisses({ engine, history }: HealthContext, scan: WorkloadScan): Promise<void> {
+    const misses = new Map<number, Miss | null>();
+    let [above, below] = [Number.POSITIVE_INFINITY, 0];
+    for (const seq of scan.missed.keys()) {
+      misses.set(seq, this.#misses.get(seq) ?? null);
+      if (!this.#misses.has(seq)) [above, below] = [Math.min(above, seq - 1), Math.max(below, seq + 1)];
+    }
+    for await (const { rows } of below === 0 ? [] : history.read({ outcomes: ["MISSED"], above, below })) {
+      for (const row of rows) {
+        const reason = misses.has(row.seq) ? row.detail?.reason : undefined;
+        if (reason === "late" || reason === "orphaned")
+          misses.set(row.seq, { reason, count: row.count, sinceMs: row.scheduledAtMs, atMs: row.finishedAtMs });
+      }
+    }
+    this.#misses = misses;
+    for (const [seq, reference] of scan.missed) {
+      const [miss, timerIndex] = [misses.get(seq), engine.data.timers.resolve(reference)];
+      if (!miss || timerIndex === undefined) continue;
+      const { atMs, ...missed } = miss;
+      scan.addMissed(timerIndex, missed, atMs);
+    }
+  }
+
+  /** Returns copies of the workloads, since scans are shared, with their last deaths. Adds tasks whose jobs have all left the state. */
+  #withDeaths(engine: Engine, scanned: readonly Workload[], nowMs: number): Workload[] {
+    const { byTask } = this.#deaths.aggregate;
+    const workloads = scanned.map((workload) => ({ ...workload }));
+    const tasks = new Map(
+      workloads.flatMap((workload) => {
+        const { tenant, task = "", timerId } = workload;
+        return timerId === undefined ? [[queueKey(tenant, task), workload] as const] : [];
+      }),
+    );
+    for (const [key, { tenant, task, atMs }] of byTask) {
+      if (nowMs - atMs > thresholds.maxWindowMs) {
+        byTask.delete(key);
+        continue;
+      }
+      const workload = tasks.get(key) ?? new WorkloadScan(engine).workloadOf(tenant, task);
+      workload.lastDeathMs = atMs;
+      if (!tasks.has(key)) workloads.push(workload);
+    }
+    return workloads;
+  }
+
+  /** Refreshes the stalest samples first, so that each gets its turn even if no request has time for them all. */
+  async #addRecentRuns(
+    { history }: HealthContext,
+    workloads: readonly Workload[],
+    nowMs: number,
+    deadline: Deadline,
+  ): Promise<void> {
+    const wanted = workloads
+      .filter((workload) => needsRecentRuns(workload, nowMs))
+      .map((workload) => {
+        const { tenant, task, timerId } = workload;
+        const filter = timerId === undefined ? { tenant, task } : { timerId: lookupId(tenant, timerId) };
+        const key = JSON.stringify(filter);
+        return { workload, key, entry: this.#samples.get(key) ?? { sample: new RunSample(filter), refreshedAtMs: 0 } };
+      })
+      .sort((a, b) => a.entry.refreshedAtMs - b.entry.refreshedAtMs);
+    this.#samples = new Map(wanted.map(({ key, entry }) => [key, entry]));
+    for (const [position, { workload, entry }] of wanted.entries()) {
+      if (position === 0 || !deadline.isExpired) {
+        const refresh = entry.sample.refresh(history).then(() => {
+          entry.refreshedAtMs = nowMs;
+        });
+        await deadline.race(refresh, sampleGraceMs);
+      }
+      if (nowMs - entry.refreshedAtMs > maxSampleAgeMs) continue;
+      workload.recent = entry.sample.recent;
+      // The state only has the latest finished jobs across all tasks, so the scan may not have seen this task's last success.
+      const success = workload.recent?.runs.find(({ isDead }) => !isDead);
+      workload.lastSuccessMs = Math.max(workload.lastSuccessMs, success?.finishedAtMs ?? 0);
+    }
+  }
+}
+
+/** An unresponsive app stays registered until its lease expires, and for longer if it's CPU-bound. */
+function areAllUnresponsive(processes: ReturnType<typeof listTaskProcesses>, workload: Workload): boolean {
+  if (workload.waiting === undefined || workload.task === undefined) return false;
+  const { task } = workload;
+  const holders = processes.filter(
+    ({ tenant, tasks }) => (tenant === null || tenant === workload.tenant) && tasks.includes(task),
+  );
+  return holders.length > 0 && holders.every(({ state }) => state === "unresponsive");
+}

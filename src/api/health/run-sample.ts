@@ -1,0 +1,62 @@
+/** Reads the latest runs of a troubled task or timer from the history. */
+
+import type { RecentRun, RecentRuns } from "../../core/health/facts.ts";
+import { thresholds } from "../../core/health/thresholds.ts";
+import type { FinishedRun, HistoryFilter, HistorySource } from "../../core/model/history.ts";
+import { summarizeError } from "./workload-scan.ts";
+
+const noFailures: readonly number[] = [];
+
+/** The newest succeeded and dead runs that match a filter. Each refresh only reads the rows that have been added since the last one. */
+export class RunSample {
+  /** Undefined until the first refresh has finished. */
+  recent: RecentRuns | undefined;
+  /** The history's row count as of `recent`. */
+  rowCount = 0;
+  readonly #filter: HistoryFilter;
+  #refreshing: Promise<void> | undefined;
+
+  constructor(filter: HistoryFilter) {
+    this.#filter = { ...filter, outcomes: ["SUCCEEDED", "DEAD"] };
+  }
+
+  /** Reads the new rows, or joins the read that's in progress. Rejects on a disk or database error. */
+  refresh(history: HistorySource): Promise<void> {
+    this.#refreshing ??= this.#read(history).finally(() => {
+      this.#refreshing = undefined;
+    });
+    return this.#refreshing;
+  }
+
+  async #read(history: HistorySource): Promise<void> {
+    const rowCount = history.count;
+    if (this.recent !== undefined && rowCount === this.rowCount) return;
+    const runs: RecentRun[] = [];
+    let longestMs = this.recent?.longestMs;
+    let error: string | undefined;
+    for await (const { rows } of history.read({ ...this.#filter, above: this.rowCount, below: rowCount + 1 })) {
+      for (const row of rows.slice(0, thresholds.maxSample - runs.length)) {
+        runs.push(toRecentRun(row));
+        if (row.outcome === "SUCCEEDED") longestMs = Math.max(longestMs ?? 0, Math.ceil(row.tookUs / 1_000));
+        const failure = row.outcome === "DEAD" && error === undefined ? row.detail?.failures?.at(-1) : undefined;
+        if (failure !== undefined) error = summarizeError(failure.error);
+      }
+      if (runs.length >= thresholds.maxSample) break;
+    }
+    this.recent = {
+      runs: [...runs, ...(this.recent?.runs ?? [])].slice(0, thresholds.maxSample),
+      longestMs,
+      error: error ?? this.recent?.error,
+    };
+    this.rowCount = rowCount;
+  }
+}
+
+function toRecentRun(row: FinishedRun): RecentRun {
+  const { outcome, isOneShot: isJob, attempts, scheduledAtMs, startedAtMs, finishedAtMs } = row;
+  const isDead = outcome === "DEAD";
+  // Decoding `detail` is slow, and a single attempt doesn't need it.
+  const failures = attempts > 1 ? row.detail?.failures : undefined;
+  const failedAtMs = failures?.map(({ endedAtMs }) => endedAtMs) ?? (isDead ? [finishedAtMs] : noFailures);
+  return { isDead, isJob, scheduledAtMs, startedAtMs, finishedAtMs, failedAtMs };
+}

@@ -1,0 +1,83 @@
+/** Collects the health facts that don't need a scan: the runtime's condition, the pauses, and the known queues. */
+
+import type { HealthFacts, PauseFacts, RuntimeFacts } from "../../core/health/facts.ts";
+import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { clusterHealthOf } from "../../core/views/cluster-view.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { diskSpace } from "../../system/disk-space.ts";
+import { type DashboardContext, isLive, processesOf } from "../dashboard/processes.ts";
+import type { ProcessRow } from "../dashboard/responses.ts";
+import { directorySizes, type ServedRuntime } from "../handlers/served-runtime.ts";
+
+/** What the health checks read: a live runtime, or offline data. */
+export type HealthContext = DashboardContext & Partial<Pick<ServedRuntime, "disk" | "isRunningElsewhere">>;
+
+/** Room for the journal to grow while a checkpoint is being written. */
+const spareBytes = 16 * 2 ** 20;
+
+/** Returns the processes that have any task, and the tenant that each belongs to. */
+export function listTaskProcesses(context: HealthContext): (ProcessRow & { readonly tenant: Tenant })[] {
+  const tenants = new Set([null, ...Array.from(context.engine.data.workers.values(), ({ id }) => tenantOf(id))]);
+  return [...tenants].flatMap((tenant) => processesOf(context, tenant).map((process) => ({ ...process, tenant })));
+}
+
+/** Describes the runtime. `processes` is the result of `listTaskProcesses`. */
+export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typeof listTaskProcesses>): RuntimeFacts {
+  const { data, logWriter, clock } = context.engine;
+  const role = roleOf(context);
+  const view = context.cluster?.()?.view();
+  const startedAtMs = data.restarts.all.findLast(([kind]) => kind !== "application")?.[2];
+  const stoppedAtMs = data.restarts.stoppedAtMs || data.atMs;
+  return {
+    role,
+    sinceMs: (role === "stopped" ? stoppedAtMs : startedAtMs) || clock.nowMs(),
+    isDiskFull: isLive(context) && !logWriter.isWritable,
+    lowFreeBytes: lowFreeBytes(context),
+    downNodes: (view === undefined ? [] : clusterHealthOf(view).unreachable).map((name) => ({
+      name,
+      sinceMs: data.lostNodes.get(name),
+    })),
+    unresponsive: processes.flatMap(({ tenant, name, tasks, unresponsiveSinceMs: sinceMs }) =>
+      sinceMs === undefined ? [] : [{ tenant, name, tasks, sinceMs }],
+    ),
+    failingRules: data.alerts.channelHealth.flatMap(({ rule, failingSinceMs: sinceMs }) =>
+      sinceMs === undefined ? [] : [{ rule, sinceMs }],
+    ),
+    droppedDeadJobs: data.droppedDeadJobs,
+  };
+}
+
+function roleOf(context: HealthContext): RuntimeFacts["role"] {
+  const { engine, isRunningElsewhere } = context;
+  if (isRunningElsewhere === true) return "unknown";
+  if (!isLive(context)) return "stopped";
+  // A follower only checks its own state if it couldn't get a response from the leader.
+  if (engine.state === "following") return "no-leader";
+  return engine.isInService ? "leading" : engine.state === "draining" ? "unknown" : "stopped";
+}
+
+/** Returns the free space if it may not be enough for a checkpoint, which writes new files before it deletes the old ones. */
+function lowFreeBytes({ dataDir, disk }: HealthContext): number | undefined {
+  const freeBytes = dataDir === undefined ? undefined : diskSpace(dataDir)?.freeBytes;
+  if (dataDir === undefined || disk === undefined || freeBytes === undefined) return undefined;
+  const { journalBytes, snapshotBytes } = directorySizes(dataDir, disk);
+  return freeBytes < journalBytes + snapshotBytes + spareBytes ? freeBytes : undefined;
+}
+
+/** Lists the `pauseAll` pauses, then the queues' pauses. */
+export function pauseFactsOf({ data }: Engine): PauseFacts[] {
+  const queuePauses = Array.from(data.queues.pauses, ([key, pause]) => {
+    const { tenant, name: queue } = splitScopedId(key);
+    return { ...pause, tenant, queue };
+  });
+  return [...data.pauses.all, ...queuePauses];
+}
+
+/** Lists the queues that are declared, or that a live process has a handler for. */
+export function knownQueuesOf({ queues }: Engine): HealthFacts["queues"] {
+  const declared = [...queues.declared].flatMap(([tenant, all]) => all.list().map(([name]) => ({ tenant, name })));
+  const handled = [...queues.processes()].flatMap(({ tenant, tasks }) =>
+    tasks.map((task) => ({ tenant, name: queues.of(task, tenant).name })),
+  );
+  return [...declared, ...handled];
+}

@@ -1,0 +1,334 @@
+/**
+ * Collects the workloads in one time-sliced pass over the timers. It reads only the state, and allocates per task and per troubled timer
+ * rather than per job.
+ */
+
+import { latenessOf } from "../../core/apply/apply-alerts.ts";
+import { errorPattern, truncateWithEllipsis } from "../../core/apply/error-pattern.ts";
+import type { LongAttempt, RetryingFacts, TenantFacts, WaitingFacts, Workload } from "../../core/health/facts.ts";
+import type { HealthCheckName } from "../../core/health/health.ts";
+import { thresholds } from "../../core/health/thresholds.ts";
+import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { outcomeOf, Status } from "../../core/model/outcome.ts";
+import type { LoggedError } from "../../core/model/record.ts";
+import { formatRunId, type Run } from "../../core/model/run.ts";
+import { parseProcess } from "../../core/model/run-details.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { getOrCreate, increment } from "../dashboard/aggregates.ts";
+import { isAlive } from "../dashboard/groups.ts";
+import { phaseOf } from "../queues/job-counts.ts";
+
+/** How many of a tenant's timers get a workload for each check. The rest are only counted. */
+const maxTimerWorkloads = 200;
+/** How many of a workload's errors are compared, and how many distinct ones are tracked. */
+const maxComparedErrors = 10_000;
+const maxDistinctErrors = 100;
+const maxErrorChars = 200;
+
+/** Returns the first line of an error's message. */
+export function summarizeError([name, message]: LoggedError): string {
+  return truncateWithEllipsis(message.split("\n", 1)[0] || name, maxErrorChars);
+}
+
+/** Finds the most common error. Messages that differ only in their numbers and IDs count as the same. */
+class ErrorTally {
+  readonly #byPattern = new Map<string, { readonly error: string; errorCount: number }>();
+  #count = 0;
+
+  add(error: LoggedError | undefined): void {
+    if (error === undefined || this.#count++ >= maxComparedErrors) return;
+    const pattern = errorPattern(error[1]);
+    if (this.#byPattern.size >= maxDistinctErrors && !this.#byPattern.has(pattern)) return;
+    getOrCreate(this.#byPattern, pattern, () => ({ error: summarizeError(error), errorCount: 0 })).errorCount += 1;
+  }
+
+  get mostCommon(): { readonly error: string; readonly errorCount: number } | undefined {
+    return [...this.#byPattern.values()].sort((a, b) => b.errorCount - a.errorCount)[0];
+  }
+}
+
+/** A workload, and what's only needed while collecting it. */
+interface Draft {
+  readonly workload: Workload;
+  deadErrors?: ErrorTally;
+  retryErrors?: ErrorTally;
+  /** The reference of the oldest waiting job. */
+  oldestWaiting?: number;
+  leftCount: number;
+}
+
+interface TenantDraft extends TenantFacts {
+  readonly tasks: Map<string, Draft>;
+  /** By timer reference. */
+  readonly timers: Map<number, Draft>;
+  readonly workloadCounts: Map<HealthCheckName, number>;
+}
+
+/** Accumulates workloads. Call `visit` for each timer, settle `missed` and `maybeDead` from the history, and then call `finish`. */
+export class WorkloadScan {
+  readonly nowMs: number;
+  /** The references of timers whose latest occurrence was missed, by its history row. Only the row has the reason. */
+  readonly missed = new Map<number, number>();
+  /** The references of timers whose last finished run may be dead, but was followed by an occurrence that didn't run. */
+  readonly maybeDead: number[] = [];
+  readonly #engine: Engine;
+  readonly #state: State;
+  readonly #tenants = new Map<Tenant, TenantDraft>();
+  readonly #lastMissedMs = new Map<Workload, number>();
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+    this.#state = engine.data;
+    this.nowMs = engine.clock.nowMs();
+  }
+
+  visit(timerIndex: number): void {
+    const state = this.#state;
+    const { timers } = state;
+    const definition = state.definitionOf(timerIndex);
+    const { target } = definition;
+    // The runtime check covers notifications.
+    if (target.kind !== "task" && definition.notification !== undefined) return;
+    const tenant = this.#tenantOf(timers.tenantOf(timerIndex));
+    const task = target.kind === "task" ? this.#taskOf(tenant, target.task) : undefined;
+    const isJob = task !== undefined && isOneShot(definition);
+    const [phase, dueMs] = phaseOf(state, timerIndex, this.nowMs);
+    if (task !== undefined) this.#visitTask(task, timerIndex, phase === "waiting" ? dueMs : undefined);
+    if (!isJob) this.#visitTimer(tenant, timerIndex, task === undefined && phase === "waiting" ? dueMs : undefined);
+    else if (phase === "dead") this.#addDead(task, timerIndex, timers.lastFinishedAtMs.get(timerIndex));
+    if (timers.liveRuns.get(timerIndex) > 0) {
+      for (const run of state.runs.ofTimer(timerIndex)) this.#visitRun(run, task, isJob);
+    }
+    if (outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED" && this.#isUnhandled(timerIndex))
+      this.missed.set(timers.lastRow.get(timerIndex), timers.reference(timerIndex));
+  }
+
+  /** Records that a timer's latest run, which finished at `atMs`, is dead. */
+  addDeadTimer(timerIndex: number, atMs: number): void {
+    const draft = this.#timerOf(timerIndex, "dead-jobs");
+    if (draft !== undefined) this.#addDead(draft, timerIndex, atMs);
+  }
+
+  /** Records that `count` occurrences were missed. A task's missed job is forgotten once a later one succeeds. */
+  addMissed(timerIndex: number, missed: NonNullable<Workload["missed"]>, atMs: number): void {
+    const definition = this.#state.definitionOf(timerIndex);
+    const { target } = definition;
+    const isJob = target.kind === "task" && isOneShot(definition);
+    const tenant = this.#tenantOf(this.#state.timers.tenantOf(timerIndex));
+    const { workload } = (isJob ? this.#taskOf(tenant, target.task) : this.#timerOf(timerIndex, "missed-runs")) ?? {};
+    if (workload === undefined) return;
+    const { count = 0, sinceMs = missed.sinceMs } = workload.missed ?? {};
+    workload.missed = { ...missed, count: count + missed.count, sinceMs: Math.min(sinceMs, missed.sinceMs) };
+    this.#lastMissedMs.set(workload, Math.max(atMs, this.#lastMissedMs.get(workload) ?? 0));
+  }
+
+  /** Returns a task's workload, creating it if none of its jobs is in the state. */
+  workloadOf(tenant: Tenant, task: string): Workload {
+    return this.#taskOf(this.#tenantOf(tenant), task).workload;
+  }
+
+  /** Returns the results. */
+  finish(): { readonly workloads: readonly Workload[]; readonly tenants: readonly TenantFacts[] } {
+    const { scheduler, taskDefaults, isInService } = this.#engine;
+    const tenants = [...this.#tenants.values()];
+    const drafts = tenants.flatMap(({ tasks, timers }) => [...tasks.values(), ...timers.values()]);
+    for (const { workload, deadErrors, retryErrors, oldestWaiting = -1, leftCount } of drafts) {
+      const { dead, retrying, waiting, timerId } = workload;
+      if (dead !== undefined) Object.assign(dead, deadErrors?.mostCommon);
+      if (retrying !== undefined) retrying.error = retryErrors?.mostCommon?.error;
+      if (timerId === undefined && workload.lastSuccessMs > (this.#lastMissedMs.get(workload) ?? 0))
+        delete workload.missed;
+      const timerIndex = waiting && this.#state.timers.resolve(oldestWaiting);
+      if (waiting === undefined || timerIndex === undefined) continue;
+      waiting.leftCount = leftCount;
+      waiting.expectMs = taskDefaults.of(timerIndex).definition.expectMs;
+      waiting.reason = isInService ? scheduler.delayedBy(timerIndex) : undefined;
+    }
+    return {
+      workloads: drafts.map(({ workload }) => workload),
+      tenants: tenants.map(({ tenant, timerCount, omitted }) => ({ tenant, timerCount, omitted })),
+    };
+  }
+
+  #visitTask(draft: Draft, timerIndex: number, dueMs: number | undefined): void {
+    const { workload } = draft;
+    const { timers } = this.#state;
+    const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
+    if (dueMs !== undefined) this.#addWaiting(draft, timerIndex, dueMs);
+    if (finishedAtMs === 0) return;
+    const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
+    if (outcome === "SUCCEEDED") workload.lastSuccessMs = Math.max(workload.lastSuccessMs, finishedAtMs);
+    if (outcome === "SUCCEEDED" || outcome === "DEAD")
+      workload.lastActiveMs = Math.max(workload.lastActiveMs, finishedAtMs);
+  }
+
+  /** `dueMs` is set if the timer is waiting, and has no task to be counted with. */
+  #visitTimer(tenant: TenantDraft, timerIndex: number, dueMs: number | undefined): void {
+    const state = this.#state;
+    const { timers } = state;
+    const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
+    const isUnhandled = this.#isUnhandled(timerIndex);
+    if (isAlive(state, timerIndex) || (isUnhandled && (outcome === "DEAD" || outcome === "MISSED")))
+      tenant.timerCount += 1;
+    if (isUnhandled && outcome === "DEAD") this.addDeadTimer(timerIndex, timers.lastFinishedAtMs.get(timerIndex));
+    else if (isUnhandled && outcome !== "SUCCEEDED" && timers.deadCount.get(timerIndex) > 0) {
+      if (timers.lastErrors.has(timerIndex) && isAlive(state, timerIndex))
+        this.maybeDead.push(timers.reference(timerIndex));
+    }
+    // Only the leader knows which processes have a timer's callback, and whether it's keeping up.
+    if (!this.#engine.isInService) return;
+    const isOverdue = dueMs !== undefined && this.nowMs - dueMs >= thresholds.noProcessMs;
+    if (isOverdue && !this.#engine.canRun(timerIndex) && state.pauseOf(timerIndex) === undefined) {
+      const draft = this.#timerOf(timerIndex, "task-coverage");
+      if (draft === undefined) return;
+      draft.workload.hasProcess = false;
+      this.#addWaiting(draft, timerIndex, dueMs);
+    }
+    const late = latenessOf(state, timerIndex, this.nowMs);
+    if (late === undefined || timers.dismissedAtMs.get(timerIndex) >= late.sinceMs) return;
+    const draft = this.#timerOf(timerIndex, "missed-runs");
+    if (draft !== undefined) draft.workload.late = late;
+  }
+
+  /** Whether nobody has dismissed the timer's failure or cancelled it. A job that has been retried has a live run or a due time. */
+  #isUnhandled(timerIndex: number): boolean {
+    const state = this.#state;
+    const status = state.timers.status.get(timerIndex);
+    if (status === Status.CANCELLED || status === Status.DISMISSED) return false;
+    if (state.timers.dismissedAtMs.get(timerIndex) !== 0) return false;
+    return !state.isJob(timerIndex) || !isAlive(state, timerIndex);
+  }
+
+  #visitRun(run: Run, task: Draft | undefined, isJob: boolean): void {
+    const { timerIndex, startedAtMs, failures } = run;
+    const firstFailure = failures?.find(({ outcome }) => outcome !== "CANCELLED");
+    if (task !== undefined)
+      task.workload.lastActiveMs = Math.max(task.workload.lastActiveMs, startedAtMs, failures?.at(-1)?.endedAtMs ?? 0);
+    if (firstFailure !== undefined && !run.isSnoozed && !this.#state.isHeld(timerIndex)) {
+      const isStuck = this.nowMs - firstFailure.endedAtMs >= thresholds.stuckRetryMs;
+      const draft = task ?? (isStuck ? this.#timerOf(timerIndex, "retry-storms") : undefined);
+      if (draft !== undefined) this.#addRetrying(draft, run, firstFailure.endedAtMs, isStuck);
+    }
+    if (run.state !== "running" || !this.#engine.isInService || this.#engine.dispatcher.prefetch.has(run)) return;
+    const trendFromMs = this.nowMs - thresholds.backlogTrendMs;
+    if (task !== undefined && run.scheduledAtMs <= trendFromMs && startedAtMs > trendFromMs) task.leftCount += 1;
+    const attempt = this.#longAttemptOf(run);
+    // No limit is needed, since there can't be more running attempts than slots.
+    const draft = attempt && (isJob ? task : this.#timerOf(timerIndex));
+    if (attempt === undefined || draft === undefined) return;
+    draft.workload.longAttempts ??= [];
+    draft.workload.longAttempts.push(attempt);
+  }
+
+  #longAttemptOf({ id, timerIndex, startedAtMs, process, worker }: Run): LongAttempt | undefined {
+    const state = this.#state;
+    const { expectMs, timeoutMs, graceMs } = state.definitionOf(timerIndex);
+    const limitMs = Math.min(expectMs ?? Number.POSITIVE_INFINITY, timeoutMs || Number.POSITIVE_INFINITY);
+    if (this.nowMs - startedAtMs <= (Number.isFinite(limitMs) ? limitMs : thresholds.hungMarginMs)) return undefined;
+    const workerId = state.workers.displayIdOf(worker);
+    return {
+      jobId: splitScopedId(state.timers.idOf(timerIndex) ?? "").name,
+      runId: formatRunId(id),
+      startedAtMs,
+      expectMs,
+      timeoutMs,
+      graceMs,
+      process: workerId === undefined ? parseProcess(process)?.name : splitScopedId(workerId).name,
+    };
+  }
+
+  #addWaiting(draft: Draft, timerIndex: number, dueMs: number): void {
+    const { workload } = draft;
+    workload.waiting ??= { count: 0, sinceMs: Number.POSITIVE_INFINITY, joinedCount: 0, leftCount: 0 };
+    const waiting: WaitingFacts = workload.waiting;
+    waiting.count += 1;
+    if (dueMs > this.nowMs - thresholds.backlogTrendMs) waiting.joinedCount += 1;
+    if (dueMs >= waiting.sinceMs) return;
+    waiting.sinceMs = dueMs;
+    draft.oldestWaiting = this.#state.timers.reference(timerIndex);
+  }
+
+  #addDead(draft: Draft, timerIndex: number, atMs: number): void {
+    const { workload } = draft;
+    workload.dead ??= { count: 0, sinceMs: atMs, errorCount: 0 };
+    workload.dead.count += 1;
+    workload.dead.sinceMs = Math.min(workload.dead.sinceMs, atMs);
+    draft.deadErrors ??= new ErrorTally();
+    draft.deadErrors.add(this.#state.timers.lastErrors.get(timerIndex));
+  }
+
+  #addRetrying(draft: Draft, run: Run, sinceMs: number, isStuck: boolean): void {
+    const { workload } = draft;
+    const group = this.#state.timers.groups.get(run.timerIndex);
+    workload.retrying ??= { count: 0, unfinishedCount: 0, sinceMs, stuckSinceMs: 0, failedAtMs: [], group };
+    const retrying: RetryingFacts = workload.retrying;
+    retrying.unfinishedCount += 1;
+    if (run.state === "retrying" && run.retryAtMs > this.nowMs) retrying.count += 1;
+    retrying.sinceMs = Math.min(retrying.sinceMs, sinceMs);
+    if (isStuck) retrying.stuckSinceMs = Math.max(retrying.stuckSinceMs, sinceMs);
+    if (group !== retrying.group) retrying.group = undefined;
+    for (const { endedAtMs } of run.failures ?? []) retrying.failedAtMs.push(endedAtMs);
+    if (retrying.failedAtMs.length > 2 * thresholds.maxSample)
+      retrying.failedAtMs = retrying.failedAtMs.sort((a, b) => b - a).slice(0, thresholds.maxSample);
+    draft.retryErrors ??= new ErrorTally();
+    draft.retryErrors.add(run.failures?.at(-1)?.error);
+  }
+
+  #tenantOf(tenant: Tenant): TenantDraft {
+    let draft = this.#tenants.get(tenant);
+    if (draft === undefined) {
+      const maps = { omitted: new Map(), tasks: new Map(), timers: new Map(), workloadCounts: new Map() };
+      draft = { tenant, timerCount: 0, ...maps };
+      this.#tenants.set(tenant, draft);
+    }
+    return draft;
+  }
+
+  #taskOf({ tenant, tasks }: TenantDraft, task: string): Draft {
+    let draft = tasks.get(task);
+    if (draft === undefined) {
+      draft = this.#createDraft(tenant, task);
+      tasks.set(task, draft);
+    }
+    return draft;
+  }
+
+  /** Returns a timer's workload. If the tenant already has too many for `check`, only counts the timer and returns undefined. */
+  #timerOf(timerIndex: number, check?: HealthCheckName): Draft | undefined {
+    const { timers } = this.#state;
+    const tenant = this.#tenantOf(timers.tenantOf(timerIndex));
+    const existing = tenant.timers.get(timers.reference(timerIndex));
+    if (existing !== undefined) return existing;
+    if (check !== undefined) {
+      const isFull = (tenant.workloadCounts.get(check) ?? 0) >= maxTimerWorkloads;
+      increment(isFull ? tenant.omitted : tenant.workloadCounts, check);
+      if (isFull) return undefined;
+    }
+    const { target } = this.#state.definitionOf(timerIndex);
+    const timerId = splitScopedId(timers.idOf(timerIndex) ?? "").name;
+    const draft = this.#createDraft(tenant.tenant, target.kind === "task" ? target.task : undefined, timerId);
+    if (outcomeOf(timers.lastOutcome.get(timerIndex)) === "SUCCEEDED")
+      draft.workload.lastSuccessMs = timers.lastFinishedAtMs.get(timerIndex);
+    tenant.timers.set(timers.reference(timerIndex), draft);
+    return draft;
+  }
+
+  #createDraft(tenant: Tenant, task: string | undefined, timerId?: string): Draft {
+    const { queues, scheduler } = this.#engine;
+    const queue = task === undefined ? undefined : queues.of(task, tenant);
+    const workload = {
+      tenant,
+      queue: queue?.name,
+      task,
+      timerId,
+      isPaused: queue?.pause !== undefined || this.#state.pauses.of(tenant) !== undefined,
+      hasProcess: task === undefined || scheduler.tasks.hasProcessFor(task, tenant),
+      lastActiveMs: 0,
+      lastSuccessMs: 0,
+      lastDeathMs: 0,
+    };
+    return { workload, leftCount: 0 };
+  }
+}

@@ -1,0 +1,224 @@
+/** Runs the health rules, reduces their findings to one issue per cause, and tracks which issues open and clear. */
+
+import type { Tenant } from "../model/ids.ts";
+import { dayMs } from "../time/units.ts";
+import { formatIssue } from "./describe.ts";
+import { factsOfTenant, type HealthFacts } from "./facts.ts";
+import {
+  type Health,
+  type HealthCheck,
+  type HealthCheckName,
+  type HealthIssue,
+  healthCheckNames,
+  type IssueSubject,
+  type ResolvedIssue,
+} from "./health.ts";
+import { type Finding, type RuleInput, rules } from "./rules.ts";
+
+/** An issue that was open when the checks last ran. */
+export type OpenIssue = Omit<ResolvedIssue, "resolvedAtMs">;
+
+/** What earlier assessments found, for all tenants. */
+export interface HealthMemory {
+  readonly open: readonly OpenIssue[];
+  /** Newest first. */
+  readonly resolved: readonly ResolvedIssue[];
+}
+
+/** The memory before the first assessment. */
+export const emptyHealthMemory: HealthMemory = { open: [], resolved: [] };
+
+const maxListed = 100;
+/** How many timers get their own issue for each check and tenant. */
+const maxTimerIssues = 10;
+const maxRemembered = 1_000;
+
+type KeyedFinding = Finding & { readonly key: string; readonly check: HealthCheckName };
+
+interface Evaluation {
+  readonly checks: readonly HealthCheck[];
+  /** The checks that had all the facts they needed. */
+  readonly complete: ReadonlySet<HealthCheckName>;
+  readonly findings: readonly KeyedFinding[];
+  /** The findings to report, most urgent first. */
+  readonly issues: readonly KeyedFinding[];
+}
+
+/** Builds the `health` response for a tenant, for the timers without one (null), or for everything (undefined). */
+export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant?: Tenant): Health {
+  const facts = tenant === undefined ? allFacts : factsOfTenant(allFacts, tenant);
+  const { nowMs, workloads = [] } = facts;
+  const { checks, findings, issues } = evaluate(facts, memory);
+  const failing = findings.filter(({ isExcused }) => !isExcused);
+  const queues = new Set([
+    ...facts.queues.map(({ name }) => name),
+    ...[...workloads, ...facts.pauses].flatMap(({ queue }) => queue ?? []),
+  ]);
+  const unhealthyTimers = new Set(failing.flatMap(({ tenant, timerId }) => (timerId ? `${tenant} ${timerId}` : [])));
+  const omittedCount = facts.tenants.reduce((total, { omitted }) => total + Math.max(0, ...omitted.values()), 0);
+  const timerCount = facts.tenants.reduce((total, { timerCount }) => total + timerCount, 0);
+  const resolved = memory.resolved.filter(
+    (issue) => nowMs - issue.resolvedAtMs < dayMs && (tenant === undefined || issue.tenant === tenant),
+  );
+  return {
+    asOfMs: nowMs,
+    status: issues[0]?.severity ?? (checks.every(({ status }) => status === "passed") ? "ok" : "unknown"),
+    checks,
+    issues: issues
+      .slice(0, maxListed)
+      .map(({ isExcused, ...issue }) => ({ ...issue, message: formatIssue(issue, nowMs) }) as HealthIssue),
+    issueCount: issues.length,
+    resolved: resolved.slice(0, maxListed),
+    queueCount: queues.size,
+    unhealthyQueueCount: new Set(issues.flatMap(({ queue }) => queue ?? [])).size,
+    timerCount,
+    unhealthyTimerCount: Math.min(timerCount, unhealthyTimers.size + omittedCount),
+  };
+}
+
+/**
+ * Returns the memory after assessing every tenant's facts, or `memory` itself if no issue has opened, cleared, or become critical. An issue
+ * only clears when its check has measured that, so it stays open while it's absorbed, excused, or pending.
+ */
+export function updateHealthMemory(facts: HealthFacts, memory: HealthMemory): HealthMemory {
+  const { complete, findings, issues } = evaluate(facts, memory);
+  const found = new Set(findings.map(({ key }) => key));
+  const cleared = new Set(memory.open.filter(({ key, check }) => complete.has(check) && !found.has(key)));
+  const open = new Map(memory.open.flatMap((issue) => (cleared.has(issue) ? [] : [[issue.key, issue] as const])));
+  let hasChanged = cleared.size > 0;
+  for (const { key, check, kind, severity, sinceMs, tenant, queue, task, timerId } of issues) {
+    const before = open.get(key);
+    const isNew = before === undefined && open.size < maxRemembered && kind !== "more-timers";
+    const isWorse = before?.severity === "warning" && severity === "critical";
+    if (!isNew && !isWorse) continue;
+    const subject = { tenant, ...(queue && { queue }), ...(task && { task }), ...(timerId && { timerId }) };
+    open.set(key, { key, check, kind, sinceMs, ...subject, ...before, severity });
+    hasChanged = true;
+  }
+  if (!hasChanged) return memory;
+  const resolved = [...Array.from(cleared, (issue) => ({ ...issue, resolvedAtMs: facts.nowMs })), ...memory.resolved];
+  return {
+    open: [...open.values()],
+    resolved: resolved.filter(({ resolvedAtMs }) => facts.nowMs - resolvedAtMs < dayMs).slice(0, maxRemembered),
+  };
+}
+
+/** The response of a process that can't reach the leader, and has no state of its own to check. */
+export function healthWithoutLeader(nowMs: number): Health {
+  const runtime = { role: "no-leader", sinceMs: nowMs, isDiskFull: false } as const;
+  const none = { pauses: [], tenants: [], queues: [], workloads: undefined, areDeathsKnown: false };
+  return assessHealth(
+    { ...none, nowMs, runtime: { ...runtime, downNodes: [], unresponsive: [], failingRules: [] } },
+    emptyHealthMemory,
+  );
+}
+
+function evaluate(facts: HealthFacts, memory: HealthMemory): Evaluation {
+  const open = new Map(memory.open.map(({ key, sinceMs }) => [key, sinceMs]));
+  const input: RuleInput = {
+    ...facts,
+    workloads: facts.workloads ?? [],
+    openSinceMs: (kind, subject) => open.get(keyOf({ ...subject, kind })),
+  };
+  // Without a leader, the state may be out of date, so it can show a problem but can't rule one out.
+  const isCurrent = facts.workloads !== undefined && facts.runtime.role !== "no-leader";
+  const complete = new Set<HealthCheckName>();
+  const findings: KeyedFinding[] = [];
+  const checks = healthCheckNames.map((name): HealthCheck => {
+    const result = rules[name](input);
+    for (const finding of result.findings) findings.push({ ...finding, key: keyOf(finding), check: name });
+    const omittedCount = facts.tenants.reduce((total, { omitted }) => total + (omitted.get(name) ?? 0), 0);
+    if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
+    const value = result.value + (name === "retry-storms" ? 0 : omittedCount);
+    if (omittedCount > 0 || result.findings.some(({ isExcused }) => !isExcused))
+      return { name, status: "failed", value };
+    return complete.has(name) ? { name, status: "passed", value } : { name, status: "pending" };
+  });
+  const causes = withoutEffects(
+    findings.filter(({ isExcused }) => !isExcused),
+    facts,
+  );
+  return { checks, complete, findings, issues: foldTimers(causes, facts).sort(byUrgency) };
+}
+
+function keyOf(finding: IssueSubject & Pick<Finding, "kind"> & { names?: readonly string[]; rule?: number }): string {
+  const { kind, tenant, timerId, task, queue, names, rule } = finding;
+  const subject = timerId === undefined ? (task ?? queue ?? names?.[0] ?? rule) : `timer/${timerId}`;
+  return [kind, tenant ?? "", subject ?? ""].map(encodeKeyPart).join(":");
+}
+
+function encodeKeyPart(part: string | number): string {
+  return String(part).replace(/[%:]/g, encodeURIComponent);
+}
+
+/** One cause, one row: drops the findings that another one explains. */
+function withoutEffects(findings: readonly KeyedFinding[], { runtime }: HealthFacts): KeyedFinding[] {
+  const keys = new Set(findings.map(({ key }) => key));
+  const uncovered = new Set(findings.flatMap(({ kind, task }) => (kind === "no-process" ? (task ?? []) : [])));
+  return findings.filter((finding) => {
+    const { tenant, task, timerId } = finding;
+    const has = (kind: Finding["kind"]): boolean =>
+      keys.has(keyOf({ kind, tenant, task, timerId })) ||
+      // A recurring timer's waits and retries are reported with its task's.
+      ((kind === "no-process" || kind === "retry-storm") && keys.has(keyOf({ kind, tenant, task })));
+    switch (finding.kind) {
+      case "dead-jobs":
+        return !has("failure-rate");
+      case "missed":
+        return !has("hung") && !has("no-process");
+      case "late":
+        return !has("hung") && !has("no-process") && !has("retry-storm") && !has("dead-timer");
+      case "process-unresponsive":
+        return !runtime.unresponsive.some(
+          (process) =>
+            process.tenant === tenant &&
+            finding.names.includes(process.name) &&
+            process.tasks.some((name) => uncovered.has(name)),
+        );
+      default:
+        return true;
+    }
+  });
+}
+
+/** Keeps a fault that hits thousands of timers from burying everything else. The oldest keep their rows, so the list stays stable. */
+function foldTimers(findings: readonly KeyedFinding[], { tenants, nowMs }: HealthFacts): KeyedFinding[] {
+  const listed: KeyedFinding[] = [];
+  const listedCounts = new Map<string, number>();
+  const folded = new Map<string, KeyedFinding & { readonly kind: "more-timers" }>();
+  const keyFor = (tenant: Tenant, check: HealthCheckName) => keyOf({ kind: "more-timers", tenant, task: check });
+  const fold = (first: Pick<KeyedFinding, "tenant" | "check" | "severity" | "sinceMs">, count: number): void => {
+    const { tenant, check, severity, sinceMs } = first;
+    const key = keyFor(tenant, check);
+    const row = folded.get(key) ?? { kind: "more-timers", key, tenant, check, severity, sinceMs, count: 0 };
+    folded.set(key, { ...row, count: row.count + count, ...(severity === "critical" && { severity }) });
+  };
+  for (const finding of findings.toSorted((a, b) => a.sinceMs - b.sinceMs)) {
+    const key = keyFor(finding.tenant, finding.check);
+    if (finding.timerId !== undefined) listedCounts.set(key, (listedCounts.get(key) ?? 0) + 1);
+    if (finding.timerId === undefined || (listedCounts.get(key) ?? 0) <= maxTimerIssues) listed.push(finding);
+    else fold(finding, 1);
+  }
+  for (const { tenant, omitted } of tenants) {
+    for (const [check, count] of omitted) {
+      const severity = check === "missed-runs" || check === "retry-storms" ? "warning" : "critical";
+      fold({ tenant, check, severity, sinceMs: nowMs }, count);
+    }
+  }
+  return [...listed, ...folded.values()];
+}
+
+/** Within a severity, outages that are still getting worse come before the damage that's done. */
+const urgency: readonly HealthCheckName[] = [
+  ...(["runtime", "task-coverage", "failure-rate", "retry-storms", "hung-runs"] as const),
+  ...(["dead-jobs", "backlog-age", "missed-runs", "pauses"] as const),
+];
+
+function byUrgency(a: KeyedFinding, b: KeyedFinding): number {
+  return (
+    Number(b.severity === "critical") - Number(a.severity === "critical") ||
+    urgency.indexOf(a.check) - urgency.indexOf(b.check) ||
+    Number(a.kind === "more-timers") - Number(b.kind === "more-timers") ||
+    (a.key < b.key ? -1 : 1)
+  );
+}

@@ -1,0 +1,197 @@
+/** Raises and clears each health check on a virtual clock. The same scenarios run against `kron.health()` and against the dashboard. */
+
+import { once } from "node:events";
+import * as assert from "uvu/assert";
+import type { Health, HealthIssue } from "../../../src/core/health/health.ts";
+import type { Kron, KronOptions } from "../../../src/index.ts";
+import type { VirtualClock } from "../../../src/testing.ts";
+
+/** A started instance. */
+export interface Lab {
+  readonly kron: Kron;
+  readonly clock: VirtualClock;
+  /** Asserts that exactly these issues are open, each written as `<severity> <kind> <subject>`, and returns the first. */
+  expect(...issues: readonly string[]): Promise<HealthIssue>;
+}
+
+/** A scenario starts and ends without issues. */
+export interface Scenario {
+  readonly name: string;
+  readonly options?: KronOptions;
+  play(lab: Lab): Promise<void>;
+}
+
+/** Formats the open issues as `Lab.expect` takes them. */
+export function summarize({ issues }: Health): string[] {
+  return issues.map(({ severity, kind, timerId, task, queue }) =>
+    [severity, kind, timerId ?? task ?? queue ?? []].flat().join(" "),
+  );
+}
+
+/** Returns a batch of `count` jobs. */
+export function jobs(task: string, count: number): { task: string }[] {
+  return Array.from({ length: count }, () => ({ task }));
+}
+
+/** A handler that throws until `isFixed` is set. */
+export function brokenHandler(message: string) {
+  const broken = {
+    isFixed: false,
+    handler: (): void => {
+      if (!broken.isFixed) throw new Error(message);
+    },
+  };
+  return broken;
+}
+
+/** Asserts that the issue has these properties. */
+export function assertHas(issue: object, expected: Readonly<Record<string, unknown>>): void {
+  const actual = Object.keys(expected).map((name) => [name, (issue as Record<string, unknown>)[name]]);
+  assert.equal(Object.fromEntries(actual), expected);
+}
+
+const [minute, hour] = [60_000, 3_600_000];
+
+/** The four outages come first, and between them cover the first four checks. */
+export const scenarios: readonly Scenario[] = [
+  {
+    name: "failure rate: every job of a task has died for eight days",
+    async play({ kron, clock, expect }) {
+      const backup = brokenHandler("Access denied");
+      kron.task("backup", { maxAttempts: 1 }, backup.handler);
+      for (let day = 0; day < 8; day++) {
+        await kron.enqueue(jobs("backup", 20));
+        await clock.advance("24h");
+      }
+      const issue = await expect("critical failure-rate backup");
+      assertHas(issue, { rate: 1, count: 160, error: "Access denied" });
+      assert.equal(issue.filter, { queue: "backup", state: "dead", task: "backup" });
+      backup.isFixed = true;
+      await kron.enqueue("backup");
+      await clock.settle();
+      await expect("critical dead-jobs backup");
+      await kron.changeSelection("dismiss", { task: "backup", state: ["dead"] });
+      await expect();
+    },
+  },
+  {
+    name: "dead jobs: Friday's jobs are still dead on Monday",
+    async play({ kron, clock, expect }) {
+      const invoice = brokenHandler("No template");
+      const fridayMs = clock.nowMs();
+      kron.task("invoice", { maxAttempts: 1 }, invoice.handler);
+      await kron.enqueue(jobs("invoice", 20));
+      await clock.advance("60h");
+      await expect("critical failure-rate invoice");
+      invoice.isFixed = true;
+      await kron.enqueue("invoice");
+      await clock.settle();
+      const issue = await expect("critical dead-jobs invoice");
+      assertHas(issue, { count: 20, error: "No template", errorCount: 20, sinceMs: fridayMs });
+      await kron.changeSelection("retry", { task: "invoice", state: ["dead"] });
+      await clock.settle();
+      await expect();
+    },
+  },
+  {
+    name: "retry storms: every attempt of 200 jobs has failed for an hour",
+    async play({ kron, clock, expect }) {
+      const charge = brokenHandler("503 from the bank");
+      kron.task("charge", { retry: { maxAttempts: 10, base: "10m" } }, charge.handler);
+      await kron.enqueue(jobs("charge", 200));
+      await clock.advance("1h");
+      assertHas(await expect("critical retry-storm charge"), { count: 200, rate: 1, error: "503 from the bank" });
+      charge.isFixed = true;
+      await clock.advance("1h");
+      await expect();
+    },
+  },
+  {
+    name: "hung runs: a timer has hung for five hours",
+    async play({ kron, clock, expect }) {
+      const stuck = new EventTarget();
+      let count = 0;
+      const options = { cron: "*/10 * * * *", expect: { within: "15m" } };
+      await kron.schedule("sync", options, () => (++count === 6 ? once(stuck, "release") : undefined));
+      await clock.advance("74m");
+      await expect();
+      await clock.advance("286m");
+      const issue = await expect("critical hung sync");
+      assertHas(issue, { limit: "expect", limitMs: 15 * minute, sinceMs: clock.nowMs() - 5 * hour });
+      stuck.dispatchEvent(new Event("release"));
+      await clock.settle();
+      await expect();
+    },
+  },
+  {
+    name: "backlog age",
+    async play({ kron, clock, expect }) {
+      const media = kron.queue("media", { rate: "1/1m" });
+      kron.task("resize", { queue: "media" }, () => undefined);
+      await kron.enqueue(jobs("resize", 30));
+      await clock.advance("14m");
+      await expect();
+      await clock.advance("90s");
+      assertHas(await expect("warning backlog media"), { count: 14, drainsInMs: 14 * minute });
+      await kron.enqueue(jobs("resize", 10));
+      assertHas(await expect("critical backlog media"), { count: 24, drainsInMs: undefined });
+      await media.update({ rate: "100/1m" });
+      await clock.settle();
+      await expect();
+    },
+  },
+  {
+    name: "pauses",
+    async play({ kron, clock, expect }) {
+      kron.task("export", () => undefined);
+      await kron.queue("export").pause({ reason: "migration" });
+      await kron.enqueue(jobs("export", 3));
+      await clock.advance("59m");
+      await expect();
+      await clock.advance("1m");
+      assertHas(await expect("warning paused export"), { count: 3, reason: "migration" });
+      await kron.queue("export").pause({ for: "2h" });
+      await expect();
+    },
+  },
+  {
+    name: "task coverage",
+    async play({ kron, clock, expect }) {
+      await kron.enqueue(jobs("erp-order", 2));
+      await clock.advance("59s");
+      await expect();
+      await clock.advance("20m");
+      assertHas(await expect("critical no-process erp-order"), { count: 2 });
+      kron.task("erp-order", () => undefined);
+      await clock.advance("1s");
+      await expect();
+    },
+  },
+  {
+    name: "missed runs",
+    async play({ kron, clock, expect }) {
+      await kron.schedule("report", { cron: "0 * * * *", misfire: "skip" }, () => undefined);
+      clock.suspend("150m");
+      await clock.advance("10m");
+      assertHas(await expect("warning missed report"), { count: 2, reason: "late" });
+      await clock.advance("20m");
+      await expect();
+    },
+  },
+  {
+    name: "runtime",
+    options: { notify: [{ task: "page", on: ["dead"] }] },
+    async play({ kron, clock, expect }) {
+      const page = brokenHandler("Pager is down");
+      kron.task("page", page.handler);
+      kron.task("mail", { maxAttempts: 1 }, brokenHandler("Bounced").handler);
+      const { timerId } = await kron.enqueue("mail");
+      await clock.advance("5m");
+      await kron.remove(timerId);
+      assertHas(await expect("warning notifications-failing"), { rule: 1 });
+      page.isFixed = true;
+      await clock.advance("30m");
+      await expect();
+    },
+  },
+];
