@@ -1,7 +1,7 @@
 /**
  * Injects random faults into clusters of real processes, with a new cluster for each round:
  *
- *     npm run cluster -- [--rounds N] [--seed N] [--faults N] [--machines | --embedded]
+ *     npm run cluster -- [--rounds N | --minutes N] [--seed N] [--faults N] [--machines | --embedded]
  *
  * With `--embedded`, the nodes are apps with `new Kron({ cluster })` instead of servers.
  *
@@ -24,6 +24,7 @@ import { ProxyNetwork } from "./proxy-network.ts";
 const { values } = parseArgs({
   options: {
     rounds: { type: "string", default: "10" },
+    minutes: { type: "string" },
     seed: { type: "string", default: String(Math.floor(Math.random() * 2 ** 30)) },
     faults: { type: "string", default: "6" },
     machines: { type: "boolean", default: false },
@@ -34,6 +35,8 @@ const [rounds, seed, count] = [Number(values.rounds), Number(values.seed), Numbe
 if (![rounds, count].every((value) => Number.isSafeInteger(value) && value > 0) || !Number.isSafeInteger(seed)) {
   throw new Error("--rounds and --faults must be positive integers, and --seed must be an integer");
 }
+const minutes = values.minutes === undefined ? undefined : Number(values.minutes);
+if (minutes !== undefined && !(minutes > 0)) throw new Error("--minutes must be a positive number");
 
 if (values.machines && values.embedded) throw new Error("Pass either --machines or --embedded, not both");
 
@@ -43,13 +46,15 @@ if (values.machines) {
   if (networkSkipReason !== undefined) throw new Error(`Cannot use --machines here: ${networkSkipReason}`);
 }
 
-console.log(`seed ${seed}, ${rounds} rounds of ${count} faults`);
+console.log(`seed ${seed}, ${minutes === undefined ? rounds : `${minutes} minutes of`} rounds of ${count} faults`);
 const totals = new Map<string, number>();
-for (let round = 0; round < rounds; round += 1) {
+for (let round = 0; minutes === undefined ? round < rounds : performance.now() < minutes * 60_000; round += 1) {
   const counts = await (values.embedded ? runEmbeddedRound : runRound)(seed + round);
   for (const [label, number] of counts) totals.set(label, (totals.get(label) ?? 0) + number);
 }
 const missing = [...totals].filter(([, number]) => number === 0).map(([label]) => `no ${label}`);
+const summary = [...totals].map(([label, number]) => `${number} ${label}`).join(", ");
+console.log(`${summary}, in ${Math.round(performance.now() / 1_000)} s`);
 console.log(missing.length === 0 ? "no problems found" : `FAILED: the workload was too light: ${missing.join(", ")}`);
 if (missing.length > 0) process.exitCode = 1;
 
@@ -63,7 +68,7 @@ async function runEmbeddedRound(roundSeed: number): Promise<[label: string, numb
   const injected: string[] = [];
   // With a small journal, a node that has been away needs a snapshot to catch up.
   const options = random.chance(0.5) ? { segmentSize: "64KiB", checkpoint: { size: "64KiB" } } : {};
-  const lab = await EmbeddedLab.start(options, network);
+  const lab = await EmbeddedLab.start({ ...options, profile: random.pick(["standard", "edge"] as const) }, network);
   try {
     const workload = await lab.withLogsOnFailure(async () => {
       await lab.startLoad();
@@ -78,7 +83,7 @@ async function runEmbeddedRound(roundSeed: number): Promise<[label: string, numb
     console.log(
       `seed ${roundSeed}: ${workload.jobs} jobs, ${workload.occurrences} occurrences, ${injected.join(", ")}`,
     );
-    return Object.entries(workload);
+    return Object.entries({ faults: count, ...workload });
   } catch (error) {
     console.log(
       `FAILED: npm run cluster -- --rounds 1 --seed ${roundSeed} --faults ${count} --embedded\n${injected.join("\n")}`,

@@ -6,7 +6,7 @@ import { isKronError, Kron, type KronOptions, type RunContext } from "../support
 /** One line of the ledger. */
 export type LedgerLine =
   | { readonly kind: "acknowledged"; readonly timerId: string }
-  | ({ readonly kind: "executed" } & Pick<
+  | ({ readonly kind: "executed"; readonly monotonicMs: number } & Pick<
       RunContext,
       "timerId" | "runId" | "attempt" | "fencingToken" | "scheduledAtMs"
     >);
@@ -26,7 +26,9 @@ const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 
 /** Returns the fencing token, so that a run's result identifies the attempt that produced it. */
 async function note({ timerId, runId, attempt, fencingToken, scheduledAtMs }: RunContext): Promise<number> {
-  record({ kind: "executed", timerId, runId, attempt, fencingToken, scheduledAtMs });
+  // Every process on the machine shares the monotonic clock, and the clock faults leave it alone.
+  const monotonicMs = Number(process.hrtime.bigint()) / 1e6;
+  record({ kind: "executed", timerId, runId, attempt, fencingToken, scheduledAtMs, monotonicMs });
   // Stay busy for long enough that a fault catches some runs midway.
   if (isLoading) await pause(fencingToken % 200);
   return fencingToken;
@@ -62,13 +64,15 @@ const methods = {
       { every: everyMs, retry, overlap: "allow", misfire: "all", history: { count: 10_000 } },
       note,
     );
-    load = keepEnqueuing();
+    load ??= keepEnqueuing();
   },
   async stopLoad() {
     isLoading = false;
     await load;
     if ((await kron.status("tick"))?.state !== "paused") await kron.pause("tick");
   },
+  /** Blocks the event loop, like a CPU-bound handler. */
+  block: async (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms),
   runCount: async () => (await kron.runs()).length,
 };
 

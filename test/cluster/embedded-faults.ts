@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Seeded } from "../support/seeded.ts";
-import type { EmbeddedLab } from "./embedded-lab.ts";
+import type { AppProcess, EmbeddedLab } from "./embedded-lab.ts";
 import type { NodeNetwork } from "./node-network.ts";
 
 type Fault = (lab: EmbeddedLab, random: Seeded, network: NodeNetwork) => Promise<void>;
@@ -15,6 +16,9 @@ const faketime = (existsSync("/usr/lib") ? readdirSync("/usr/lib") : [])
 
 /** Why `wrongClock` can't be injected on this machine, if it can't. */
 export const wrongClockMissing = faketime === undefined ? "libfaketime is not installed" : undefined;
+
+/** How long a fault lasts once the others have recovered from it. The longest outlasts an app's lease and a link's receipt timeout. */
+const lingerMs = [0, 0, 3_000, 12_000] as const;
 
 /** Each function injects a fault, and asserts that the unaffected apps make progress during it. */
 export const embeddedFaults = {
@@ -31,24 +35,62 @@ export const embeddedFaults = {
     await lab.checkProgress();
   },
 
-  async leaderSuspended(lab) {
-    const { leader, others } = await lab.roles();
-    leader.child?.kill("SIGSTOP");
-    await lab.checkProgress(others);
-    leader.child?.kill("SIGCONT");
+  async quorumLost(lab, random) {
+    const { victim: survivor, others } = await pickVictim(lab, random);
+    await Promise.all(others.map((app) => app.stop()));
+    await sleep(random.pick(lingerMs));
+    await lab.restart(others.slice(1));
+    await lab.checkProgress([survivor]);
+    await lab.restart(others.slice(0, 1));
   },
 
+  async suspended(lab, random) {
+    const { victim, others } = await pickVictim(lab, random);
+    victim.child?.kill("SIGSTOP");
+    await lab.checkProgress(others);
+    await sleep(random.pick(lingerMs));
+    victim.child?.kill("SIGCONT");
+    await lab.checkProgress([victim]);
+  },
+
+  async appBlocked(lab, random) {
+    const { victim, others } = await pickVictim(lab, random);
+    await Promise.all([victim.call("block", 2_000 + random.pick(lingerMs)), lab.checkProgress(others)]);
+    await lab.checkProgress([victim]);
+  },
+
+  /** Cuts one node off in both directions, or in just one. */
   async partitioned(lab, random, network) {
-    const { leader, others: followers } = await lab.roles();
-    const isolated = random.chance(0.7) ? leader : random.pick(followers);
-    const others = lab.apps.filter((app) => app !== isolated);
+    const { victim, others } = await pickVictim(lab, random);
+    const direction = random.pick(["both", "both", "outbound", "inbound"]);
     for (const { endpoints } of others) {
-      network.cut(isolated.endpoints, endpoints);
-      network.cut(endpoints, isolated.endpoints);
+      if (direction !== "inbound") network.cut(victim.endpoints, endpoints);
+      if (direction !== "outbound") network.cut(endpoints, victim.endpoints);
     }
     await lab.checkProgress(others);
+    await sleep(random.pick(lingerMs));
     network.heal();
-    await lab.checkProgress([isolated]);
+    await lab.checkProgress([victim]);
+  },
+
+  /** Overlaps several faults, without waiting for the cluster to recover from any of them. */
+  async overlapping(lab, random, network) {
+    for (let remaining = 3; remaining > 0; remaining -= 1) {
+      const [app, other] = [random.pick(lab.apps), random.pick(lab.apps)];
+      if (random.chance(0.3)) network.heal();
+      if (random.chance(0.5)) network.cut(app.endpoints, other.endpoints);
+      if (random.chance(0.3)) network.delay(other.endpoints, app.endpoints, random.int(1, 500));
+      if (random.chance(0.5)) app.child?.kill("SIGSTOP");
+      await sleep(random.int(0, 3_000));
+      app.child?.kill("SIGCONT");
+      if (random.chance(0.5)) {
+        await other.stop();
+        other.spawn();
+      }
+    }
+    network.heal();
+    await lab.resumeLoad();
+    await lab.checkProgress();
   },
 
   async blankDisk(lab, random) {
@@ -65,16 +107,32 @@ export const embeddedFaults = {
     }
   },
 
-  /** After a power cut, one board comes back 23 hours ahead, and another stays down for a while. */
+  /** After a power cut, one board comes back 23 hours ahead or 26 years behind, and another stays down for a while. */
   async wrongClock(lab, random) {
     const wrong = random.pick(lab.apps);
     const others = lab.apps.filter((app) => app !== wrong);
-    const env = { LD_PRELOAD: faketime, FAKETIME: "+23h", FAKETIME_DONT_FAKE_MONOTONIC: "1", NO_FAKE_STAT: "1" };
+    const offset = random.pick(["+23h", "-26y"]);
+    const env = { LD_PRELOAD: faketime, FAKETIME: offset, FAKETIME_DONT_FAKE_MONOTONIC: "1", NO_FAKE_STAT: "1" };
     await lab.close();
     await Promise.all([lab.restart([wrong], env), lab.restart(others.slice(1))]);
     await lab.restart(others.slice(0, 1));
     await lab.checkProgress();
+    // The board with the wrong clock is now one of only two candidates.
+    const { leader } = await lab.roles();
+    await leader.stop();
+    await lab.checkProgress(lab.apps.filter((app) => app !== leader));
+    await lab.restart([leader]);
     await wrong.stop();
     await lab.restart([wrong]);
   },
 } satisfies Readonly<Record<string, Fault>>;
+
+/** Picks the app that a fault hits, which is usually the leader. */
+async function pickVictim(
+  lab: EmbeddedLab,
+  random: Seeded,
+): Promise<{ readonly victim: AppProcess; readonly others: readonly AppProcess[] }> {
+  const { leader, others: followers } = await lab.roles();
+  const victim = random.chance(0.7) ? leader : random.pick(followers);
+  return { victim, others: lab.apps.filter((app) => app !== victim) };
+}

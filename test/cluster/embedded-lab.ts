@@ -6,9 +6,10 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import type { ClusterView } from "../../src/core/views/cluster-view.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
+import { maxClockSkewMs } from "../../src/raft/log/peers.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
+import { Deadline, until } from "../support/deadline.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import type { KronOptions } from "../support/shipped.ts";
 import type { AppMethods, LedgerLine } from "./embedded-app.ts";
@@ -17,6 +18,8 @@ import { allocateEndpoints } from "./proxy-network.ts";
 
 const everyMs = 500;
 const laterId = "in-three-hours";
+/** A call that takes longer than this is hanging. */
+const callTimeoutMs = 120_000;
 
 /** One app and its data directory, across restarts of its process. */
 export class AppProcess {
@@ -54,20 +57,25 @@ export class AppProcess {
     this.child = child;
   }
 
-  /** Calls a method once the app has started. Rejects if it exits first. */
+  /** Calls a method once the app has started. Rejects if it exits first, or hangs. */
   call<Name extends keyof AppMethods>(name: Name, ...args: Parameters<AppMethods[Name]>): ReturnType<AppMethods[Name]> {
     const number = ++this.#callCount;
-    return new Promise<unknown>((resolve, reject) => {
+    const response = new Promise<unknown>((resolve, reject) => {
       this.#pending.set(number, resolve);
       this.#exited.then(() => reject(new Error(`${this.name} exited during ${name}()`)), reject);
       this.child?.send([number, name, ...args], () => undefined);
-    }) as ReturnType<AppMethods[Name]>;
+    });
+    return unlessHanging(response, `${name}(${args.join().slice(0, 50)}) on ${this.name}`) as ReturnType<
+      AppMethods[Name]
+    >;
   }
 
-  /** Sends a signal, and resolves to the exit code. */
+  /** Sends a signal, and resolves to the exit code. Rejects if the app had crashed, or doesn't exit. */
   async stop(signal: NodeJS.Signals = "SIGKILL"): Promise<unknown> {
-    this.child?.kill(signal);
-    return (await this.#exited)[0];
+    const { child } = this;
+    this.child = undefined;
+    assert.ok(child?.kill(signal) !== false, `${this.name} has crashed`);
+    return (await unlessHanging(this.#exited, `The shutdown of ${this.name}`).finally(() => child?.kill("SIGKILL")))[0];
   }
 
   /** Returns the cluster as this app's node sees it, or undefined if it doesn't respond. */
@@ -117,6 +125,11 @@ export class EmbeddedLab {
   /** Starts apps that have exited, and resolves once they have a leader. */
   async restart(apps: readonly AppProcess[], env: NodeJS.ProcessEnv = {}): Promise<void> {
     for (const app of apps) app.spawn(env);
+    await this.resumeLoad(apps);
+  }
+
+  /** Restarts the load on any of `apps` that have been spawned again. Resolves once they have a leader. */
+  async resumeLoad(apps = this.apps): Promise<void> {
     await Promise.all(apps.map((app) => (this.#isLoaded ? app.call("startLoad", everyMs) : app.call("runCount"))));
   }
 
@@ -137,28 +150,33 @@ export class EmbeddedLab {
     }, "all nodes are healthy");
   }
 
-  /** Proves that each of `apps` can enqueue a job and see it succeed. */
+  /** Proves that each of `apps` can enqueue a job and see it succeed, and that the recurring timer is keeping up. */
   async checkProgress(apps = this.apps): Promise<void> {
+    const startMs = Date.now();
     const check = async (app: AppProcess): Promise<void> => {
       const id = await until(() => app.call("enqueue"), `${app.name} has enqueued a job`);
       assert.equal(await app.call("finished", id), "SUCCEEDED");
     };
     await Promise.all(apps.map(check));
+    const isNewTick = (line: LedgerLine): boolean =>
+      line.kind === "executed" && line.timerId === "tick" && line.scheduledAtMs >= startMs;
+    if (this.#isLoaded) await until(() => this.#readLedger().some(isNewTick), "the recurring timer has caught up");
+  }
+
+  #readLedger(): LedgerLine[] {
+    // The last line is either empty or still being written.
+    const lines = readFileSync(this.#ledger, "utf8").split("\n").slice(0, -1);
+    return lines.map((line) => JSON.parse(line));
   }
 
   /** Stops the load, checks the ledger against the history, and shuts the apps down. Returns the workload's counts. */
   async stopAndVerify(): Promise<Record<"jobs" | "occurrences", number>> {
     for (const app of this.apps) await app.call("stopLoad");
     const { leader } = await this.roles();
-    const readLedger = (): LedgerLine[] =>
-      readFileSync(this.#ledger, "utf8")
-        .trim()
-        .split("\n")
-        .map((line) => JSON.parse(line));
-    const jobs = readLedger().flatMap(({ kind, timerId }) => (kind === "acknowledged" ? [timerId] : []));
+    const jobs = this.#readLedger().flatMap(({ kind, timerId }) => (kind === "acknowledged" ? [timerId] : []));
     for (const id of jobs) await leader.call("finished", id);
     await until(async () => (await leader.call("runCount")) === 0, "all runs have finished");
-    const executions = readLedger().filter((line) => line.kind === "executed");
+    const executions = this.#readLedger().filter((line) => line.kind === "executed");
     const [ticks = [], ...histories] = await leader.call("history", ["tick", ...jobs]);
 
     assertUnique(
@@ -171,7 +189,15 @@ export class EmbeddedLab {
     );
     const runs = new Map(executions.map(({ runId, timerId, scheduledAtMs }) => [runId, `${timerId} ${scheduledAtMs}`]));
     assertUnique([...runs.values()], "an occurrence has two runs");
-    assert.ok(!executions.some(({ timerId }) => timerId === laterId), "a job ran early");
+    const bootMs = Date.now() - Number(process.hrtime.bigint()) / 1e6;
+    assert.deepEqual(
+      executions.filter(
+        ({ timerId, scheduledAtMs, monotonicMs }) =>
+          timerId === laterId || scheduledAtMs > bootMs + monotonicMs + maxClockSkewMs,
+      ),
+      [],
+      "a run started early",
+    );
     for (const [index, history] of histories.entries())
       assert.deepEqual(
         history.map(({ outcome }) => outcome),
@@ -203,7 +229,7 @@ export class EmbeddedLab {
       return await action();
     } catch (error) {
       for (const { name, stderr } of this.apps) console.log(`${name}:\n${stderr.slice(-4_000)}`);
-      await this.close();
+      await Promise.allSettled(this.apps.map((app) => app.stop()));
       throw error;
     }
   }
@@ -212,6 +238,13 @@ export class EmbeddedLab {
   async close(): Promise<void> {
     await Promise.all(this.apps.map((app) => app.stop()));
   }
+}
+
+function unlessHanging<Result>(pending: Promise<Result>, description: string): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    const deadline = new Deadline(callTimeoutMs, () => reject(new Error(`${description} is hanging`)));
+    void pending.then(resolve, reject).finally(() => deadline.clear());
+  });
 }
 
 function assertUnique(values: readonly unknown[], message: string): void {
