@@ -152,9 +152,10 @@ export class HttpLink {
 
   /** Moves on from `failed` to the next address, unless another request already has. */
   moveOnFrom(failed: ServerAddress): void {
-    if (this.target !== failed) return;
-    if (this.#leader === undefined) this.#next += 1;
-    this.#leader = undefined;
+    // The same server can be both a listed address and the leader that a follower named.
+    const isFailed = (): boolean => formatAddress(this.target) === formatAddress(failed);
+    if (isFailed()) this.#leader = undefined;
+    if (isFailed()) this.#next += 1;
   }
 }
 

@@ -81,6 +81,19 @@ async function deadAddress(): Promise<string> {
   return `127.0.0.1:${await freePort()}`;
 }
 
+test("moves on to another address when the leader fails, even if it was next in the list", () => {
+  const link = linkTo("a:1", "b:1", "c:1");
+  const first = link.target;
+  // A follower names the first address as the leader, which then dies.
+  link.redirect("a:1");
+  link.moveOnFrom(link.target);
+  assert.is(link.target.host, "b");
+  // An older request to that node fails after a follower has named it again.
+  link.redirect("a:1");
+  link.moveOnFrom(first);
+  assert.is(link.target.host, "b");
+});
+
 test("sends the token and a JSON body, and reuses the connection", async () => {
   const server = await serve(() => ({ json: { fine: true } }));
   const link = linkTo(`${server.address}/kron`);
