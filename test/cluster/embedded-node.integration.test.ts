@@ -142,14 +142,9 @@ test("a server can join as a fourth node, and a removed node fails", async () =>
   await waitForVoters("n1,n2,n3,n4");
   const failed = new Promise<KronError>((resolve) => nodes.n1.once("error", resolve));
   assert.equal((await kronAsync(["server", "leave", "n1", "--data-dir", directories.n3])).exitCode, 0);
+  assert.equal((await failed).code, "KRON_NODE_REPLACED");
   await nodes.n1.shutdown();
-  nodes.n1 = create("n1");
-  const restarted = nodes.n1.start().then(
-    () => new Promise<KronError>((resolve) => nodes.n1.once("error", resolve)),
-    (error) => error,
-  );
-  assert.equal((await Promise.race([failed, restarted])).code, "KRON_NODE_REPLACED");
-  await nodes.n1.shutdown();
+  assert.equal(await codeOf(() => create("n1").start()), "KRON_NODE_REPLACED");
   server.child.kill("SIGTERM");
   await server.exited();
 });

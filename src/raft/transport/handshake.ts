@@ -149,11 +149,10 @@ export function sendRejection(link: FrameSocket, { code, message }: KronError): 
 
 /** Creates the error for a node that was removed, or that has a new disk and so has lost entries it acknowledged. */
 export function replacedError(id: number, reason: string): KronError {
-  return new KronError("KRON_NODE_REPLACED", `Node ${id} ${reason}`, {
-    hint: "Rejoin the cluster as a new node, with an empty data directory",
-    details: { id },
-  });
+  return new KronError("KRON_NODE_REPLACED", `Node ${id} ${reason}`, { hint: rejoinHint, details: { id } });
 }
+
+const rejoinHint = "Rejoin the cluster as a new node, with an empty data directory";
 
 /** Creates the error for a node whose version can't read the log's `format`. */
 export function outdatedError(format: number): KronError {
@@ -169,12 +168,13 @@ export function isFatalRejection({ code }: KronError): boolean {
 export function decodeRejection(frame: NodeFrame): KronError {
   const [code, message] = unpackFields(frame);
   const errorCode: KronErrorCode = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";
-  const options = errorCode === "KRON_DATA_VERSION" ? { hint: newerVersionHint } : {};
-  return new KronError(
-    errorCode,
-    typeof message === "string" ? message : "The other node rejected the connection",
-    options,
-  );
+  const hints: Partial<Record<KronErrorCode, string>> = {
+    KRON_DATA_VERSION: newerVersionHint,
+    KRON_NODE_REPLACED: rejoinHint,
+  };
+  return new KronError(errorCode, typeof message === "string" ? message : "The other node rejected the connection", {
+    hint: hints[errorCode],
+  });
 }
 
 /**

@@ -58,6 +58,8 @@ export interface TransportOptions extends HandshakeContext {
 
 /** Timeout for an RPC to another node. */
 const rpcTimeoutMs = 30_000;
+/** A removed node stops as soon as it's told, so it first gets this long to respond to the request that removed it. */
+const removalNoticeMs = 2_000;
 const emptyBody = new Uint8Array(0);
 
 /** Manages all of a node's connections. */
@@ -66,6 +68,8 @@ export class Transport {
   readonly #links = new Map<number, PeerLink>();
   /** The addresses that peers gave when they connected. These let a lagging node respond to a leader that isn't in its membership yet. */
   readonly #reportedAddresses = new Map<number, string>();
+  /** The connections that peers send their Raft messages on, with each peer's ID. */
+  readonly #incoming = new Map<FrameSocket, number>();
   #acceptor: Acceptor | undefined;
 
   private constructor(options: TransportOptions) {
@@ -128,9 +132,17 @@ export class Transport {
     for (const id of memberIds(members().confState)) if (id !== credentials.id) this.#getOrCreateLink(id);
   }
 
-  /** Closes the links to nodes that have left or changed address. A removed node is notified when it dials us, so it needs no link. */
+  /**
+   * Closes the links to nodes that have left or changed address. The leader stops replicating to a removed node, which may therefore never
+   * apply its own removal. We tell it by rejecting its connections, whether they're already open or it dials us later.
+   */
   refresh(): void {
     const members = this.#options.members();
+    for (const [link, id] of this.#incoming) {
+      if (!isRemoved(members, id)) continue;
+      this.#incoming.delete(link);
+      this.#options.clock.wakeAfter(removalNoticeMs, () => sendRejection(link, removedError(id)), false);
+    }
     for (const id of this.#reportedAddresses.keys()) if (isRemoved(members, id)) this.#reportedAddresses.delete(id);
     for (const [id, link] of this.#links) {
       if (this.addressOf(id) === link.address) continue;
@@ -176,10 +188,11 @@ export class Transport {
       const isAccepted = this.#options.appListener?.() !== undefined;
       return isAccepted ? outdated : new KronError("KRON_NOT_LEADER", "This node isn't the leader");
     }
+    // This comes first, because a node that's been gone for a while may expect another node at this address.
+    if (isRemoved(members(), from)) return removedError(from);
     if (to !== 0 && to !== credentials.id) {
       return new KronError("KRON_UNAUTHORIZED", `This is node ${credentials.id}, not ${to}`);
     }
-    if (isRemoved(members(), from)) return replacedError(from, "has been removed from the cluster");
     const member = members().nodes.get(from);
     if (member === undefined || member.incarnation === incarnation) return outdated;
     return replacedError(from, "has a different data directory than the one it joined with");
@@ -195,6 +208,8 @@ export class Transport {
       else admit(link.release());
     } else {
       this.#reportedAddresses.set(from, address);
+      this.#incoming.set(link, from);
+      link.socket.once("close", () => this.#incoming.delete(link));
       this.refresh();
       this.#links.get(from)?.dialNow();
       const acknowledge = createReceiptSender(link, this.#options.clock);
@@ -237,6 +252,10 @@ export async function serveCall(
 /** Whether the node has left the cluster. An ID above `lastId` belongs to a node whose addition we haven't applied yet. */
 function isRemoved({ confState, lastId }: Members, id: number): boolean {
   return id <= lastId && !memberIds(confState).includes(id);
+}
+
+function removedError(id: number): KronError {
+  return replacedError(id, "has been removed from the cluster");
 }
 
 /** Returns a function to call for each incoming frame. It sends the dialing node a receipt at most once per `receiptIntervalMs`. */
