@@ -36,3 +36,34 @@ export class TimeSlice {
     this.#bytes = 0;
   }
 }
+
+/**
+ * Spreads a burst of operations over several event loop iterations. Time slices only limit each operation on its own, so thousands that
+ * start together would still block the loop for long enough to cost a cluster node its leadership.
+ */
+export class BurstLimiter {
+  readonly #maxPerIteration: number;
+  readonly #waiting: (() => void)[] = [];
+  #startedCount = 0;
+
+  constructor(maxPerIteration: number) {
+    this.#maxPerIteration = maxPerIteration;
+  }
+
+  /** Calls `start` synchronously if this iteration has room for it, and otherwise in a later one, in order. */
+  run<Result>(start: () => Promise<Result>): Promise<Result> {
+    if (this.#startedCount === this.#maxPerIteration)
+      return new Promise<void>((resolve) => this.#waiting.push(resolve)).then(start);
+    if (this.#startedCount++ === 0) void this.#drain();
+    return start();
+  }
+
+  async #drain(): Promise<void> {
+    while (this.#startedCount > 0) {
+      await yieldToEventLoop();
+      const admitted = this.#waiting.splice(0, this.#maxPerIteration);
+      this.#startedCount = admitted.length;
+      for (const resolve of admitted) resolve();
+    }
+  }
+}

@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { yieldToEventLoop } from "../../src/system/system.ts";
+import { BurstLimiter } from "../../src/system/time-slice.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("burst limiter");
+
+test("starts a burst in order, a few operations per event loop iteration", async () => {
+  const limiter = new BurstLimiter(2);
+  const started: number[] = [];
+  const run = (number: number) => limiter.run(async () => started.push(number));
+  const all = Promise.all([1, 2, 3, 4, 5].map(run));
+  assert.deepEqual(started, [1, 2]);
+  await yieldToEventLoop();
+  assert.deepEqual(started, [1, 2, 3, 4]);
+  await all;
+  await yieldToEventLoop();
+  void run(6);
+  assert.deepEqual(started, [1, 2, 3, 4, 5, 6]);
+});
+
+test.run();
