@@ -17,7 +17,7 @@ export type AppMethods = typeof methods;
 const [ledger = "", options = ""] = process.argv.slice(2);
 const kron = new Kron(JSON.parse(options) as KronOptions);
 const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
-const loadPauseMs = 100;
+const loadPauseMs = 200;
 let load: Promise<void> | undefined;
 let isLoading = false;
 
@@ -79,7 +79,10 @@ const methods = {
 kron.task("note", { retry }, note);
 const started = kron.start({ signals: true });
 process.on("disconnect", () => process.exit(1));
-// An unexpected rejection crashes the app, which fails the test.
+// An unexpected rejection crashes the app, which fails the test. Node.js would only print the reason if it's an error.
+process.on("unhandledRejection", (cause) => {
+  throw new Error("Unhandled rejection", { cause });
+});
 process.on("message", async ([number, name, argument]: [number, keyof AppMethods, never]) => {
   await started;
   process.send?.([number, await methods[name](argument)]);
