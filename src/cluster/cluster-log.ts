@@ -2,7 +2,7 @@
 
 import type { Socket } from "node:net";
 import type { Entry } from "../core/model/record.ts";
-import type { ClusterView, NodeView } from "../core/views/cluster-view.ts";
+import { type ClusterView, clusterHealthOf, type NodeView } from "../core/views/cluster-view.ts";
 import type { ClusterControl, RequestHandler } from "../engine/cluster-control.ts";
 import { errorBody, parseErrorFrame, toKronError } from "../ipc/protocol.ts";
 import type { FileReplicaJournal } from "../journal/replica/replica.ts";
@@ -68,6 +68,8 @@ export class ClusterLog implements Log, ClusterControl {
   readonly #handlers = new Map<string, RequestHandler>();
   /** Whether `roles` has been notified that this node is the leader. */
   #isLeading = false;
+  /** Reads that are waiting for the leader. They're abandoned once it's replaced, since a suspended leader never responds. */
+  readonly #forwardedReads = new Set<AbortController>();
   #admitApp: ((socket: Socket) => void) | undefined;
   #onLeaderChange: () => void = () => undefined;
 
@@ -85,6 +87,7 @@ export class ClusterLog implements Log, ClusterControl {
         leading: () => this.#leadIfFormed(),
         following: (leader) => {
           this.#isLeading = false;
+          this.#abandonReads();
           roles.following(leader);
           this.#onLeaderChange();
         },
@@ -239,10 +242,31 @@ export class ClusterLog implements Log, ClusterControl {
     return result;
   }
 
+  async readFromLeader(params: unknown, signal?: AbortSignal): Promise<{ readonly result: unknown } | undefined> {
+    const { leaderId } = clusterHealthOf(this.view());
+    if (leaderId === null || leaderId === this.#credentials.id) return undefined;
+    const read = new AbortController();
+    const abandon = (): void => read.abort();
+    this.#forwardedReads.add(read);
+    signal?.addEventListener("abort", abandon);
+    const response = await this.#callLeader("request", ["read", params], 0, read.signal).catch(() => undefined);
+    this.#forwardedReads.delete(read);
+    signal?.removeEventListener("abort", abandon);
+    signal?.throwIfAborted();
+    if (response === undefined) return undefined;
+    const [, error, result] = response;
+    if (Array.isArray(error)) throw parseErrorFrame(error);
+    return { result };
+  }
+
+  #abandonReads(): void {
+    for (const read of this.#forwardedReads) read.abort();
+  }
+
   async broadcast(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>> {
     const responses = new Map<number, unknown>();
-    const queryNode = async ({ id, isUp }: NodeView): Promise<void> => {
-      const address = isUp ? this.#addressOf(id) : undefined;
+    const queryNode = async ({ id, isUp, health }: NodeView): Promise<void> => {
+      const address = isUp && health !== "unresponsive" ? this.#addressOf(id) : undefined;
       if (address !== undefined) responses.set(id, await this.#call(address, "query", [method, params]));
     };
     // Nodes that fail to respond are omitted.
@@ -330,6 +354,7 @@ export class ClusterLog implements Log, ClusterControl {
 
   /** Transfers leadership, waits for pending proposals, and disconnects from the cluster. The journal stays open. */
   async close(): Promise<void> {
+    this.#abandonReads();
     await this.membership.stop();
     await this.#log.close();
     await this.#transport.close();

@@ -20,6 +20,11 @@ export interface ClusterControl {
    * method's error, with `KRON_NOT_LEADER` if no leader received the call, or with `KRON_OUTCOME_UNKNOWN`.
    */
   request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown>;
+  /**
+   * Calls the `read` handler on another node that's the leader. Rejects with the handler's error. Resolves to undefined, without waiting
+   * for an election, if this node is the leader, or if there's none that responds.
+   */
+  readFromLeader(params: unknown, signal?: AbortSignal): Promise<{ readonly result: unknown } | undefined>;
   /** Calls a method on every reachable node. Returns the responses by node ID. */
   broadcast(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>>;
   /** Registers the handler for calls to `method` from other nodes. */

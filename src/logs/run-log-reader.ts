@@ -65,6 +65,25 @@ export function* readRunLog(path: string): Generator<Uint8Array> {
   }
 }
 
+/** Reads up to `maxBytes` from `position`, or from the start if the log has been truncated. Returns undefined if there's no log. */
+export function readLogAt(
+  path: string,
+  position: number,
+  maxBytes: number,
+): { readonly bytes: Uint8Array; readonly nextPosition: number; readonly modifiedMs: number } | undefined {
+  const file = openLog(path);
+  if (file === undefined) return undefined;
+  try {
+    const { size, mtimeMs } = fstatSync(file);
+    const from = size < position ? 0 : position;
+    const bytes = Buffer.allocUnsafe(Math.min(maxBytes, size - from));
+    const length = readSync(file, bytes, 0, bytes.length, from);
+    return { bytes: bytes.subarray(0, length), nextPosition: from + length, modifiedMs: mtimeMs };
+  } finally {
+    closeSync(file);
+  }
+}
+
 /** Returns a run's last `lines` lines of output, from its final 64 KiB, with color codes stripped. Empty if there's no log. */
 export function readLastLines(path: string, lines: number): string[] {
   const file = openLog(path);

@@ -2,6 +2,7 @@
 
 import { equal, is, match, ok } from "uvu/assert";
 import type { ProcessList, Pulse, TimerTable } from "../../src/api/dashboard/responses.ts";
+import { Client } from "../../src/client.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
@@ -111,6 +112,32 @@ test("a follower shows data that only the leader has", async () => {
     processes.map(({ pid }) => pid),
     [leader.process.child.pid],
   );
+});
+
+test("a follower responds to reads like the leader", async () => {
+  // These fill more than one part of a forwarded list, and only the leader knows that nothing can run them.
+  const ids = Array.from({ length: 40 }, (_, at) => `stuck-${String(at).padStart(2, "0")}`);
+  const client = new Client(leader.url, { token });
+  await client.enqueue(ids.map((id) => ({ task: "nobody", id, payload: id.repeat(5_000) })));
+  const readsAt = async (node: ServerProcess) => {
+    const json = async (path: string) => (await get(node.url + path)).json() as Promise<TimerList["timers"]>;
+    const list = async (...args: string[]) =>
+      ((await node.command("timer", "list", "--prefix", "stuck", ...args)) as TimerList).timers;
+    const metrics = await (await get(`${node.url}/metrics`)).text();
+    return {
+      all: await list("--state", "waiting"),
+      some: await list("--limit", "33"),
+      page: await json("/v1/timers?prefix=stuck&limit=3"),
+      one: await json("/v1/timers/stuck-07"),
+      waiting: metrics.match(/^kron_runs_waiting (\d+)/m)?.[1],
+      status: ((await node.command("runtime", "status")) as { runtime: { due: number } }).runtime.due,
+    };
+  };
+  const expected = await readsAt(leader);
+  equal([expected.all.map(({ id }) => id), expected.some.length, expected.waiting], [ids, 33, "40"]);
+  equal(await readsAt(follower), expected);
+  for (const id of ids) await client.cancel(id).then(() => client.remove(id));
+  client.close();
 });
 
 const liveViewTitle = "kron cluster shows the nodes live";

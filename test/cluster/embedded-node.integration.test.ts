@@ -5,6 +5,9 @@ import { execFile } from "node:child_process";
 import { rmSync } from "node:fs";
 import { promisify } from "node:util";
 import type { ClusterView } from "../../src/core/views/cluster-view.ts";
+import type { RuntimeClient } from "../../src/api/contract/operations.ts";
+import { IpcClient } from "../../src/ipc/client.ts";
+import { systemClock } from "../../src/system/system.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { until } from "../support/deadline.ts";
@@ -91,6 +94,22 @@ test("a new cluster waits for every node, and rejects one with the wrong secret 
   await Promise.all([started, create("n3").start()]);
   assert.equal((await nodes.n1.finished("from-before")).result, "n3");
   await waitForVoters("n1,n2,n3");
+});
+
+test("any node shows the attached apps and a command's output, whichever node ran it", async () => {
+  await nodes.n1.schedule("echo", { after: 0, command: ["echo", "soil is dry"] });
+  await nodes.n1.finished("echo");
+  const ranOn = await leaderId();
+  const run = async (id: Id, ...args: string[]) => (await kronAsync([...args, "--data-dir", directories[id]])).stdout;
+  await run(ranOn, "server", "transfer");
+  const leader = await leaderId((["n1", "n2", "n3"] as const).filter((id) => id !== ranOn));
+  const other = (["n1", "n2", "n3"] as const).find((id) => id !== ranOn && id !== leader) as Id;
+  assert.match(await run(other, "run", "logs", "echo"), /soil is dry/);
+  const client = await IpcClient.connect(directories[other], { clock: systemClock() });
+  const explanation = await (client as RuntimeClient).call("run.explain", { id: "echo" }).finally(() => client.close());
+  assert.deepEqual(explanation.output, ["soil is dry"]);
+  const apps = async () => (await run(other, "ps")).match(/^app /gm)?.length;
+  await until(async () => (await apps()) === 3, "kron ps lists every app");
 });
 
 test("a run and its events survive the leader's shutdown", async () => {

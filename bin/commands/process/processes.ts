@@ -25,7 +25,8 @@ import { displayZone, formatFullTime } from "../../format/times.ts";
 
 /** Prints the runtime's status. Exits with 4 if it isn't running. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
-  return withConnection(context, "runtime", async ({ status }) => {
+  return withConnection(context, "runtime", async (connection) => {
+    const status = await clusterWideStatus(connection);
     const { dataDir, ...runtime } = status;
     const { state, mode, pid, version, startedAtMs, timers, running, concurrency, waiting, due, abandoned } = status;
     printResult(context, { runtime }, () => {
@@ -61,6 +62,11 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
       printLabeled(context.output, labeled, 13);
     });
   });
+}
+
+/** Apps attach to a cluster's leader, so a follower has to ask it about them. */
+async function clusterWideStatus({ client, status }: RuntimeConnection): Promise<RuntimeStatus> {
+  return status.cluster === null ? status : client.call("runtime.status", { clusterWide: true });
 }
 
 /** Tells the runtime that its clock is right, even though it's earlier than the log. */
@@ -103,9 +109,10 @@ const columns: readonly Column[] = [
 
 /** Lists the runtime's process, then its app and host processes. Exits with 4 if it isn't running. */
 export function ps(context: CommandContext): Promise<void> {
-  return withConnection(context, "runtime", async ({ status }) => {
-    // With a store, the processes may be on other machines, so their PIDs can't be looked up here.
-    const isLocal = context.store === undefined;
+  return withConnection(context, "runtime", async (connection) => {
+    const status = await clusterWideStatus(connection);
+    // With a store or a cluster, the processes may be on other machines, so their PIDs can't be looked up here.
+    const isLocal = context.store === undefined && status.cluster === null;
     const runtimeProcess = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
     const processes = await Promise.all(
       [runtimeProcess, ...namedProcesses(status)].map(([name, view]) => readProcess(name, view, isLocal)),

@@ -1,6 +1,6 @@
 /**
- * `kron run logs <timer>`, which also accepts a run ID: prints a run's output file and its stored `context.log` lines. With `--store`, the
- * file is on the leader's machine, so the leader streams it.
+ * `kron run logs <timer>`, which also accepts a run ID: prints a run's output file and its stored `context.log` lines. With `--store` or in a
+ * cluster, the file may be on another machine, so the runtime streams it.
  *
  * With `-f`, it follows the output until the run finishes. If no runtime is reachable, that means polling the journal, so we poll less
  * often the longer it takes to read.
@@ -13,6 +13,7 @@ import { fillPage } from "../../../src/api/contract/search-query.ts";
 import type { TargetSpec } from "../../../src/core/model/definition.ts";
 import { parseRunId } from "../../../src/core/model/run.ts";
 import { retainedFirstLines } from "../../../src/core/model/run-details.ts";
+import { clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
 import type { SearchItem } from "../../../src/core/views/views.ts";
 import { voteName } from "../../../src/journal/fs/files.ts";
 import { RunLogSplitter } from "../../../src/logs/run-log-format.ts";
@@ -58,7 +59,7 @@ export async function runLogs(
     const noLogLinesMessage =
       "(no runs have written to context.log; for console.log output, check your app's logs or `kron logs`)";
     if (!output.options.isJson)
-      output.line(kind === "callback" || kind === "task" ? noLogLinesMessage : noOutputMessage(context));
+      output.line(kind === "callback" || kind === "task" ? noLogLinesMessage : await noOutputMessage(context));
     return;
   }
   const printedCount = await printRunLog(context, id, runId, follow);
@@ -68,11 +69,20 @@ export async function runLogs(
   throw new CommandError(ExitCode.NOT_FOUND, `No output found for ${runId} of timer "${printable(id)}"`, hint);
 }
 
-function noOutputMessage({ dataDir, store }: CommandContext): string {
-  if (store !== undefined)
+async function noOutputMessage(context: CommandContext): Promise<string> {
+  if (context.store !== undefined)
     return "(no output: with --store, a run's output stays on the leader that ran it, and only until that process exits)";
-  if (existsSync(join(dataDir, voteName))) return "(no output on this node: check the nodes that have been leader)";
-  return "(no runs have produced output)";
+  if (!isShared(context)) return "(no runs have produced output)";
+  const cluster = await tryRuntime(context, async ({ client }) => client.call("cluster.status"));
+  if (cluster === undefined) return "(no output on this node: start it to search the other nodes too)";
+  const { unreachable } = clusterHealthOf(cluster);
+  if (unreachable.length === 0) return "(no runs have produced output)";
+  return `(no output on the nodes that are up: it may be on ${printable(unreachable.join(" or "))})`;
+}
+
+/** Whether runs may have executed on other machines. */
+function isShared({ store, dataDir }: CommandContext): boolean {
+  return store !== undefined || existsSync(join(dataDir, voteName));
 }
 
 /** Returns the most recent runs that match `filter`. */
@@ -192,33 +202,36 @@ async function* readOutput(
   isComplete: (() => Promise<boolean>) | undefined,
 ): AsyncGenerator<Uint8Array> {
   const clock = systemClock();
-  if (context.store === undefined) {
+  const runtime = isShared(context) ? await findRuntime(context) : undefined;
+  if (runtime === undefined) {
+    if (context.store !== undefined) return;
     const path = runLogPath(context.dataDir, run.timerId, run.runId);
     return yield* isComplete === undefined ? readRunLog(path) : followLog(path, { clock, isComplete });
   }
-  const leader = await findRuntime(context);
-  if (leader === undefined) return;
   try {
-    const chunks = leader.client
+    const chunks = runtime.client
       .stream("run.output", { ...run, follow: isComplete !== undefined })
       [Symbol.asyncIterator]();
     for (;;) {
       const next = chunks.next();
       const settled = Promise.allSettled([next]);
-      // The leader ends the stream when the run finishes. `isComplete` is still polled, because it also prints new `context.log` lines.
+      // The runtime ends the stream when the run finishes. `isComplete` is still polled, because it also prints new `context.log` lines.
       while (isComplete !== undefined && !(await resolvesWithin(clock, settled, waitMs))) await isComplete();
       const { done, value } = await next;
       if (done === true) return;
       yield value;
     }
   } finally {
-    await leader.client.close();
+    await runtime.client.close();
   }
 }
 
 async function runsWithOutput(context: CommandContext, timerId: string): Promise<readonly string[]> {
-  if (context.store === undefined) return listRunLogs(context.dataDir, timerId).map(({ runId }) => runId);
-  return (await tryRuntime(context, ({ client }) => client.call("output.list", { timerId }))) ?? [];
+  const listed = isShared(context)
+    ? await tryRuntime(context, ({ client }) => client.call("output.list", { timerId }))
+    : undefined;
+  if (listed !== undefined || context.store !== undefined) return listed ?? [];
+  return listRunLogs(context.dataDir, timerId).map(({ runId }) => runId);
 }
 
 async function parseRunOption(context: CommandContext, id: string, text: string): Promise<string> {

@@ -82,6 +82,8 @@ export interface Operation {
   readonly scope: "tenant" | "server" | "any";
   /** Whether it must run on the cluster leader. */
   readonly requiresLeader: boolean;
+  /** Whether a cluster node serves this read itself. A follower forwards any other read to the leader (see `leader-reads.ts`). */
+  readonly isLocal: boolean;
   /** Whether HTTP reads are linearizable: the response reflects every change that any node has already acknowledged. */
   readonly isLinearizable: boolean;
   /** Whether it can be served offline, from stored data. */
@@ -110,6 +112,7 @@ const read = {
   scope: "tenant",
   audit: "all",
   requiresLeader: false,
+  isLocal: false,
   isLinearizable: true,
   worksOffline: true,
 } as const;
@@ -120,11 +123,12 @@ const change = {
   scope: "tenant",
   audit: "change",
   requiresLeader: true,
+  isLocal: false,
   isLinearizable: false,
   worksOffline: false,
 } as const;
 /** For operations that report on the responding process itself. */
-const localOnly = { isLinearizable: false, worksOffline: false } as const;
+const localOnly = { isLocal: true, isLinearizable: false, worksOffline: false } as const;
 const serverAdmin = { role: "admin", scope: "server" } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
@@ -589,6 +593,7 @@ export const operations = {
   },
   pulse: {
     ...read,
+    isLocal: true,
     audit: "rejections",
     summary: "Get the current time and a revision number that changes with every write",
     input: object({ tenant: singleTenant }),
@@ -727,7 +732,6 @@ export const operations = {
   },
   "task.list": {
     ...read,
-    requiresLeader: true,
     summary: "List tasks, with the processes that handle them and their run counts",
     input: object({}),
     output: typed<readonly TaskView[]>(
@@ -809,6 +813,7 @@ export const operations = {
   },
   "run.wait": {
     ...read,
+    isLocal: true,
     worksOffline: false,
     audit: "work",
     summary: "Wait for a run's result, by run ID or timer ID",
@@ -830,7 +835,7 @@ export const operations = {
   "output.list": {
     ...read,
     ...localOnly,
-    summary: "List a timer's runs whose output is available from this process",
+    summary: "List a timer's runs that have output",
     input: object({ timerId }),
     output: typed<readonly string[]>("run IDs, newest first"),
   },
@@ -872,6 +877,7 @@ export const operations = {
   },
   events: {
     ...stream,
+    isLocal: true,
     isLinearizable: false,
     summary: "Stream events as they happen",
     input: object({
@@ -886,6 +892,7 @@ export const operations = {
   },
   stats: {
     ...stream,
+    isLocal: true,
     summary: "Stream stats once a second",
     input: object({}),
     output: typed<RuntimeStats>(
@@ -894,8 +901,11 @@ export const operations = {
   },
   "runtime.status": {
     ...read,
+    isLocal: true,
     summary: "Get the scheduler's status",
-    input: object({}),
+    input: object({
+      clusterWide: optional(boolean("On a follower, report the leader's runs and processes instead of this node's")),
+    }),
     output: typed<RuntimeStatus>(
       "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see docs/guide/json-output.md#runtimes",
     ),

@@ -1,16 +1,16 @@
 /** Implements `run.explain`: a run plus the context needed to diagnose it. */
 
+import { isHandlerTarget } from "../../core/model/definition.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { fromLoggedPayload } from "../../core/model/payload.ts";
 import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
-import { runLogPath } from "../../logs/run-log-paths.ts";
-import { readLastLines } from "../../logs/run-log-reader.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { getTimer } from "../handlers/reads.ts";
+import { tailOutput } from "../handlers/run-output.ts";
 import { type Deadline, floorToMultiple } from "./aggregates.ts";
 import { errorOf, lastPeriod, listFailures } from "./failures.ts";
 import type { TimerGrouping } from "./groups.ts";
@@ -28,7 +28,7 @@ export async function explainRun(
   { id, runId }: InputOf<"run.explain">,
   deadline: Deadline,
 ): Promise<RunExplanation> {
-  const { engine, history } = context;
+  const { engine, history, dataDir } = context;
   const { data } = engine;
   const timerId = grouping.nameOf(id);
   const wantedRunId = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
@@ -43,6 +43,7 @@ export async function explainRun(
     timerGroup: grouping.ofTimerIndex(live.timerIndex),
     payload: fromLoggedPayload(live.payload ?? data.timers.payload(live.timerIndex)),
   };
+  const liveTarget = live && data.definitionOf(live.timerIndex).target;
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
   const details =
     liveDetails ??
@@ -57,6 +58,8 @@ export async function explainRun(
   const scheduledAtMs = live?.scheduledAtMs ?? row?.scheduledAtMs ?? 0;
   const latest = row && (await newestRun(history, { timerId: id, above: row.seq }));
   const failures = row?.outcome === "DEAD" ? await similarFailures(context, grouping, row, deadline) : undefined;
+  // Handlers have no output file, and looking for one means asking every cluster node.
+  const target = liveTarget ?? row?.definition?.target;
   const isComplete = failures?.isComplete ?? true;
   return {
     ...details,
@@ -65,9 +68,9 @@ export async function explainRun(
     timer: (await getTimer(context, { id, orNull: true }))?.timer,
     typicalMs: typicalDurationMs(await lastRunsOf(context, id)),
     output:
-      run === 0 || context.dataDir === undefined
+      run === 0 || dataDir === undefined || (target !== undefined && isHandlerTarget(target))
         ? []
-        : readLastLines(runLogPath(context.dataDir, id, formatRunId(run)), maxOutputLines),
+        : await tailOutput({ ...context, dataDir }, id, formatRunId(run), maxOutputLines),
     group: isComplete ? failures?.groups[0] : undefined,
     succeededBefore: details.timerGroup.kind === "task" ? 0 : await countSuccessesBefore(context, id, row?.seq),
     latest: latest && viewRow(id, latest),

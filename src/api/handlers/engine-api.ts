@@ -1,8 +1,16 @@
 /** The API that a server exposes to clients and workers, backed by a runtime's engine. */
 
 import type { Tenant } from "../../core/model/ids.ts";
-import { type InputOf, type ListName, type OutputOf, operations, type ResponseOf } from "../contract/operations.ts";
+import {
+  type InputOf,
+  type ListName,
+  type Operation,
+  type OutputOf,
+  operations,
+  type ResponseOf,
+} from "../contract/operations.ts";
 import type { EventFeed, EventsQuery, Page } from "../contract/results.ts";
+import type { WorkerInfo } from "../contract/work-api.ts";
 import { EventFeeds, type Replay } from "../telemetry/event-feeds.ts";
 import {
   type ApiMetrics,
@@ -12,9 +20,10 @@ import {
   type TenantStats,
   tenantStats,
 } from "../telemetry/server-stats.ts";
-import { defaultLeaseMs, EngineWorkApi } from "../workers/engine-work-api.ts";
+import { defaultLeaseMs, EngineWorkApi, listWorkers } from "../workers/engine-work-api.ts";
 import { executeOperation, type HandlerName } from "./handlers.ts";
 import { createLeaderGuard } from "./leader-handlers.ts";
+import { listReaderOf, readFromLeader } from "./leader-reads.ts";
 import { type PageOptions, paginate } from "./reads.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
@@ -42,6 +51,10 @@ type Methods<Api> = Pick<Api, keyof Api>;
  */
 export interface ServerApi extends Methods<EngineWorkApi> {
   readonly targets: readonly AllowedTarget[];
+  /** The same API, except that a follower serves reads from its own state instead of forwarding them to the leader. */
+  withLocalReads(): ServerApi;
+  /** Lists the workers of one tenant, or of all, including recently lost ones. */
+  workers(tenant?: Tenant): Promise<readonly WorkerInfo[]>;
   /** Executes an operation on timers or runs. Doesn't check permissions. */
   call<Name extends HandlerName>(name: Name, input: InputOf<Name>, signal?: AbortSignal): Promise<ResponseOf<Name>>;
   /** Yields a list page by page. */
@@ -76,13 +89,21 @@ export function openApi(
   const feeds = new EventFeeds(runtime, replay);
   const stats = statsOf(runtime);
   const leader = createLeaderGuard(runtime);
-  return {
-    targets,
+  const createReads = (source: ServedRuntime): Pick<ServerApi, "call" | "pages" | "workers"> => ({
     call: (name, input, signal) => {
+      const { kind, requiresLeader, isLocal }: Operation = operations[name];
       const execute = () => executeOperation(runtime, name, input, signal);
-      return operations[name].requiresLeader ? leader.run(execute) : execute();
+      if (requiresLeader) return leader.run(execute);
+      return isLocal || kind === "change" ? execute() : readFromLeader(source, name, input, signal, execute);
     },
-    pages: (name, input, pageOptions) => paginate(runtime, name, input, pageOptions),
+    pages: (name, input, pageOptions) => paginate(runtime, name, input, pageOptions, undefined, listReaderOf(source)),
+    workers: (tenant) =>
+      readFromLeader(source, "worker.list", { tenant }, undefined, async () => listWorkers(runtime, { tenant })),
+  });
+  const api: ServerApi = {
+    targets,
+    ...createReads(runtime),
+    withLocalReads: () => ({ ...api, ...createReads({ ...runtime, cluster: () => undefined }) }),
     registerWorker: (worker) => leader.run(() => work.registerWorker(worker)),
     heartbeat: (workerId, tenant, progress, holds) =>
       leader.run(
@@ -95,16 +116,16 @@ export function openApi(
         () => work.report(workerId, tenant, reports, requestId),
         (results) => results.every(({ ok }) => ok),
       ),
-    workers: (tenant) => work.workers(tenant),
     events: (query, notify) => feeds.open(query, notify),
     catchUp: () => leader.catchUp(),
     status: () => serverStatus(runtime),
     metrics: () => stats.read(),
-    tenantStats: async (tenant) => tenantStats(runtime, tenant, await work.workers(tenant)),
+    tenantStats: async (tenant) => tenantStats(runtime, tenant, await api.workers(tenant)),
     shutdown: () => void runtime.shutdown(runtime.drainMs()),
     close: () => {
       work.close();
       feeds.close();
     },
   };
+  return api;
 }

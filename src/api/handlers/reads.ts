@@ -84,7 +84,7 @@ function belongsToTenant({ data }: Engine, timerIndex: number, tenant: string | 
 }
 
 /** A chunk of a list, pairing each item with the cursor that follows it. An empty chunk gives the consumer a chance to yield. */
-type Chunk<Item> = readonly (readonly [item: Item, cursor: string | number])[];
+export type Chunk<Item> = readonly (readonly [item: Item, cursor: string | number])[];
 type Chunks<Item> = Iterable<Chunk<Item>> | AsyncIterable<Chunk<Item>>;
 
 type OnGaps = (gaps: HistoryGaps) => void;
@@ -96,6 +96,24 @@ const lists: {
   "timer.history": listHistory,
   "run.list": listRuns,
 };
+
+/** Produces a list's items. */
+export type ListReader<Name extends ListName> = (
+  context: QueryContext,
+  name: Name,
+  input: InputOf<Name>,
+  onGaps: OnGaps,
+) => Chunks<OutputOf<Name>>;
+
+/** Reads a list from this process's own state. */
+export function readList<Name extends ListName>(
+  context: QueryContext,
+  name: Name,
+  input: InputOf<Name>,
+  onGaps: OnGaps,
+): Chunks<OutputOf<Name>> {
+  return lists[name](context, input, onGaps);
+}
 
 /** Page size limits. An item larger than a page gets a page to itself. */
 export interface PageOptions<Item, Sent> {
@@ -112,6 +130,7 @@ export async function* paginate<Name extends ListName, Sent>(
   input: InputOf<Name>,
   { maxItems, maxBytes, serialize }: PageOptions<OutputOf<Name>, Sent>,
   signal?: AbortSignal,
+  read: ListReader<Name> = readList,
 ): AsyncGenerator<Page<Sent>, void> {
   const timeSlice = new TimeSlice(systemClock());
   let items: Sent[] = [];
@@ -119,7 +138,7 @@ export async function* paginate<Name extends ListName, Sent>(
   let last: string | number = "";
   let count = 0;
   const gaps: HistoryGaps = {};
-  for await (const chunk of lists[name](context, input, (newGaps) => Object.assign(gaps, newGaps))) {
+  for await (const chunk of read(context, name, input, (newGaps) => Object.assign(gaps, newGaps))) {
     for (const [item, cursor] of chunk) {
       const sent = serialize(item);
       const size = Number.isFinite(maxBytes) ? roughBytes(sent) : 0;

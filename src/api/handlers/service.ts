@@ -2,7 +2,6 @@
 
 import { splitScopedId } from "../../core/model/ids.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
-import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { formatPause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
@@ -11,11 +10,9 @@ import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
 import { describeTaskDelay } from "../../engine/scheduling/delay-reasons.ts";
 import { runStateOf } from "../../engine/views.ts";
 import type { IpcMethod, IpcStream } from "../../ipc/methods.ts";
-import { runLogPath } from "../../logs/run-log-paths.ts";
-import { followLog, listRunLogs, readRunLog } from "../../logs/run-log-reader.ts";
-import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { createPreflightCheck } from "../../runners/preflight.ts";
+import { BurstLimiter } from "../../system/time-slice.ts";
 import {
   type InputOf,
   isList,
@@ -29,11 +26,21 @@ import {
 import { parseInput } from "../contract/params.ts";
 import type { MissingOnNode, MissingOnNodes, TaskView } from "../contract/results.ts";
 import { sendEvents } from "../telemetry/send-events.ts";
-import { sendStats } from "../telemetry/stats-feed.ts";
+import { sampleStats, sendStats } from "../telemetry/stats-feed.ts";
+import { listWorkers } from "../workers/engine-work-api.ts";
 import { type HandlerName, handlers } from "./handlers.ts";
 import { createLeaderGuard, type LeaderGuard } from "./leader-handlers.ts";
-import { paginate, scanTimers } from "./reads.ts";
-import { clusterOf, compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
+import { type ForwardedRead, listReaderOf, readFromLeader, readListPart } from "./leader-reads.ts";
+import { listAll, paginate, scanTimers } from "./reads.ts";
+import { listOutput, readOutput } from "./run-output.ts";
+import {
+  clusterOf,
+  clusterWideStatus,
+  compact,
+  runtimeStatus,
+  type ServedRuntime,
+  shutdown,
+} from "./served-runtime.ts";
 import { createToken, importTokens, listTokens, revokeToken } from "./tokens.ts";
 
 type Calls = {
@@ -55,8 +62,9 @@ type Streams = {
 /** The operations that aren't in `handlers.ts`. */
 const calls: Calls = {
   "task.list": listTasks,
-  "output.list": ({ dataDir }, { timerId }) => listRunLogs(dataDir, timerId).map(({ runId }) => runId),
-  "runtime.status": runtimeStatus,
+  "output.list": listOutput,
+  "runtime.status": (runtime, { clusterWide }, signal) =>
+    clusterWide === true ? clusterWideStatus(runtime, signal) : runtimeStatus(runtime),
   "runtime.shutdown": shutdown,
   "journal.compact": compact,
   "token.list": listTokens,
@@ -75,56 +83,72 @@ const streams: Streams = {
   stats: sendStats,
 };
 
+/** Reads that only other nodes can request. */
+const peerReads = { "list.part": readListPart, "stats.sample": sampleStats, "worker.list": listWorkers };
+
+/** How many reads may start in one event loop iteration. A history read takes about a millisecond, and ten times that on a board. */
+const maxReadsPerIteration = 4;
+const catchUpTimeoutMs = 5_000;
+
 /** Returns the runtime's socket methods by name. The caller may add more to the map. */
 export function createServiceMethods(runtime: ServedRuntime): Map<string, IpcMethod> {
   const leader = createLeaderGuard(runtime);
-  return new Map(methodNames.map((name) => [name, createMethod(runtime, leader, name)]));
+  const reads = new BurstLimiter(maxReadsPerIteration);
+  return new Map(methodNames.map((name) => [name, createMethod(runtime, leader, reads, name)]));
 }
 
 // The compiler can't resolve an operation's types while its name is generic.
-function createMethod(runtime: ServedRuntime, leader: LeaderGuard, name: MethodName): IpcMethod {
-  const { kind, requiresLeader }: Operation = operations[name];
-  if (isList(name)) return { kind: "stream", open: (params, stream) => sendList(runtime, name, params, stream) };
+function createMethod(runtime: ServedRuntime, leader: LeaderGuard, reads: BurstLimiter, name: MethodName): IpcMethod {
+  const { kind, requiresLeader, isLocal }: Operation = operations[name];
+  if (isList(name))
+    return { kind: "stream", open: (params, stream) => reads.run(() => sendList(runtime, name, params, stream)) };
   if (kind === "stream") {
     const send = streams[name as keyof Streams] as Streams["stats"];
     return { kind, open: (params, stream) => send(runtime, parseInput(name, params), stream) };
   }
-  const handler = { ...calls, ...handlers }[name as keyof Calls] as (...args: unknown[]) => unknown;
+  const handler = handlerOf(name);
   return {
     kind: "unary",
     async call(params, { signal }) {
       const input = parseInput(name, params);
       const execute = async () => handler(runtime, input, signal);
-      return requiresLeader ? leader.run(execute) : execute();
+      if (requiresLeader) return leader.run(execute);
+      if (kind === "change" || isLocal) return execute();
+      return reads.run(() => readFromLeader(runtime, name, input, signal, execute));
     },
   };
 }
 
+function handlerOf(name: string): (runtime: ServedRuntime, input: unknown, signal: AbortSignal) => unknown {
+  const handler = { ...calls, ...handlers, ...peerReads }[name as keyof Calls];
+  if (handler !== undefined) return handler as ReturnType<typeof handlerOf>;
+  if (name in operations && isList(name as MethodName))
+    return (runtime, input) => listAll(runtime, name as ListName, input as InputOf<ListName>);
+  // The follower runs a later version, so it has to respond itself.
+  throw new KronError("KRON_NOT_LEADER", `The leader doesn't support ${name}`);
+}
+
+/** On the leader, responds to a read that a follower has validated and forwarded. */
+export async function serveForwardedRead(
+  runtime: ServedRuntime,
+  [name, input, minIndex]: ForwardedRead,
+  signal: AbortSignal,
+): Promise<unknown> {
+  // A follower with a faster disk can apply an entry before the leader does.
+  if (runtime.engine.data.appliedIndex < minIndex) await clusterOf(runtime).catchUp(catchUpTimeoutMs);
+  return handlerOf(name)(runtime, input, signal);
+}
+
 /** Sends a list in pages of at most 500 items or 256 KiB, as fast as the client reads them. */
 async function sendList(runtime: ServedRuntime, name: ListName, params: unknown, stream: IpcStream): Promise<void> {
+  const { signal } = stream;
   const pageOptions = { maxItems: 500, maxBytes: 256 * 1024, serialize: (item: unknown) => item };
-  if (await sendAll(paginate(runtime, name, parseInput(name, params), pageOptions, stream.signal), stream))
-    stream.end();
+  const pages = paginate(runtime, name, parseInput(name, params), pageOptions, signal, listReaderOf(runtime, signal));
+  if (await sendAll(pages, stream)) stream.end();
 }
 
-/** Streams a run's output. With `follow`, keeps streaming until the run finishes. */
-async function sendOutput(
-  runtime: ServedRuntime,
-  { timerId, runId, follow = false }: InputOf<"run.output">,
-  stream: IpcStream,
-): Promise<void> {
-  const run = requireRunId(runId);
-  const path = runLogPath(runtime.dataDir, timerId, formatRunId(run));
-  // An attempt's output reaches the file before its result is recorded.
-  const isComplete = (): boolean => stream.signal.aborted || runtime.engine.data.runs.get(run) === undefined;
-  const chunks = follow ? followLog(path, { clock: runtime.realClock, isComplete }) : readRunLog(path);
-  if (await sendAll(chunks, stream)) stream.end();
-}
-
-function requireRunId(name: string): number {
-  const run = parseRunId(name);
-  if (run !== undefined) return run;
-  throw new KronError("KRON_RUN_NOT_FOUND", `Expected a run ID such as ${formatRunId(1)}, got ${describe(name)}`);
+async function sendOutput(runtime: ServedRuntime, input: InputOf<"run.output">, stream: IpcStream): Promise<void> {
+  if (await sendAll(readOutput(runtime, input, stream.signal), stream)) stream.end();
 }
 
 /** Returns whether every item was sent before the stream was aborted. */

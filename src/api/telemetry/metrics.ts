@@ -16,6 +16,7 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import { packageVersion } from "../../system/version.ts";
 import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts";
 import type { Metric, Sample } from "../contract/results.ts";
+import { askLeader } from "../handlers/leader-reads.ts";
 import { type QueryContext, scanTimers } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { queueMetrics } from "./queue-metrics.ts";
@@ -28,11 +29,31 @@ const maxTasks = 1_000;
 const maxSearchMs = 2_000;
 const maxCachedLastRuns = 100_000;
 
-/** Collects the metrics. With a `tenant`, only those for its timers and their tasks. */
-export async function collectMetrics(
-  context: QueryContext & Pick<ServedRuntime, "cluster">,
-  input: InputOf<"runtime.metrics">,
-): Promise<Metric[]> {
+/** The gauges that describe one node rather than the whole cluster. */
+const nodeGauge = /^kron_(cluster|journal)_/;
+const catchUpTimeoutMs = 1_000;
+
+type MetricsContext = QueryContext & Pick<ServedRuntime, "cluster">;
+
+/**
+ * Collects the metrics. With a `tenant`, only those for its timers and their tasks. A follower reports the leader's gauges, but its own
+ * counters, which would otherwise jump at each failover.
+ */
+export async function collectMetrics(context: MetricsContext, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
+  // Start counting now, not once the leader has responded.
+  statsOf(context);
+  const leader = await askLeader<readonly Metric[]>(context, "runtime.metrics", input);
+  if (leader === undefined) return collectOwnMetrics(context, input);
+  await context
+    .cluster?.()
+    ?.catchUp(catchUpTimeoutMs)
+    .catch(() => undefined);
+  const gauges = leader.result.filter(({ kind, name }) => kind === "gauge" && !nodeGauge.test(name));
+  const own = await collectOwnMetrics(context, input);
+  return own.map((metric) => gauges.find(({ name }) => name === metric.name) ?? metric);
+}
+
+async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
   const { tenant, maxTimers = defaultMaxMetricTimers } = input;
   const { engine } = context;
   const stats = statsOf(context);
@@ -85,10 +106,15 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
 function clusterMetrics(view: ClusterView | undefined): Metric[] {
   const health = view && clusterHealthOf(view);
   return [
-    gauge("kron_cluster_quorum", "Whether this node has a leader.", health ? health.status !== "no-quorum" : []),
+    quorumMetric(health ? health.status !== "no-quorum" : []),
     gauge("kron_cluster_voters", "Cluster nodes that can vote.", health?.voterCount ?? []),
     gauge("kron_cluster_nodes_unreachable", "Cluster nodes known to be unreachable.", health?.unreachable.length ?? []),
   ];
+}
+
+/** Returns the only metric of a node that hasn't joined its cluster yet. */
+export function quorumMetric(hasQuorum: boolean | readonly []): Metric {
+  return gauge("kron_cluster_quorum", "Whether this node has a leader.", hasQuorum);
 }
 
 function channelMetric({ data, clock }: Engine): Metric {

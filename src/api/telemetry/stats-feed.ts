@@ -7,7 +7,6 @@
  */
 
 import { finishedStates } from "../../core/model/outcome.ts";
-import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
 import { stateOf } from "../../engine/views.ts";
 import type { IpcStream } from "../../ipc/methods.ts";
@@ -15,7 +14,8 @@ import type { CancelWait } from "../../ports.ts";
 import { diskSpace } from "../../system/disk-space.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "../contract/results.ts";
-import { directorySizes, runtimeStatus, type ServedRuntime } from "../handlers/served-runtime.ts";
+import { askLeader, isFollower } from "../handlers/leader-reads.ts";
+import { directorySizes, runtimeStatus, type ServedRuntime, withLeaderStatus } from "../handlers/served-runtime.ts";
 import { DelayHistogram, RunCounters } from "./run-counters.ts";
 
 const intervalMs = 1_000;
@@ -27,8 +27,23 @@ const timersPerCheck = 256;
 
 const publishers = new WeakMap<ServedRuntime, StatsPublisher>();
 
+type StatsSink = Pick<IpcStream, "signal" | "push">;
+
+/** Returns one sample, for a follower. Counting continues for long enough that its next request builds on this one. */
+export function sampleStats(runtime: ServedRuntime): Promise<unknown> {
+  const expiry = new AbortController();
+  runtime.realClock.wakeAfter(3 * intervalMs, () => expiry.abort(), false);
+  return new Promise((resolve) => {
+    const push = (sample: unknown): boolean => {
+      resolve(sample);
+      return true;
+    };
+    sendStats(runtime, {}, { signal: expiry.signal, push });
+  });
+}
+
 /** Sends stats to the stream once a second. */
-export function sendStats(runtime: ServedRuntime, _input: object, stream: IpcStream): void {
+export function sendStats(runtime: ServedRuntime, _input: object, stream: StatsSink): void {
   const publisher = publishers.get(runtime) ?? new StatsPublisher(runtime, () => publishers.delete(runtime));
   publishers.set(runtime, publisher);
   publisher.add(stream);
@@ -38,7 +53,7 @@ export function sendStats(runtime: ServedRuntime, _input: object, stream: IpcStr
 class StatsPublisher {
   readonly #runtime: ServedRuntime;
   readonly #onIdle: () => void;
-  readonly #streams = new Set<IpcStream>();
+  readonly #streams = new Set<StatsSink>();
   readonly #counters: RunCounters;
   readonly #delays: RecentDelays;
   readonly #untap: () => void;
@@ -50,8 +65,8 @@ class StatsPublisher {
   #sizes: DirectorySizes = { segments: 0, journalBytes: 0, snapshotBytes: 0 };
   #freeBytes: number | null = null;
   #diskDueMs = Number.NEGATIVE_INFINITY;
-  /** The leader's most recent view of the cluster. */
-  #cluster: ClusterView | undefined;
+  /** On a follower, the leader's most recent sample. */
+  #leaderSample: RuntimeStats | undefined;
   #isQueryingLeader = false;
 
   constructor(runtime: ServedRuntime, onIdle: () => void) {
@@ -65,7 +80,7 @@ class StatsPublisher {
     this.#cancelWait = runtime.realClock.wakeAfter(intervalMs, () => void this.#tick(), false);
   }
 
-  add(stream: IpcStream): void {
+  add(stream: StatsSink): void {
     this.#streams.add(stream);
     stream.signal.addEventListener("abort", () => this.#remove(stream), { once: true });
     if (stream.signal.aborted) this.#remove(stream);
@@ -73,7 +88,7 @@ class StatsPublisher {
   }
 
   /** Sends the first sample immediately, and another after the first round of scanning. */
-  async #sendInitial(stream: IpcStream): Promise<void> {
+  async #sendInitial(stream: StatsSink): Promise<void> {
     const counted = this.#count();
     stream.push(this.#sample());
     if (this.#isComplete) return;
@@ -81,7 +96,7 @@ class StatsPublisher {
     if (!stream.signal.aborted) stream.push(this.#sample());
   }
 
-  #remove(stream: IpcStream): void {
+  #remove(stream: StatsSink): void {
     if (!this.#streams.delete(stream) || this.#streams.size > 0) return;
     this.#cancelWait?.();
     this.#untap();
@@ -101,15 +116,17 @@ class StatsPublisher {
     const { engine, realClock } = this.#runtime;
     const monotonicMs = realClock.monotonicMs();
     if (monotonicMs >= this.#diskDueMs) this.#measureDisk(monotonicMs);
-    this.#refreshCluster();
-    const local = runtimeStatus(this.#runtime);
-    const status = { ...local, cluster: local.cluster === null ? null : (this.#cluster ?? local.cluster) };
+    const isFollowing = isFollower(this.#runtime);
+    if (isFollowing) void this.#refreshLeaderSample();
+    else this.#leaderSample = undefined;
+    const leader = this.#leaderSample;
+    const own = runtimeStatus(this.#runtime);
     return {
       atMs: engine.clock.nowMs(),
       monotonicMs,
-      status,
-      states: this.#states,
-      isComplete: this.#isComplete,
+      status: leader === undefined ? own : withLeaderStatus(own, leader.status),
+      states: leader?.states ?? this.#states,
+      isComplete: leader?.isComplete ?? this.#isComplete,
       totals: { ...this.#counters.totals },
       lateness: this.#delays.read(monotonicMs),
       clock: this.#counters.clockSteps,
@@ -119,15 +136,13 @@ class StatsPublisher {
     };
   }
 
-  /** Refreshes the leader's view in the background, for use in the next sample. */
-  #refreshCluster(): void {
-    const cluster = this.#runtime.cluster?.();
-    if (cluster === undefined || this.#isQueryingLeader) return;
+  /** Runs in the background, for use in the next sample. */
+  async #refreshLeaderSample(): Promise<void> {
+    if (this.#isQueryingLeader) return;
     this.#isQueryingLeader = true;
-    void cluster.leaderView().then((view) => {
-      this.#cluster = view;
-      this.#isQueryingLeader = false;
-    });
+    const response = await askLeader<RuntimeStats>(this.#runtime, "stats.sample", {}).catch(() => undefined);
+    this.#leaderSample = response?.result;
+    this.#isQueryingLeader = false;
   }
 
   #measureDisk(monotonicMs: number): void {

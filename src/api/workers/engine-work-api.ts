@@ -135,30 +135,6 @@ export class EngineWorkApi {
       requestKey(`report ${workerId}`, tenant, requestId),
     );
   }
-
-  async workers(tenant?: Tenant): Promise<readonly WorkerInfo[]> {
-    const { workers } = this.#engine.data;
-    const infos = [...workers.values()]
-      .filter(({ number }) => !workers.isApp(number))
-      .map((worker) => this.#view(worker));
-    return tenant === undefined ? infos : infos.filter((info) => info.tenant === tenant);
-  }
-
-  #view({ number, id, isLost, tasks, leaseMs, registeredAtMs, seenAtMs, runningCount }: Worker): WorkerInfo {
-    const { name, tenant } = splitScopedId(id);
-    const { monitor } = this.#engine.workerRegistry;
-    return {
-      id: name,
-      tenant,
-      state: isLost ? "lost" : "alive",
-      tasks,
-      leaseMs,
-      registeredAtMs,
-      runningCount,
-      lastSeenAtMs: monitor.lastSeenAtMs(number) ?? seenAtMs,
-      isWaiting: monitor.isWaiting(number),
-    };
-  }
 }
 
 /** Stores a report's log lines and progress. Throws `KRON_PAYLOAD_INVALID` if the progress is too large. */
@@ -427,4 +403,22 @@ function parseTaskNames(tasks: readonly string[]): readonly string[] {
     throw optionError("tasks", `Expected at most ${maxTasks} tasks, got ${tasks.length}`);
   }
   return [...new Set(tasks.map((task, index) => parseTaskName(task, `tasks[${index}]`)))];
+}
+
+/** Lists the workers of one tenant, or of all, including recently lost ones. */
+export function listWorkers(
+  { engine }: { readonly engine: Engine },
+  { tenant }: { readonly tenant?: Tenant | undefined },
+): readonly WorkerInfo[] {
+  const { workers } = engine.data;
+  const { monitor } = engine.workerRegistry;
+  const infos = [...workers.values()]
+    .filter(({ number }) => !workers.isApp(number))
+    .map(({ number, id, isLost, tasks, leaseMs, registeredAtMs, seenAtMs, runningCount }): WorkerInfo => {
+      const { name, tenant } = splitScopedId(id);
+      const lastSeenAtMs = monitor.lastSeenAtMs(number) ?? seenAtMs;
+      const activity = { runningCount, lastSeenAtMs, isWaiting: monitor.isWaiting(number) };
+      return { id: name, tenant, state: isLost ? "lost" : "alive", tasks, leaseMs, registeredAtMs, ...activity };
+    });
+  return tenant === undefined ? infos : infos.filter((info) => info.tenant === tenant);
 }

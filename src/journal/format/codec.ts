@@ -86,8 +86,8 @@ function replaceLoneSurrogates(value: unknown): unknown {
 }
 
 /** Like `packValue`, but returns a copy that's safe to retain. */
-export function packCopy(value: unknown): Uint8Array {
-  const { bytes, start, end } = packValue(value);
+export function packCopy(value: unknown, allowUndefined = false): Uint8Array {
+  const { bytes, start, end } = packValue(value, allowUndefined);
   // `slice` would return a view of the buffer that msgpackr reuses.
   return new Uint8Array(bytes.subarray(start, end));
 }

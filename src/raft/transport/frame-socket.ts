@@ -8,6 +8,7 @@ import { unpackValue } from "../../journal/format/codec.ts";
 import {
   bodyChecksum,
   emptyHeader,
+  FRAME_KIND,
   frameBytes,
   frameHeaderBytes,
   maxBodyBytes,
@@ -142,8 +143,10 @@ export class FrameSocket {
 export const maxAuthenticatedBodyBytes = maxBodyBytes;
 
 /** Decodes a body that is a msgpack array. Throws `KRON_FRAME_INVALID`. */
-export function unpackFields({ body }: NodeFrame): readonly unknown[] {
-  const value = unpackValue(body, 0, body.length);
+export function unpackFields({ kind, body }: NodeFrame): readonly unknown[] {
+  // RPCs carry API inputs and results, in which a missing value differs from null.
+  const allowUndefined = kind === FRAME_KIND.nodeCall || kind === FRAME_KIND.nodeResponse;
+  const value = unpackValue(body, 0, body.length, undefined, allowUndefined);
   if (Array.isArray(value)) return value;
   throw invalidFrameError("the body isn't an array");
 }

@@ -243,7 +243,7 @@ export async function serveCall(
     }
     const disconnect = new AbortController();
     link.socket.once("close", () => disconnect.abort());
-    link.send(FRAME_KIND.nodeResponse, packCopy([await onCall(method, params, disconnect.signal)]));
+    link.send(FRAME_KIND.nodeResponse, packCopy([await onCall(method, params, disconnect.signal)], true));
   } catch (error) {
     sendRejection(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
   }
@@ -282,7 +282,7 @@ export async function callNode(
   const hello = { purpose: "call", cluster, from, incarnation, to: 0, address: "" } as const;
   const { link } = await dial(address, context, hello);
   try {
-    link.send(FRAME_KIND.nodeCall, packCopy([method, params]));
+    link.send(FRAME_KIND.nodeCall, packCopy([method, params], true));
     return unpackFields(await nextFrame(link, context.clock, FRAME_KIND.nodeResponse, rpcTimeoutMs))[0];
   } finally {
     link.destroy();

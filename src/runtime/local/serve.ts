@@ -1,6 +1,8 @@
 /** Serves a runtime on its data directory's socket. Loaded on demand. */
 
-import { type MethodName, methodNames, operations } from "../../api/contract/operations.ts";
+import { methodNames, operations } from "../../api/contract/operations.ts";
+import type { ForwardedRead } from "../../api/handlers/leader-reads.ts";
+import type { OutputQuery } from "../../api/handlers/run-output.ts";
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import type { IpcMethod } from "../../ipc/methods.ts";
@@ -9,6 +11,7 @@ import type { Logger, Random } from "../../ports.ts";
 import { lazily } from "../../system/process/package-files.ts";
 
 const importService = lazily(() => import("../../api/handlers/service.ts"));
+const importRunOutput = lazily(() => import("../../api/handlers/run-output.ts"));
 const importAppService = lazily(() => import("../../api/workers/app-service.ts"));
 
 /**
@@ -23,6 +26,12 @@ export async function serveRuntime(
   const { uuid, mode, realClock } = runtime;
   const methods = lazyMethods(runtime, logger);
   const cluster = runtime.cluster();
+  cluster?.handleRequests("read", async (read, signal) =>
+    (await importService()).serveForwardedRead(runtime, read as ForwardedRead, signal),
+  );
+  cluster?.handleRequests("output", async (query) =>
+    (await importRunOutput()).queryOwnOutput(runtime, query as OutputQuery),
+  );
   return await IpcServer.listen(runtime.dataDir, {
     methods: new Map([...(cluster === undefined ? methods : forwardToLeader(cluster, methods)), ...extraMethods]),
     identity: { uuid, mode },
@@ -32,19 +41,6 @@ export async function serveRuntime(
     keepAlive: false,
   });
 }
-
-/** Reads that include what only the leader knows: why a job is waiting, its progress, and which apps are attached. */
-const leaderReads: ReadonlySet<string> = new Set<MethodName>([
-  "timer.get",
-  "timer.table",
-  "run.status",
-  "run.explain",
-  "job.list",
-  "job.get",
-  "queue.details",
-  "overview",
-  "process.list",
-]);
 
 /** How long a follower waits to receive a change that the leader made on its behalf. */
 const catchUpTimeoutMs = 5_000;
@@ -61,14 +57,6 @@ function forwardToLeader(cluster: ClusterControl, methods: Methods): Methods {
     const method = methods.get(name);
     if (method?.kind !== "unary") continue;
     cluster.handleRequests(name, async (params, signal) => method.call(params, { peer, signal }));
-    if (leaderReads.has(name)) {
-      // Without a leader, this node's own state is the best answer there is.
-      const read: typeof method.call = (params, context) =>
-        cluster.isLeading || cluster.view().leaderId === null
-          ? method.call(params, context)
-          : cluster.request(name, params, context.signal).catch(() => method.call(params, context));
-      served.set(name, { kind: "unary", call: read });
-    }
     if (!operations[name].requiresLeader) continue;
     const call: typeof method.call = async (params, context) => {
       if (cluster.isLeading) return method.call(params, context);

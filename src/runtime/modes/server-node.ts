@@ -7,7 +7,12 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { openApi, type ServerApi } from "../../api/handlers/engine-api.ts";
 import { createLocalCaller } from "../../api/handlers/local-caller.ts";
-import { clusterOf, type RuntimePhase, type ServedRuntime } from "../../api/handlers/served-runtime.ts";
+import {
+  clusterOf,
+  clusterWideStatus,
+  type RuntimePhase,
+  type ServedRuntime,
+} from "../../api/handlers/served-runtime.ts";
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
 import type { ApiStatus } from "../../api/telemetry/server-stats.ts";
 import type { ClusterSettings } from "../../cluster/membership.ts";
@@ -215,8 +220,9 @@ export class ServerNode {
     const status: IpcMethod = {
       kind: "unary",
       call: async () => {
-        const cluster = (await service.cluster?.()?.leaderView()) ?? null;
-        return nodeStatus(api, { nodeId: this.#name, url: this.url, raft, version: packageVersion(), cluster });
+        const { cluster, waiting, due } = await clusterWideStatus(service);
+        const location = { nodeId: this.#name, url: this.url, raft, version: packageVersion() };
+        return nodeStatus(api, { ...location, cluster, waiting: waiting + due });
       },
     };
     const socket = await engineNode.serve([["server.status", status]]);
@@ -379,15 +385,15 @@ export interface NodeStatus extends Pick<ApiStatus, "state" | "role" | "startedA
   readonly workers: number;
 }
 
-/** Builds the node's status. `node.cluster` is the leader's view of the cluster. */
+/** Builds the node's status. `node.cluster` and `node.waiting` come from the leader. */
 function nodeStatus(
   api: ServerApi,
-  node: Pick<NodeStatus, "nodeId" | "url" | "raft" | "version" | "cluster">,
+  node: Pick<NodeStatus, "nodeId" | "url" | "raft" | "version" | "cluster" | "waiting">,
 ): NodeStatus {
   const { state, reason = null, role, startedAtMs, timers, workers } = api.status();
-  const { runningHere, runningWithWorkers, waiting } = api.metrics();
+  const { runningHere, runningWithWorkers } = api.metrics();
   const running = runningHere + runningWithWorkers;
-  const { cluster, ...location } = node;
+  const { cluster, waiting, ...location } = node;
   const nodeFields = { state, reason, ...location, role, pid: process.pid, startedAtMs };
   return { ...nodeFields, timers, running, waiting, workers, cluster };
 }

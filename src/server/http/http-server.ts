@@ -76,6 +76,11 @@ export class HttpServer {
     const connections = new Set<Socket>();
     const stats = () => ({ requests: requestCounters, connections: connections.size });
     const handlerDeps = { ...deps, httpAddress: deps.httpAddress, stats };
+    const handlersFor = (source: ServerApi) => ({
+      ...timerHandlers(source, clock),
+      ...workHandlers(source),
+      ...serverHandlers(handlerDeps),
+    });
     const sessions = new OpenSessions(gate.authenticator, clock);
     const app = createApp({
       gate,
@@ -86,7 +91,8 @@ export class HttpServer {
       waiting,
       cluster: deps.cluster,
       catchUp: () => api.catchUp(),
-      handlers: { ...timerHandlers(api, clock), ...workHandlers(api), ...serverHandlers(handlerDeps) },
+      handlers: handlersFor(api),
+      staleHandlers: handlersFor(api.withLocalReads()),
       createServer: (handle) => {
         const server = createHttpServer(withDashboard(handle, deps, waiting), credentials, limits);
         limitConnectionsPerAddress(server, limits.maxConnectionsPerAddress, (address) =>

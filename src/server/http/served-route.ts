@@ -37,6 +37,8 @@ export interface RouteDeps {
   readonly gate: GateDeps;
   readonly sessions: OpenSessions;
   readonly handlers: Handlers<HttpName>;
+  /** The handlers for `consistency=stale`, which never involve the leader. */
+  readonly staleHandlers: Handlers<HttpName>;
   /** Resolves once this node has applied every change acknowledged before the call. */
   readonly catchUp: () => Promise<void>;
   /** Undefined outside a cluster. */
@@ -126,7 +128,11 @@ export class ServedRoute {
     const session = this.#admitted.get(request) as OpenSession;
     // Recheck the token, since the body may have arrived long after the headers.
     ensureAuthorized(session);
-    const response = (await this.#handleOrForward(this.#createCall(request, reply, session), forward)) ?? null;
+    const call = this.#createCall(request, reply, session);
+    const response =
+      (await (consistency === "stale"
+        ? this.#handle(call, this.#deps.staleHandlers)
+        : this.#handleOrForward(call, forward))) ?? null;
     // Recheck again before sending data. A change that has already been applied is always acknowledged, and streams do their own checks.
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(response));
     if (!hasEffect && !(response instanceof Readable)) ensureAuthorized(session);
@@ -140,9 +146,9 @@ export class ServedRoute {
     return send(reply, 200, payload, this.#route.mediaType);
   }
 
-  #handle(call: AnyCall): unknown {
+  #handle(call: AnyCall, handlers = this.#deps.handlers): unknown {
     // The name determines the handler's type, but TypeScript can't correlate the two here.
-    return (this.#deps.handlers[this.#name] as (call: AnyCall) => unknown)(call);
+    return (handlers[this.#name] as (call: AnyCall) => unknown)(call);
   }
 
   /** With `forward=true`, a follower has the leader run the handler. The follower still authenticates, audits, and sends the response. */

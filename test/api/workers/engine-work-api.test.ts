@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import type { Claim } from "../../../src/api/contract/work-api.ts";
-import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
+import { EngineWorkApi, listWorkers } from "../../../src/api/workers/engine-work-api.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { parseRunId, type Run } from "../../../src/core/model/run.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
@@ -121,7 +121,7 @@ test("the server's default lease only applies to workers that don't request one"
   const api = new EngineWorkApi(rig.engine, 3_000);
   await rig.settle(api.registerWorker({ id: "explicit", tenant: null, tasks: ["mail"], leaseMs: 30_000 }));
   await rig.settle(api.registerWorker({ id: "default", tenant: null, tasks: ["mail"] }));
-  const leases = Object.fromEntries((await api.workers()).map(({ id, leaseMs }) => [id, leaseMs]));
+  const leases = Object.fromEntries(listWorkers(rig, {}).map(({ id, leaseMs }) => [id, leaseMs]));
   assert.equal(leases, { explicit: 30_000, default: 3_000 });
 });
 
@@ -140,7 +140,7 @@ test("re-registering with a shorter lease also applies to a worker's current run
   await rig.clock.advance("2s");
   assert.is(rig.view("t").state, "retrying");
   assert.equal(
-    (await work.api.workers()).map(({ state }) => state),
+    listWorkers(rig, {}).map(({ state }) => state),
     ["lost"],
   );
 });
@@ -157,7 +157,7 @@ test("workers that went unresponsive while the disk was full are marked lost onc
   await register("back", ["mail", "print"]);
   await rig.clock.advance("10s");
   assert.equal(
-    (await work.api.workers()).map(({ id, state }) => `${id} ${state}`),
+    listWorkers(rig, {}).map(({ id, state }) => `${id} ${state}`),
     ["back alive", "gone lost"],
   );
 });

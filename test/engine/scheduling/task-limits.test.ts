@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { delayedBy } from "../../../src/api/handlers/reads.ts";
+import { listWorkers } from "../../../src/api/workers/engine-work-api.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
@@ -153,7 +154,7 @@ test("a lost worker that requests work again keeps its declared limits", async (
   await rig.clock.advance("1m");
   await enqueue(rig, "mail", 3);
   assert.is((await workers.claim("w", { max: 10 })).length, 1);
-  const [worker] = await workers.api.workers();
+  const [worker] = listWorkers(rig, {});
   assert.equal([worker?.state, worker?.leaseMs], ["alive", 5_000]);
 });
 
