@@ -54,7 +54,7 @@ async function keepEnqueuing(): Promise<void> {
 const methods = {
   enqueue,
   finished: async (id: string) => (await kron.finished(id)).outcome,
-  history: (ids: readonly string[]) => Promise.all(ids.map((id) => kron.history(id, { limit: 10_000 }))),
+  history: (id: string) => kron.history(id, { limit: 10_000 }),
   /** Schedules a job that's only due if a clock is wrong. */
   scheduleLater: async (id: string) => (await kron.schedule(id, { task: "note", after: "3h" })).action,
   async startLoad(everyMs: number) {

@@ -17,6 +17,7 @@ import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-netw
 import { allocateEndpoints } from "./proxy-network.ts";
 
 const everyMs = 500;
+const batchSize = 10;
 const laterId = "in-three-hours";
 /** A call that takes longer than this is hanging. */
 const callTimeoutMs = 120_000;
@@ -110,8 +111,8 @@ export class EmbeddedLab {
       nodes.map(([name, endpoints]) => new AppProcess(name, endpoints, peers, ledger, options)),
       ledger,
     );
-    for (const app of lab.apps) app.spawn();
-    await lab.withLogsOnFailure(() => lab.waitUntilHealthy());
+    // Don't poll until the apps have started, because under emulation, that competes with them for the CPU.
+    await lab.withLogsOnFailure(() => lab.restart(lab.apps).then(() => lab.waitUntilHealthy()));
     return lab;
   }
 
@@ -174,10 +175,10 @@ export class EmbeddedLab {
     for (const app of this.apps) await app.call("stopLoad");
     const { leader } = await this.roles();
     const jobs = this.#readLedger().flatMap(({ kind, timerId }) => (kind === "acknowledged" ? [timerId] : []));
-    for (const id of jobs) await leader.call("finished", id);
+    await inBatches(jobs, (id) => leader.call("finished", id));
     await until(async () => (await leader.call("runCount")) === 0, "all runs have finished");
     const executions = this.#readLedger().filter((line) => line.kind === "executed");
-    const [ticks = [], ...histories] = await leader.call("history", ["tick", ...jobs]);
+    const [ticks = [], ...histories] = await inBatches(["tick", ...jobs], (id) => leader.call("history", id));
 
     assertUnique(
       executions.map(({ fencingToken }) => fencingToken),
@@ -238,6 +239,14 @@ export class EmbeddedLab {
   async close(): Promise<void> {
     await Promise.all(this.apps.map((app) => app.stop()));
   }
+}
+
+/** On an overloaded machine, sending a thousand calls together would starve the nodes of CPU, and cause elections. */
+async function inBatches<Result>(ids: readonly string[], call: (id: string) => Promise<Result>): Promise<Result[]> {
+  const results: Result[] = [];
+  for (let from = 0; from < ids.length; from += batchSize)
+    results.push(...(await Promise.all(ids.slice(from, from + batchSize).map(call))));
+  return results;
 }
 
 function unlessHanging<Result>(pending: Promise<Result>, description: string): Promise<Result> {
