@@ -861,12 +861,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       validateOptions(options, "the metrics() options", "", new Set(["maxTimers"])),
     );
     const { formatMetrics, roleMetrics } = await loadMetrics();
-    const metrics = await this.#lifecycle.call((runtime) => runtime.execute("runtime.metrics", input));
-    const isWritable = metrics.every(
-      ({ name, samples }) => name !== "kron_journal_writable" || samples[0]?.value === 1,
+    const metrics = await this.#lifecycle.metrics(input);
+    const acceptsWrites = metrics.every(
+      ({ name, samples }) =>
+        !["kron_journal_writable", "kron_cluster_quorum"].includes(name) || samples[0]?.value !== 0,
     );
     return formatMetrics([
-      ...roleMetrics(this.state === "running" && isWritable, this.#lifecycle.requireRuntime().hasEngine),
+      ...roleMetrics(this.state === "running" && acceptsWrites, this.#lifecycle.runtime?.hasEngine === true),
       ...metrics,
     ]);
   }

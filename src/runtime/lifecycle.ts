@@ -7,7 +7,7 @@
 
 import { EventEmitter } from "node:events";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
-import type { RuntimeView } from "../api/contract/results.ts";
+import type { Metric, RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
 import type { EmbeddedNodeSettings } from "../config/cluster-options.ts";
 import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
@@ -39,6 +39,7 @@ import { type CallSite, findCallSite, openWithHotReload } from "./hot-reload.ts"
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
 import type { Outbox } from "./modes/outbox.ts";
+import type { NodeThread } from "./node/node-thread.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 import { checkNotReserved } from "./storage/service-files.ts";
 import type { Tasks } from "./tasks.ts";
@@ -80,6 +81,8 @@ export class Lifecycle {
   #settings: KronSettings;
   #state: LifecycleState = "new";
   #runtime: Runtime | undefined;
+  /** This process's cluster node, which exists before `#runtime` does. */
+  #node: NodeThread | undefined;
   #dataDir: string | undefined;
   /** Set once a start has found the directory locked by another process. */
   #canLead = false;
@@ -164,6 +167,11 @@ export class Lifecycle {
     } finally {
       calls?.end();
     }
+  }
+
+  /** Collects the metrics. A cluster node reports its own, so that they're still available without a quorum, even during the start. */
+  metrics(input: InputOf<"runtime.metrics">): Promise<readonly Metric[]> {
+    return this.#node?.metrics(input) ?? this.call((runtime) => runtime.execute("runtime.metrics", input));
   }
 
   /** Like `call`, but before `start()` it reads from a copy of the stored state. */
@@ -316,7 +324,7 @@ export class Lifecycle {
     this.#step("opened");
     tasks.registerWith(this.#runtime);
     if (outbox !== undefined) await outbox.open();
-    if (metrics !== undefined) await this.#serveMetrics(metrics);
+    if (metrics !== undefined && cluster === undefined) await this.#serveMetrics(metrics);
     await this.beforeStart.applyTo(this.#runtime);
     if (!this.#isService && !this.#isStopping) await this.#runtime.ready();
     if (!this.#isStopping) outbox?.start();
@@ -356,8 +364,14 @@ export class Lifecycle {
     if (shouldAttach) throw optionError("attach", "Pass either cluster or attach, not both");
     checkNotReserved(dataDir);
     const { joinCluster } = await import("./election/raft-election.ts");
+    const { metrics } = this.#settings;
+    const onNode = async (node: NodeThread): Promise<void> => {
+      this.#node = node;
+      this.#stopMetrics?.();
+      if (metrics !== undefined) await this.#serveMetrics(metrics);
+    };
     return openWithHotReload(dataDir, { callSite: this.#startCallSite, runtime: this.#deps.kron }, () =>
-      joinCluster(dataDir, cluster, this.#runtimeDeps(), this.#startAbort.signal),
+      joinCluster(dataDir, cluster, this.#runtimeDeps(), this.#startAbort.signal, onNode),
     );
   }
 
@@ -406,8 +420,8 @@ export class Lifecycle {
     const { serveMetrics } = await import("./local/metrics-server.ts");
     const { kron } = this.#deps;
     this.#stopMetrics = await serveMetrics(address, (options) => kron.metrics(options), this.#settings.logger);
-    // Counters start with the first query, which must come before the first run.
-    await this.requireRuntime().execute("runtime.metrics", { maxTimers: 0 });
+    // Counters start with the first query, which must come before the first run. A cluster node sees to that itself.
+    await this.#runtime?.execute("runtime.metrics", { maxTimers: 0 });
   }
 
   /** Handles a shutdown request from another process, such as the CLI. */
@@ -430,6 +444,7 @@ export class Lifecycle {
       this.#settings.logger.error({ err: error }, "Failed to close the runtime cleanly");
     }
     this.#runtime = undefined;
+    this.#node = undefined;
   }
 
   async #close(drainMs: number): Promise<void> {
@@ -444,6 +459,7 @@ export class Lifecycle {
       await this.requireRuntime().close(remainingMs);
     } finally {
       this.#stopMetrics?.();
+      this.#node = undefined;
       this.#step("closed");
     }
   }

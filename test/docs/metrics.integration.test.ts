@@ -96,6 +96,38 @@ else {
     check(["test", "rules"], { file: { rule_files: [rulesPath], evaluation_interval: "1h", tests } });
   });
 
+  test("alerts fire for a lost node, a lost quorum, a full disk and a long pause", () => {
+    // n3 dies after 10 minutes, and n2 after 30. Both are back after 50.
+    const series = {
+      'kron_ready{job="farm",instance="n1"}': "1x29 0x19 1x400",
+      'kron_cluster_quorum{job="farm",instance="n1"}': "1x29 0x19 1x400",
+      'kron_cluster_nodes_unreachable{job="farm",instance="n1"}': "0x9 1x19 2x19 0x400",
+      'kron_cluster_quorum{job="farm",instance="n2"}': "1x29 stale _x19 1x400",
+      'kron_cluster_nodes_unreachable{job="farm",instance="n2"}': "0x9 1x19 stale _x19 0x400",
+      'kron_journal_writable{job="farm",instance="n1"}': "1x59 0x390",
+      'kron_paused{job="farm",instance="n1"}': "0x59 1x390",
+    };
+    const firingAt = {
+      "5m": [],
+      "20m": ["KronNodeUnreachable"],
+      "40m": ["KronNodeUnreachable", "KronQuorumLost", "KronDown"],
+      "55m": [],
+      "430m": ["KronDiskFull", "KronPaused"],
+    };
+    const tests = [
+      {
+        interval: "1m",
+        input_series: Object.entries(series).map(([name, values]) => ({ series: name, values })),
+        promql_expr_test: Object.entries(firingAt).map(([time, names]) => ({
+          expr: 'count by (alertname) (ALERTS{alertstate="firing"})',
+          eval_time: time,
+          exp_samples: names.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
+        })),
+      },
+    ];
+    check(["test", "rules"], { file: { rule_files: [rulesPath], tests } });
+  });
+
   test("an alert keeps firing until its problem is resolved", () => {
     const series = {
       'kron_ready{job="shop"}': "1x60",

@@ -25,17 +25,21 @@ const maxRedialMs = 1_000;
 /**
  * Starts this process's node, and resolves once the app is attached to the leader. It waits indefinitely for a quorum, because giving up
  * would turn a power outage into a crash loop. Rejects with the node's error, or with `KRON_STOPPED` when `signal` is aborted.
+ *
+ * `onNode` is called as soon as the node exists, for whatever has to work during that wait.
  */
 export async function joinCluster(
   dataDir: string,
   cluster: EmbeddedNodeSettings,
   deps: LocalRuntimeDeps,
   signal: AbortSignal,
+  onNode: (node: NodeThread) => Promise<void>,
 ): Promise<ElectedRuntime> {
   const election = new RaftElection(dataDir, cluster, deps);
   const giveUp = (): void => election.stopDialing();
   signal.addEventListener("abort", giveUp);
   try {
+    await onNode(election.thread);
     const runtime = await ElectedRuntime.open(election, deps, signal);
     if (!deps.settings.keepAlive) election.thread.unref();
     return runtime;

@@ -1,5 +1,7 @@
 /** What an app and its node's thread send each other. Everything else goes over the app's connection to the leader. */
 
+import type { InputOf } from "../../api/contract/operations.ts";
+import type { Metric } from "../../api/contract/results.ts";
 import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { LogLine } from "../../system/logger.ts";
@@ -30,12 +32,15 @@ export type ToNode =
   | { readonly kind: "heartbeat"; readonly app?: { readonly id: string; readonly ticks: Int32Array } }
   /** Requests `caughtUp` once the local journal has everything that's committed. */
   | { readonly kind: "catchUp" }
+  /** Requests a `metrics` message with the same `id`. */
+  | { readonly kind: "metrics"; readonly id: number; readonly input: InputOf<"runtime.metrics"> }
   | { readonly kind: "stop"; readonly drainMs: number };
 
 /** A message from the node to its app. `error` is an `errorBody`, since structured cloning would lose the code. */
 export type FromNode =
   | { readonly kind: "leader"; readonly leader: KnownLeader | undefined }
   | { readonly kind: "caughtUp" }
+  | { readonly kind: "metrics"; readonly id: number; readonly metrics: readonly Metric[] }
   | { readonly kind: "shutdownRequested"; readonly drainMs: number }
   | { readonly kind: "warning" | "failed"; readonly error: readonly unknown[] }
   | {

@@ -2,6 +2,8 @@
 
 import { once } from "node:events";
 import { parentPort, workerData } from "node:worker_threads";
+import type { InputOf } from "../../api/contract/operations.ts";
+import type { Metric } from "../../api/contract/results.ts";
 import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import { errorBody, toKronError } from "../../ipc/protocol.ts";
@@ -59,6 +61,7 @@ const cluster = {
 const stopping = new AbortController();
 const stopped = once(stopping.signal, "abort").then(ignore);
 let drainMs = 0;
+let hasMetrics = settings.metrics !== undefined;
 let node: EngineNode | undefined;
 let heartbeat: AbortController | undefined;
 
@@ -106,6 +109,8 @@ async function openUntilClosed(): Promise<void> {
     shutdown: (drainMs) => post({ kind: "shutdownRequested", drainMs }),
   });
   const { host, log } = node;
+  // Counters start with the first query, and must not miss what this node applies before the next scrape.
+  if (hasMetrics) (await import("../../api/telemetry/server-stats.ts")).statsOf(node.service);
   const reportLeader = (): void => {
     const address = log?.leaderAddress;
     const isLocal = log?.isLeading === true;
@@ -129,6 +134,12 @@ function onMessage(message: ToNode): void {
   } else if (message.kind === "catchUp") {
     const caughtUp = node?.log?.catchUp(catchUpTimeoutMs) ?? Promise.resolve();
     void caughtUp.catch(ignore).then(() => post({ kind: "caughtUp" }));
+  } else if (message.kind === "metrics") {
+    const { id, input } = message;
+    hasMetrics = true;
+    void readMetrics(input)
+      .catch((err: unknown) => logger.warn({ err }, "Cannot collect the node's metrics"))
+      .then((metrics) => post({ kind: "metrics", id, metrics: metrics ?? [] }));
   } else {
     const { app } = message;
     heartbeat?.abort();
@@ -139,4 +150,9 @@ function onMessage(message: ToNode): void {
       if (isBlocked) node?.log?.request("app.alive", app.id).catch(ignore);
     });
   }
+}
+
+async function readMetrics(input: InputOf<"runtime.metrics">): Promise<readonly Metric[]> {
+  const { collectMetrics, quorumMetric } = await import("../../api/telemetry/metrics.ts");
+  return node === undefined ? [quorumMetric(false)] : collectMetrics(node.service, input);
 }

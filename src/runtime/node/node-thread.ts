@@ -5,12 +5,15 @@
  */
 
 import { SHARE_ENV, Worker } from "node:worker_threads";
+import type { InputOf } from "../../api/contract/operations.ts";
+import type { Metric } from "../../api/contract/results.ts";
 import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { parseErrorFrame } from "../../ipc/protocol.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
 import { ownFile } from "../../system/process/package-files.ts";
+import { maxWaitMs } from "../../system/system.ts";
 import { startTicking } from "../event-loop-ticks.ts";
 import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
 import type { FromNode, KnownLeader, NodeThreadData, ToNode } from "./node-messages.ts";
@@ -32,6 +35,10 @@ export class NodeThread {
   readonly #listener: NodeThreadListener;
   readonly #exited: Promise<void>;
   readonly #catchUpWaiters: (() => void)[] = [];
+  /** The callers of `metrics`, by request ID. */
+  readonly #metricsWaiters = new Map<number, (metrics: readonly Metric[]) => void>();
+  #requestCount = 0;
+  #hasExited = false;
   #isStopping = false;
   #stopError: KronError | undefined;
 
@@ -63,6 +70,10 @@ export class NodeThread {
       this.#onFailed(new KronError("KRON_INTERNAL", `The cluster node crashed: ${messageOf(cause)}`, { cause })),
     );
     this.#exited = new Promise((resolve) => this.#worker.once("exit", () => resolve()));
+    void this.#exited.then(() => {
+      this.#hasExited = true;
+      for (const resolve of this.#metricsWaiters.values()) resolve([]);
+    });
   }
 
   unref(): void {
@@ -83,6 +94,19 @@ export class NodeThread {
   catchUp(): Promise<void> {
     this.#post({ kind: "catchUp" });
     return Promise.race([this.#exited, new Promise<void>((resolve) => this.#catchUpWaiters.push(resolve))]);
+  }
+
+  /** Resolves to the node's metrics, which don't need a quorum. There are none once it has stopped. */
+  metrics(input: InputOf<"runtime.metrics">): Promise<readonly Metric[]> {
+    if (this.#hasExited) return Promise.resolve([]);
+    const id = ++this.#requestCount;
+    this.#post({ kind: "metrics", id, input });
+    // The thread may be unreferenced, in which case nothing else keeps the process alive until it responds.
+    const stopKeepingAlive = this.#deps.settings.clock.wakeAfter(maxWaitMs, () => undefined);
+    return new Promise<readonly Metric[]>((resolve) => this.#metricsWaiters.set(id, resolve)).finally(() => {
+      stopKeepingAlive();
+      this.#metricsWaiters.delete(id);
+    });
   }
 
   /** Hands over the leadership, gives the node's own runs `drainMs` to finish, and ends the thread. Rejects like `EngineHost.close`. */
@@ -106,6 +130,9 @@ export class NodeThread {
         break;
       case "caughtUp":
         this.#catchUpWaiters.shift()?.();
+        break;
+      case "metrics":
+        this.#metricsWaiters.get(message.id)?.(message.metrics);
         break;
       case "shutdownRequested":
         this.#deps.shutdown(message.drainMs);
