@@ -10,6 +10,7 @@ import { bootstrapNodeId, decodeMembers, encodeMembers, initialMembers, loadMemb
 import { ClusterLog } from "./cluster-log.ts";
 import type { ClusterSettings, Membership } from "./membership.ts";
 import { NodeMonitor } from "./node-monitor.ts";
+import { QuorumNotifier } from "./quorum-notifier.ts";
 import {
   fetchState,
   knownPeerAddresses,
@@ -96,7 +97,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return encodeMembers(this.membership?.members ?? initialMembers);
   }
 
-  async begin({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
+  async begin({ engine, runner, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { clock, random, directory, disk } = this.#options;
     this.#fail = (error) => engine.logWriter.failed(error);
     this.#offers = new SnapshotOffers({ directory, disk, clock, snapshots, backend: snapshot.backend });
@@ -151,6 +152,7 @@ export class ClusteredJournal implements RuntimeJournal {
       cluster: log,
       lostNodes: engine.data.lostNodes,
       propose: (record) => engine.logWriter.propose(record),
+      notifier: new QuorumNotifier({ alerts: engine.data.alerts, runner, clock, logger: this.#settings.logger }),
       clock,
       logger: this.#settings.logger,
     });

@@ -1,11 +1,12 @@
 /**
  * Reports lost nodes and a lost quorum. The leader records which nodes are lost, which gives every node the same events and sends one
- * notification. Nothing can be recorded without a quorum, so each node that's still running logs that instead.
+ * notification. Nothing can be recorded without a quorum, so each node that's still running reports that itself.
  */
 
 import { Kind, type NodeChanged } from "../core/model/record.ts";
 import { type ClusterView, clusterHealthOf, nodeNameOf } from "../core/views/cluster-view.ts";
 import type { CancelWait, Clock, Logger } from "../ports.ts";
+import type { QuorumNotifier } from "./quorum-notifier.ts";
 
 /** A change is reported once this many consecutive checks have seen it, so that a quick restart or an election doesn't alert anyone. */
 const checksToConfirm = 3;
@@ -18,6 +19,7 @@ export interface NodeMonitorDeps {
   readonly lostNodes: ReadonlyMap<string, unknown>;
   /** Proposes a record. If it isn't written, a later check proposes it again. */
   readonly propose: (record: NodeChanged) => void;
+  readonly notifier: Pick<QuorumNotifier, "update">;
   readonly clock: Clock;
   readonly logger: Pick<Logger, "info" | "error">;
 }
@@ -28,6 +30,8 @@ export class NodeMonitor {
   /** For each change that hasn't been recorded yet, how many consecutive checks have seen it. */
   #seenCounts = new Map<string, number>();
   #checksWithoutQuorum = 0;
+  /** When the first of those checks ran. */
+  #quorumLostAtMs = 0;
   #cancelWait: CancelWait;
 
   constructor(deps: NodeMonitorDeps) {
@@ -44,10 +48,11 @@ export class NodeMonitor {
   }
 
   #check(): void {
-    const { cluster, propose, logger } = this.#deps;
+    const { cluster, propose, notifier, clock, logger } = this.#deps;
     this.#cancelWait = this.#scheduleCheck();
     const view = cluster.view();
     const { status, unreachable } = clusterHealthOf(view);
+    if (this.#checksWithoutQuorum === 0) this.#quorumLostAtMs = clock.nowMs();
     if (status !== "no-quorum") {
       if (this.#checksWithoutQuorum >= checksToConfirm) logger.info({}, "The cluster has a quorum again");
       this.#checksWithoutQuorum = 0;
@@ -57,6 +62,10 @@ export class NodeMonitor {
         "This node has no quorum, so nothing runs until it can reach a majority of the nodes",
       );
     }
+    const self = view.nodes.find(({ id }) => id === view.nodeId);
+    // An outage that hasn't been confirmed yet is neither news nor a recovery.
+    if (self !== undefined && (status !== "no-quorum" || this.#checksWithoutQuorum >= checksToConfirm))
+      notifier.update(nodeNameOf(self), status === "no-quorum" ? this.#quorumLostAtMs : undefined);
     const previous = this.#seenCounts;
     this.#seenCounts = new Map();
     for (const record of cluster.isLeading ? this.#unrecordedChanges(view, unreachable) : []) {

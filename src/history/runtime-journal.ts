@@ -6,6 +6,7 @@
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { LockLog } from "../journal/journal.ts";
+import type { Runner } from "../ports.ts";
 import type { CheckpointedJournal, Checkpointer } from "../snapshot/checkpointer.ts";
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
 import type { Archive } from "./archive.ts";
@@ -13,6 +14,8 @@ import type { Archive } from "./archive.ts";
 /** The runtime components that are passed to a log when it starts. */
 export interface JournalStartContext {
   readonly engine: Engine;
+  /** The engine's runner, for notifications that can't go through the log. */
+  readonly runner: Runner;
   /** Identifies this runtime. */
   readonly runtimeId: string;
   /** Makes the engine the leader. Call it once all entries have been applied. */

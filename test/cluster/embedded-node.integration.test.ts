@@ -2,15 +2,16 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { rmSync } from "node:fs";
+import { existsSync, readFileSync, rmSync } from "node:fs";
 import { promisify } from "node:util";
-import type { ClusterView } from "../../src/core/views/cluster-view.ts";
 import type { RuntimeClient } from "../../src/api/contract/operations.ts";
+import type { ClusterView } from "../../src/core/views/cluster-view.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
 import { allocatePeers, createNode, isLeader, stopAll } from "../support/modes.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
@@ -26,11 +27,22 @@ const nodes = {} as Record<Id, Kron>;
 /** The `waitingFor` field of each node's latest warning. */
 const waitingFor = new Map<string, unknown>();
 
+const notificationsPath = `${freshDirectory()}.jsonl`;
+const notify = [{ on: ["quorum-lost"], command: ["sh", "-c", `{ cat; echo; } >> ${notificationsPath}`] }] as const;
+
+function readNotifications(): string[] {
+  const lines = existsSync(notificationsPath) ? readFileSync(notificationsPath, "utf8").split("\n").slice(0, -1) : [];
+  return lines
+    .filter(Boolean)
+    .map((line) => JSON.parse(line))
+    .map(({ event, timers }) => `${event} ${timers[0].timerId}`);
+}
+
 function create(id: Id, options: KronOptions = {}): Kron {
   const warn = (fields: { waitingFor?: unknown }): void =>
     void (fields.waitingFor && waitingFor.set(id, fields.waitingFor));
   waitingFor.delete(id);
-  nodes[id] = createNode(id, peers, { dataDir: directories[id], logger: { ...quiet, warn }, ...options });
+  nodes[id] = createNode(id, peers, { dataDir: directories[id], logger: { ...quiet, warn }, notify, ...options });
   nodes[id].task(`whoami:${id}`, () => id);
   return nodes[id];
 }
@@ -173,8 +185,14 @@ test("a member without a quorum reports it, and stops waiting on shutdown", asyn
   const wrongSecret = { id: "n3", peers: { n2: String(peers.n2), n3: String(peers.n3) }, secret: secret.toUpperCase() };
   assert.equal(await codeOf(() => create("n3", { cluster: wrongSecret }).start()), "KRON_UNAUTHORIZED");
   await nodes.n2.shutdown();
-  const started = codeOf(() => create("n3").start());
+  rmSync(notificationsPath, { force: true });
+  const metrics = `127.0.0.1:${await freePort()}`;
+  const started = codeOf(() => create("n3", { metrics }).start());
   await until(() => String(waitingFor.get("n3")) === "n1,n2", "n3 reports what it's waiting for");
+  const gauges = (await (await fetch(`http://${metrics}/metrics`)).text()).match(/^kron_(ready|cluster_quorum) .*/gm);
+  assert.deepEqual(gauges, ["kron_ready 0", "kron_cluster_quorum 0"]);
+  // This rule was declared while there was still a quorum.
+  await until(() => readNotifications().includes("quorum-lost n3"), "n3 sends a notification");
   await nodes.n3.shutdown();
   assert.equal(await started, "KRON_STOPPED");
 });

@@ -104,7 +104,7 @@ function selectRules({ alerts }: State, { event, timer }: AlertEvent): SelectedR
     const [channel, [, on, batchWindowMs, repeatMs, match]] = entry;
     const sends = on.includes(event);
     const tracks = on.includes("recovered") && (sends || on.length === 1);
-    if (!(sends || tracks) || !matches(match, timer)) continue;
+    if (!(sends || tracks) || !matchesRule(match, timer)) continue;
     const isRedundant = selected.some((earlier) => {
       const [earlierChannel, [, , earlierBatchWindowMs, earlierRepeatMs]] = earlier.entry;
       const isAsSoon = earlierBatchWindowMs <= batchWindowMs && earlierRepeatMs <= repeatMs;
@@ -115,7 +115,11 @@ function selectRules({ alerts }: State, { event, timer }: AlertEvent): SelectedR
   return selected;
 }
 
-function matches(patterns: readonly string[], { timerId, task = timerId }: NotifiedTimer): boolean {
+/** Whether a rule's `match` patterns cover a timer, task or node. */
+export function matchesRule(
+  patterns: readonly string[],
+  { timerId, task = timerId }: Pick<NotifiedTimer, "timerId" | "task">,
+): boolean {
   const matchesPattern = (pattern: string, name: string): boolean =>
     pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : name === pattern;
   return (
@@ -167,7 +171,7 @@ function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: 
   for (const [, { 4: match }, ruleKey] of alerts.rules) {
     const key = `${ruleKey} ${subject}`;
     const incident = alerts.incidents.get(key);
-    if (incident !== undefined && matches(match, timer)) yield [key, incident];
+    if (incident !== undefined && matchesRule(match, timer)) yield [key, incident];
   }
 }
 

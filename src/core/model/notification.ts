@@ -17,10 +17,18 @@ import { dashboardRoute, retryCommands } from "./next-steps.ts";
 import { type MissReason, missReasons } from "./record.ts";
 
 /** An event that a notification rule can subscribe to. */
-export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "recovered";
+export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "quorum-lost" | "recovered";
 
 /** Every `NotifyEvent`. */
-export const notifyEvents: readonly NotifyEvent[] = ["dead", "missed", "late", "slow", "node-lost", "recovered"];
+export const notifyEvents: readonly NotifyEvent[] = [
+  "dead",
+  "missed",
+  "late",
+  "slow",
+  "node-lost",
+  "quorum-lost",
+  "recovered",
+];
 
 /**
  * Where rules were declared: in `new Kron()`, or in the configuration of a runtime, supervisor, or server. Each source replaces only its
@@ -134,6 +142,7 @@ const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: st
     "runs are taking much longer than usual",
   ],
   "node-lost": ["is unreachable", "", "cluster nodes are unreachable"],
+  "quorum-lost": ["has no quorum, so it's running no timers or jobs", "", ""],
   recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
 };
 /** Errors shown next to a timer's name are truncated to this length. */
@@ -217,6 +226,7 @@ function detailOf(event: NotifyEvent, timer: NotifiedTimer, zoneOf: ZoneOf): str
     late: `due ${since}, ${expected}`,
     slow: `started ${since}, ${runId}; the longest success took ${formatShortDuration(Math.max(1_000, longestMs))}`,
     "node-lost": `since ${since}`,
+    "quorum-lost": `since ${since}`,
     recovered: `the problem started ${since}`,
   }[event];
 }

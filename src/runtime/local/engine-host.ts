@@ -184,6 +184,7 @@ export class EngineHost {
     try {
       await journal.begin({
         engine,
+        runner: opened.runners,
         snapshots,
         snapshot,
         runtimeId: deps.attemptAdopter?.id ?? randomId(settings.random, 8),

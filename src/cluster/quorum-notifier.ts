@@ -1,0 +1,113 @@
+/**
+ * Sends `quorum-lost` notifications. Other notifications are jobs, but nothing can be written to the log without a quorum, so each node
+ * that's still running delivers its own, directly. They aren't durable: a restart forgets them, and sends a new one if it's still true.
+ */
+
+import { matchesRule } from "../core/apply/apply-notifications.ts";
+import { isHandlerTarget } from "../core/model/definition.ts";
+import { decodeDefinition } from "../core/model/definition-codec.ts";
+import { type NotificationFacts, notificationPrefix, payloadToSend } from "../core/model/notification.ts";
+import type { NotifyRule } from "../core/model/record.ts";
+import { doubledMs } from "../core/model/retry.ts";
+import { formatRunId } from "../core/model/run.ts";
+import type { Alerts } from "../core/state/alerts.ts";
+import { abortError } from "../engine/execution/attempt.ts";
+import type { AttemptResult, AttemptSpec, Clock, Logger, Runner } from "../ports.ts";
+
+/** Dependencies of `QuorumNotifier`. */
+export interface QuorumNotifierDeps {
+  /** The replicated state's rules. */
+  readonly alerts: Pick<Alerts, "rules">;
+  readonly runner: Pick<Runner, "start">;
+  readonly clock: Clock;
+  readonly logger: Pick<Logger, "warn">;
+}
+
+/** What one rule's channel has been told. */
+interface Channel {
+  /** The start of the outage that it was last told about. Undefined once it's been told that it's over. */
+  lostAtMs: number | undefined;
+  /** The monotonic time before which no new outage is reported, according to the rule's `repeat`. */
+  quietUntilMs: number;
+  /** The monotonic time of the next attempt. Infinity during an attempt. */
+  retryAtMs: number;
+  failureCount: number;
+}
+
+/** Brings each rule's channel up to date with whether this node has a quorum. */
+export class QuorumNotifier {
+  readonly #deps: QuorumNotifierDeps;
+  /** Keyed by rule. */
+  readonly #channels = new Map<string, Channel>();
+
+  constructor(deps: QuorumNotifierDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call periodically, which also retries failed deliveries. `lostAtMs` is when `node` lost its quorum, or undefined if it has one. */
+  update(node: string, lostAtMs: number | undefined): void {
+    const { alerts, clock } = this.#deps;
+    for (const [, rule, key] of alerts.rules) {
+      const { 1: on, 4: match } = rule;
+      if (!on.includes("quorum-lost") || !matchesRule(match, { timerId: node })) continue;
+      const channel = this.#channels.get(key) ?? {
+        lostAtMs: undefined,
+        quietUntilMs: 0,
+        retryAtMs: 0,
+        failureCount: 0,
+      };
+      this.#channels.set(key, channel);
+      const nowMs = clock.monotonicMs();
+      if (nowMs < channel.retryAtMs) continue;
+      if (channel.lostAtMs === undefined) {
+        if (lostAtMs !== undefined && nowMs >= channel.quietUntilMs)
+          this.#send(rule, channel, "quorum-lost", node, lostAtMs);
+      } else if (lostAtMs === undefined) {
+        if (on.includes("recovered")) this.#send(rule, channel, "recovered", node, channel.lostAtMs);
+        else channel.lostAtMs = undefined;
+      }
+    }
+  }
+
+  #send(rule: NotifyRule, channel: Channel, event: "quorum-lost" | "recovered", node: string, sinceMs: number): void {
+    const { runner, clock, logger } = this.#deps;
+    const { 0: encoded, 3: repeatMs, 5: name, 6: dashboardUrl } = rule;
+    const definition = decodeDefinition(encoded);
+    const { target, timeoutMs, graceMs, retry, notification } = definition;
+    // Only the leader hands out runs, so no task can be reached.
+    if (isHandlerTarget(target)) return;
+    const atMs = clock.nowMs();
+    const facts: NotificationFacts = {
+      ...{ event, count: 1, firstAtMs: atMs, lastAtMs: atMs },
+      ...(name !== "" && { name }),
+      ...(dashboardUrl && { dashboardUrl }),
+      timers: [{ timerId: node, isNode: true, sinceMs }],
+    };
+    const spec: AttemptSpec = {
+      ...{ timerIndex: -1, timerId: `${notificationPrefix}${event}`, runId: formatRunId(0), fencingToken: 0 },
+      ...{ attempt: channel.failureCount + 1, maxAttempts: retry.maxAttempts, isManual: false, missedCount: 0 },
+      ...{ scheduledAtMs: sinceMs, dueAtMs: sinceMs, startedAtMs: atMs, target, timeoutMs, notification },
+      // A node has no time zone or queue to look up.
+      payload: payloadToSend(definition, facts, { zoneOf: () => undefined, queueOf: (task) => task }),
+      idempotencyKey: `${notificationPrefix}${event}:${encodeURIComponent(node)}:${sinceMs}`,
+    };
+    const onResult = (result: AttemptResult): void => {
+      for (const cancel of timeouts) cancel();
+      const nowMs = clock.monotonicMs();
+      if (result.kind === "succeeded") {
+        const isLost = event === "quorum-lost";
+        Object.assign(channel, { lostAtMs: isLost ? sinceMs : undefined, retryAtMs: 0, failureCount: 0 });
+        if (isLost) channel.quietUntilMs = nowMs + repeatMs;
+        return;
+      }
+      channel.retryAtMs = nowMs + doubledMs(retry.baseMs, channel.failureCount++, retry.maxDelayMs);
+      logger.warn({ err: result.error, event }, "Cannot deliver a notification. Retrying");
+    };
+    const timeouts = [
+      clock.wakeAfter(timeoutMs, () => attempt.abort(abortError(spec, "timeout")), false),
+      clock.wakeAfter(timeoutMs + graceMs, () => attempt.terminate?.(), false),
+    ];
+    channel.retryAtMs = Number.POSITIVE_INFINITY;
+    const attempt = runner.start(spec, onResult);
+  }
+}
