@@ -387,8 +387,8 @@ export const operations = {
       ),
       ...jobFilter,
       asOfMs: optional(
-        instant(
-          "Select only jobs that were already in their state at this time. With this, `queue` or `query`, any number of jobs are changed, in batches. Otherwise, up to 10,000 timers are changed atomically",
+        integer(
+          "Select only jobs that were already in their state at this time, in epoch milliseconds. With this, `queue` or `query`, any number of jobs are changed, in batches. Otherwise, up to 10,000 timers are changed atomically",
         ),
       ),
       tenant,

@@ -292,7 +292,6 @@ export function toPlainOptions(options: TimerChanges): RawOptions {
 
 interface PropertySchema {
   readonly type?: unknown;
-  readonly format?: string;
   readonly enum?: readonly string[];
   readonly items?: PropertySchema;
   readonly maxItems?: number;
@@ -305,8 +304,6 @@ interface PropertySchema {
 function validateProperty(value: unknown, label: string, schema: PropertySchema): void {
   const { type, minimum = 0, maximum = Number.MAX_SAFE_INTEGER } = schema;
   if (schema.enum !== undefined) parseChoice(value, label, schema.enum);
-  // An instant is only a string in JSON.
-  else if (schema.format === "date-time") parseInteger(value, label, minimum, maximum);
   else if (type === "string") validateString(value, label, schema);
   else if (type === "boolean") parseBoolean(value, label);
   else if (type === "integer") parseInteger(value, label, minimum, maximum);

@@ -45,7 +45,7 @@ type Input = InputOf<"selection.change">;
 type Response = OutputOf<"selection.change">;
 
 /** Planning and applying a batch blocks the event loop, so it has to be small. */
-const maxBatchSize = 500;
+const maxBatchSize = 200;
 /** Restoring or prioritizing a job writes its payload to the log. */
 const maxBatchBytes = 2 * 1024 * 1024;
 
@@ -127,34 +127,41 @@ class JobChange {
   }
 
   async apply(filter: JobFilter): Promise<void> {
-    const { engine } = this.#context;
-    const { timers, historyCount } = engine.data;
-    const { input, asOfMs } = this.#options;
-    const { tenant } = input;
-    const ids = input.ids && new Set(input.ids.map((id) => (tenant === undefined ? id : lookupId(tenant || null, id))));
+    const { ids } = this.#options.input;
+    await (ids === undefined ? this.#addAll(filter) : this.#addListed(filter, ids));
+    await this.#flush();
+  }
+
+  async #addAll(filter: JobFilter): Promise<void> {
+    const { timers, historyCount } = this.#context.engine.data;
     // A finished job may be evicted after we've seen it, and then turn up in the history too.
     const seenRows = new Set<number>();
     await filter.scan((timerIndex, status) => {
       if (!this.#isSelected(timerIndex, status)) return;
-      const [state] = status;
-      const id = timers.idOf(timerIndex) as string;
-      if (ids?.delete(id) === false) return;
-      if (isFinishedState(state)) seenRows.add(timers.lastRow.get(timerIndex));
-      return this.#add({ id, state }, timers.payloads.hasLarge(timerIndex) ? timers.payloads.bytesOf(timerIndex) : 0);
+      if (isFinishedState(status[0])) seenRows.add(timers.lastRow.get(timerIndex));
+      return this.#addTimer(timerIndex, status);
     });
-    await this.#flush();
-    const mayBeEvicted = ids === undefined || [...ids].some((id) => id !== undefined && isEvicted(engine.data, id));
-    for await (const { jobs } of filter.readEvicted(mayBeEvicted ? this.states : [], { below: historyCount + 1 })) {
-      for (const evicted of jobs) {
-        const { row, state } = evicted;
-        if (row.finishedAtMs > asOfMs || seenRows.has(row.seq) || ids?.delete(row.timerId) === false) continue;
-        await this.#add({ id: row.timerId, state, evicted }, input.dryRun === true ? 0 : loggedBytes(row.payload));
+    for await (const { jobs } of filter.readEvicted(this.states, { below: historyCount + 1 })) {
+      for (const job of jobs) {
+        if (job.row.finishedAtMs <= this.#options.asOfMs && !seenRows.has(job.row.seq)) await this.#addEvicted(job);
       }
-      if (ids?.size === 0) break;
     }
-    await this.#flush();
-    // The caller picked these from a list that's now out of date.
-    for (const id of ids ?? []) this.#record(id ?? "", noLongerSelected);
+  }
+
+  /** IDs usually come from a list on screen, so one that no longer matches or exists is skipped rather than rejected. */
+  async #addListed(filter: JobFilter, names: readonly string[]): Promise<void> {
+    const { data, clock } = this.#context.engine;
+    const { input, asOfMs } = this.#options;
+    for (const name of new Set(names)) {
+      const id = input.tenant === undefined ? name : (lookupId(input.tenant || null, name) ?? "");
+      const evicted = isEvicted(data, id) ? await filter.findEvicted(id, this.states) : undefined;
+      const timerIndex = data.timers.indexOf(id);
+      const status = timerIndex === undefined ? undefined : filter.match(timerIndex, clock.nowMs());
+      if (timerIndex !== undefined && status !== undefined && this.#isSelected(timerIndex, status)) {
+        await this.#addTimer(timerIndex, status);
+      } else if (evicted !== undefined && evicted.row.finishedAtMs <= asOfMs) await this.#addEvicted(evicted);
+      else this.#record(id || name, noLongerSelected);
+    }
   }
 
   response(): Response {
@@ -170,6 +177,17 @@ class JobChange {
     );
   }
 
+  #addTimer(timerIndex: number, [state]: JobStatus): Promise<void> | undefined {
+    const { timers } = this.#context.engine.data;
+    const bytes = timers.payloads.hasLarge(timerIndex) ? timers.payloads.bytesOf(timerIndex) : 0;
+    return this.#add({ id: timers.idOf(timerIndex) as string, state }, bytes);
+  }
+
+  #addEvicted(evicted: EvictedJob): Promise<void> | undefined {
+    const { row, state } = evicted;
+    return this.#add({ id: row.timerId, state, evicted }, this.#options.input.dryRun ? 0 : loggedBytes(row.payload));
+  }
+
   #add(match: Match, bytes: number): Promise<void> | undefined {
     this.#batchBytes += bytes;
     return this.#batch.push(match) >= maxBatchSize || this.#batchBytes >= maxBatchBytes ? this.#flush() : undefined;
@@ -180,8 +198,10 @@ class JobChange {
     this.#batch = [];
     this.#batchBytes = 0;
     if (batch.length === 0) return;
-    const ids = new Set(batch.map(({ id }) => id));
-    await this.#context.engine.finishedTimers.withPinned(ids, () => this.#change(batch));
+    // Pinning slows down eviction, and only finished jobs can be evicted.
+    const ids = new Set(batch.filter(({ state }) => isFinishedState(state)).map(({ id }) => id));
+    const change = (): Promise<void> => this.#change(batch);
+    await (ids.size === 0 ? change() : this.#context.engine.finishedTimers.withPinned(ids, change));
     await yieldToEventLoop();
   }
 
@@ -256,18 +276,15 @@ const noLongerSelected: Rejection = {
   reason: "The job has changed since it was selected",
 };
 
-/** Returns when a job entered its state. A move or a pause isn't timestamped, so it counts from whatever came before. */
+/** Returns when a job entered its state. The state doesn't say when a job was moved or paused, so that counts from the event before. */
 function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: JobStatus): number {
+  const { timers } = data;
   const run = currentRunOf(data, timerIndex);
-  const sinceMs = Math.max(
-    data.timers.createdAtMs.get(timerIndex),
-    run?.dueAtMs ?? 0,
-    run?.failures?.at(-1)?.endedAtMs ?? 0,
-  );
-  if (state === "retrying" || state === "scheduled" || state === "paused")
-    return Math.max(sinceMs, run?.startedAtMs ?? 0);
-  // A prefetched job's run was only just created, although it has been waiting all along.
-  return state === "waiting" && run?.isManual === false && run.failures === null
-    ? Math.max(data.timers.createdAtMs.get(timerIndex), atMs)
-    : Math.max(sinceMs, atMs);
+  // A finished job that's enqueued again keeps its creation time, but its delay counts from the new request.
+  const isDelayed = data.definitionOf(timerIndex).schedule.kind === "after";
+  const requestedAtMs = Math.max(timers.createdAtMs.get(timerIndex), isDelayed ? timers.anchorMs.get(timerIndex) : 0);
+  const changedAtMs = Math.max(requestedAtMs, run?.isManual ? run.dueAtMs : 0, run?.failures?.at(-1)?.endedAtMs ?? 0);
+  // In these states, `atMs` is a future due time.
+  const isPendingLater = state === "retrying" || state === "scheduled" || state === "paused";
+  return Math.max(changedAtMs, isPendingLater ? (run?.startedAtMs ?? 0) : atMs);
 }

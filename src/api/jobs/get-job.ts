@@ -24,6 +24,7 @@ import {
 import { nameProcesses, viewEvictedJob, viewJob } from "./job-row.ts";
 
 const maxHistoryEntries = 20;
+const maxTries = 3;
 
 /** Rejects with `KRON_TIMER_NOT_FOUND`, a history read error, or `signal.reason`. */
 export async function getJob(
@@ -72,8 +73,6 @@ export async function getJob(
     };
   }
 }
-
-const maxTries = 3;
 
 /** Returns a value that changes when the job finishes a run, or is evicted or restored. */
 function versionOf({ data }: Engine, id: string): number {

@@ -143,6 +143,15 @@ export class JobFilter {
     }
   }
 
+  /** Returns an evicted job if it matches, and is in one of `states`. */
+  async findEvicted(id: string, states: readonly JobState[]): Promise<EvictedJob | undefined> {
+    const lastRow = this.#context.engine.data.tombstones.get(id)?.lastRow ?? 0;
+    for await (const { jobs } of this.readEvicted(states, { above: lastRow - 1, below: lastRow + 1 })) {
+      if (jobs[0]?.row.timerId === id) return jobs[0];
+    }
+    return undefined;
+  }
+
   #matchEvicted(row: FinishedRun, states: readonly FinishedState[]): EvictedJob | undefined {
     const { timers, tombstones } = this.#context.engine.data;
     const { timerId, task } = row;

@@ -23,6 +23,8 @@ import { viewEvictedJob, viewJob } from "./job-row.ts";
 
 /** Nobody acts on completed, cancelled, or missed jobs in bulk, so beyond this many, a lower bound is enough. */
 const enoughToCount = 1_000;
+/** The history batches to read even after the deadline, which a long scan of the state may have used up. */
+const minBatchCount = 16;
 
 /** A job on the page: either its reference in the state, or its last history row. */
 interface Candidate {
@@ -126,13 +128,10 @@ async function addEvicted(
     for (const job of jobs) page.add(finishedPosition(job.row.seq), job);
     signal.throwIfAborted();
     if (below <= (seqOf(page.next()) ?? 1)) return;
-    // Even after the deadline, every page makes some progress.
     if (++batchCount >= minBatchCount && below < (from ?? below + 1) && deadline.isExpired)
       return page.endAt(finishedPosition(below));
   }
 }
-
-const minBatchCount = 16;
 
 /** Jobs that have left `state` since the scan are left out. */
 async function viewRows(

@@ -18,7 +18,7 @@ const hour = 3_600_000;
 
 /** An app with a `mail` task, whose payload says what to do: throw that message, `hang`, or succeed if it's empty. */
 class Shop {
-  readonly rig = new EngineRig({ limits: { maxEvictable: 5 }, wantsRoutineRuns: false });
+  readonly rig = new EngineRig({ idleTurns: 1, limits: { maxEvictable: 5 }, wantsRoutineRuns: false });
   readonly started: { readonly id: string; readonly key: string }[] = [];
   readonly #limits: QueueLimitOptions;
 
@@ -40,12 +40,7 @@ class Shop {
 
   async call<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const result = this.start(name, input);
-    // Loading a module takes real time, and the rig's log only commits while the clock is settling.
-    const settled = result.then(
-      () => true,
-      () => true,
-    );
-    while (!(await Promise.race([settled, this.rig.clock.settle()])));
+    await this.rig.settle(result);
     await this.rig.clock.settle();
     return result;
   }
@@ -253,13 +248,24 @@ test("bulk changes recheck each job, and leave recurring timers alone", async ()
   assertLogVerifies(shop.rig.store.entries());
 });
 
+test("a selection leaves out a job that was enqueued again after asOfMs", async () => {
+  const shop = new Shop();
+  await shop.enqueue("again");
+  await shop.enqueue("old", { after: "1h" });
+  const { asOfMs } = await shop.list("scheduled");
+  await shop.rig.clock.advance(1);
+  await shop.enqueue("again", { after: "1h", unique: "waiting" });
+  is((await shop.change("cancel", { state: ["scheduled"], asOfMs })).changedCount, 1);
+  equal(await shop.ids("scheduled"), ["again"]);
+});
+
 test("a dismissed job stays dismissed through eviction and restarts, and can be retried", async () => {
   const shop = new Shop();
   await shop.enqueue(["a", "b", "c"], { payload: "Down" });
   await shop.enqueue("pending", { after: "1h" });
   await shop.evict();
   equal(await shop.call("timer.dismiss", { id: "a" }), { timerId: "a", changed: true });
-  is((await shop.change("dismiss", { query: "id:b" })).changedCount, 1);
+  is((await shop.change("dismiss", { ids: ["b", "c", "gone"], query: "id:b" })).changedCount, 1);
   is((await shop.call("timer.dismiss", { id: "a" })).changed, false);
   is(await codeOf(() => shop.call("timer.dismiss", { id: "pending" })), "KRON_TIMER_STATE");
   await shop.evict();
