@@ -11,6 +11,7 @@ import {
 } from "../src/core/time/clock-changes.ts";
 import { type Cron, CronCache } from "../src/core/time/cron.ts";
 import { formatDuration, maxDurationMs } from "../src/core/time/duration.ts";
+import { formatInstant } from "../src/core/time/instant.ts";
 import { hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { stableHash } from "../src/primitives/hash.ts";
@@ -90,9 +91,11 @@ const overlapLabels = {
 
 /** Returns a label and description for each of a timer's policies. The description is false if the policy doesn't apply. */
 export function describePolicies(definition: TimerDefinition): (readonly [string, string | false])[] {
-  const { schedule, timeoutMs, overlap } = definition;
+  const { schedule, timeoutMs, overlap, startsMs, times } = definition;
   const isRecurring = schedule.kind === "cron" || schedule.kind === "every";
   return [
+    ["Not before", startsMs !== undefined && formatInstant(startsMs)],
+    ["Stops after", times !== undefined && pluralize(times, "run")],
     ["Retries", describeRetry(definition)],
     ["Timeout", timeoutMs === 0 ? "none" : formatExactDuration(timeoutMs)],
     ["After downtime", describeMisfire(definition)],

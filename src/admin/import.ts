@@ -27,6 +27,8 @@ export interface ImportedTimer {
   /** The time to compute the schedule from, chosen so that the next due time matches the export's. Undefined means now. */
   readonly fromMs: number | undefined;
   readonly isPaused: boolean;
+  /** How many of its `times` the timer has already run. */
+  readonly runCount: number;
   readonly payloadBytes: number;
 }
 
@@ -49,6 +51,7 @@ const headerFields: ReadonlySet<string> = new Set([
 ]);
 const timerFields: ReadonlySet<string> = new Set([
   ...["kind", "id", "status", "options", "anchorMs", "nextAtMs", "createdAtMs", "unfinishedRuns", "redacted"],
+  "runCount",
 ]);
 
 /** Parses an export line by line. */
@@ -140,12 +143,13 @@ export class ImportParser {
     const anchorMs = parseTime(line.anchorMs, "anchorMs");
     const nextAtMs = parseTime(line.nextAtMs, "nextAtMs", 1);
     checkTimes(definition, atMs, anchorMs, nextAtMs);
+    const runCount = parseInteger(line.runCount ?? 0, "runCount", 0, definition.times ?? 0);
     if (parseStatus(status) === "finished") {
       this.finishedTimers += 1;
       return;
     }
     const fromMs = this.#scheduleOriginMs(id, definition, anchorMs, nextAtMs);
-    this.timers.push({ id, options, fromMs, isPaused: status === "paused", payloadBytes });
+    this.timers.push({ id, options, fromMs, isPaused: status === "paused", runCount, payloadBytes });
   }
 
   #scheduleOriginMs(id: string, definition: TimerDefinition, anchorMs?: number, nextAtMs?: number): number | undefined {

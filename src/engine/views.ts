@@ -146,7 +146,7 @@ export function stateOf(state: State, timerIndex: number, blockedReason: Blocked
   if (status === Status.PAUSED) return "paused";
   if (timers.runningRuns.get(timerIndex) > 0) return "running";
   if (isFinishedStatus(status)) return finishedStateOf(status);
-  // A cron schedule with no occurrences left.
+  // A cron schedule with no occurrences left, or a timer that has run its `times`.
   if (isExhausted(state, timerIndex))
     return outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED" ? "missed" : "completed";
   if (blockedReason === "orphaned") return "orphaned";
@@ -163,7 +163,7 @@ function isExhausted(state: State, timerIndex: number): boolean {
   return (
     timers.nextAtMs.get(timerIndex) === 0 &&
     timers.liveRuns.get(timerIndex) === 0 &&
-    !isReboot(state.definitionOf(timerIndex))
+    (!isReboot(state.definitionOf(timerIndex)) || state.runsLeftOf(timerIndex) === 0)
   );
 }
 

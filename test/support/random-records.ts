@@ -179,6 +179,8 @@ export class RandomRecords {
         return [kind, `t${draw.below(6)}`];
       case Kind.TIMER_DECLARED:
         return [kind, timer, this.#dueMs(draw)];
+      case Kind.TIMER_RUNS_IMPORTED:
+        return [kind, timer, draw.below(3)];
       case Kind.TIMER_OPTIONS_INHERITED:
         return [kind, timer, this.#definition(draw), 1 + draw.below(3)];
       case Kind.RUN_REOPENED:

@@ -75,10 +75,11 @@ function importInto(
 /** Creates or replaces one timer, and resolves to whether anything changed. */
 async function importTimer(
   client: Caller,
-  { id, options, fromMs, isPaused }: ImportedTimer,
+  { id, options, fromMs, isPaused, runCount }: ImportedTimer,
   exists: boolean,
 ): Promise<boolean> {
-  const scheduled = client.call("timer.schedule", { id, options, isDeclared: true, imported: { fromMs, isPaused } });
+  const imported = { fromMs, isPaused, runCount };
+  const scheduled = client.call("timer.schedule", { id, options, isDeclared: true, imported });
   if (!exists) return (await scheduled).action !== "unchanged";
   // Send both calls together, so that the timer can't fire between them.
   const status = isPaused ? client.call("timer.pause", { id }) : client.call("timer.resume", { id, catchUp: true });

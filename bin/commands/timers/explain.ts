@@ -2,6 +2,7 @@
  * `kron explain "<cron>"`: describes an expression in plain English, with its fields, its next run times and the effect of clock changes.
  */
 
+import { policyOptions } from "../../../src/core/options/option-table.ts";
 import { type ClockChange, describeEffect, effectOf, zoneChanges } from "../../../src/core/time/clock-changes.ts";
 import { compileCron, type DayMatch, type DstPolicy } from "../../../src/core/time/cron.ts";
 import {
@@ -28,15 +29,26 @@ import {
   warnIfUtc,
   withZoneLabels,
 } from "../../format/times.ts";
+import { flagForOption } from "./option-flags.ts";
 
 /** `timer` is the ID that seeds `H`. */
-type ExplainOptions = Options<"limit" | "timer"> & { readonly dst?: DstPolicy; readonly dayMatch?: DayMatch };
+type ExplainOptions = Options<"limit" | "timer" | "starts" | "times"> & {
+  readonly dst?: DstPolicy;
+  readonly dayMatch?: DayMatch;
+};
 
 const yearMs = 366 * 86_400_000;
 
 /** Explains `expression` in the `--tz` zone. Like `schedule()`, it defaults to UTC. */
 export async function explain(context: CommandContext, expression: string, options: ExplainOptions): Promise<void> {
-  const count = parseCountOption(options.limit, "--limit", 10, 0, 100_000);
+  const { starts } = policyOptions;
+  const preview = {
+    startsMs: options.starts === undefined ? 0 : starts.type.parse(options.starts, "starts", flagForOption),
+    count: Math.min(
+      parseCountOption(options.limit, "--limit", 10, 0, 100_000),
+      parseCountOption(options.times, "--times", Number.POSITIVE_INFINITY, 1, Number.MAX_SAFE_INTEGER),
+    ),
+  };
   const zones = systemZones();
   const zone = zones.get(context.zoneName ?? "UTC");
   const settings = {
@@ -45,7 +57,7 @@ export async function explain(context: CommandContext, expression: string, optio
     hashSeed: options.timer === undefined ? 0 : stableHash(options.timer),
   };
   const explanation = withErrorPosition(context, expression, () =>
-    analyze(expression, zone, zones, settings, count, context),
+    analyze(expression, zone, zones, settings, preview, context),
   );
   if (context.output.options.isJson) printJson(context, explanation);
   else print(context, explanation);
@@ -64,7 +76,7 @@ interface Explanation extends CronSettings {
   readonly description: string;
   readonly fields: Readonly<Record<string, string>> | undefined;
   readonly next: readonly number[];
-  /** The time that `next` and `changes` are relative to. */
+  /** The time that `next` is displayed relative to. */
   readonly nowMs: number;
   readonly changes: readonly ClockChange[];
 }
@@ -74,7 +86,7 @@ function analyze(
   zone: Zone,
   zones: Zones,
   settings: CronSettings,
-  count: number,
+  { startsMs, count }: { readonly startsMs: number; readonly count: number },
   { nowMs: now }: CommandContext,
 ): Explanation {
   if (intervalPattern.test(expression)) {
@@ -85,11 +97,12 @@ function analyze(
   const cron = compileCron(expression, { zone, ...settings });
   const next: number[] = [];
   const nowMs = now();
-  for (let atMs = cron.next(nowMs); atMs !== undefined && next.length < count; atMs = cron.next(atMs)) next.push(atMs);
+  const fromMs = Math.max(nowMs, startsMs - 1);
+  for (let atMs = cron.next(fromMs); atMs !== undefined && next.length < count; atMs = cron.next(atMs)) next.push(atMs);
   const parsed = parseCron(expression, settings.hashSeed);
   const base = { ...settings, expression, zone, description: cron.describe(), next, nowMs };
   if (parsed.kind === "reboot") return { ...base, fields: undefined, changes: [] };
-  const changes = zoneChanges(zone, nowMs, nowMs + yearMs).flatMap(
+  const changes = zoneChanges(zone, fromMs, fromMs + yearMs).flatMap(
     (change) => effectOf(change, expression, { ...settings, zone: zones.get("UTC") }) ?? [],
   );
   return { ...base, fields: formatCronFields(parsed.fields), changes };

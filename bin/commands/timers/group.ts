@@ -2,7 +2,7 @@
 
 import { selectionActions, timerChanges } from "../../../src/api/contract/operations.ts";
 import { clearableStates } from "../../../src/api/contract/queue-schemas.ts";
-import { cronOnlyNames, jobOptions, policies } from "../../../src/core/options/option-table.ts";
+import { cronOnlyNames, jobOptions, policies, recurringOnlyNames } from "../../../src/core/options/option-table.ts";
 import { scheduleChoices } from "../../../src/core/options/options.ts";
 import { targetOptionNames } from "../../../src/core/options/target-options.ts";
 import { runStates, timerStates } from "../../../src/core/views/views.ts";
@@ -30,7 +30,7 @@ export function addTimerCommands(program: KronCommand): void {
   addRunCommands(program);
   addPauseCommands(program);
   addQueueCommands(program);
-  addOptionFlags(program.command("explain <cron>"), cronOnlyNames)
+  addOptionFlags(program.command("explain <cron>"), [...cronOnlyNames, ...recurringOnlyNames])
     .description("Explain a cron expression and preview its schedule")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
     .option("--timer <id>", "Timer ID to derive the value of H from")

@@ -260,6 +260,7 @@ export const operations = {
         object({
           fromMs: optional(integer("The instant that the schedule is anchored to. Defaults to now")),
           isPaused: boolean("Create the timer in the paused state"),
+          runCount: optional(integer("How many of its `times` the timer has already run", 0)),
         }),
       ),
     }),

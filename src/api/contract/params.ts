@@ -278,11 +278,12 @@ export function toPlainOptions(options: TimerChanges): RawOptions {
     throw optionError("options", `Expected the options to be an object, got ${describe(options)}`);
   }
   const { payload, ...rest } = options;
-  const { at, module, retry } = rest;
+  const { at, starts, module, retry } = rest;
   rejectRetryWhen(retry);
   const plain = {
     ...rest,
     at: at === undefined || at === null ? at : formatInstant(parseInstant(at, "at")),
+    starts: starts === undefined || starts === null ? starts : formatInstant(parseInstant(starts, "starts")),
     module: typeof module === "object" && module !== null ? module.href : module,
   };
   checkPayload(plain, "options");

@@ -32,6 +32,8 @@ interface CronGroup {
 }
 
 const maxCronGroups = 10_000;
+/** A timer with more runs left than this is forecast as if it had no `times`. */
+const maxListedRuns = 1_000;
 const maxPeaks = 20;
 const maxPeakIds = 3;
 
@@ -108,7 +110,11 @@ export class DueCounts {
     this.#nextAtMs = Math.min(this.#nextAtMs, dueMs + jitter);
     if (Math.max(this.#firstMs, dueMs + jitter) >= this.#untilMs) return;
     const { schedule } = data.definitionOf(timerIndex);
-    if (schedule.kind === "every") this.#addInterval(dueMs + jitter, periodOf(data, timerIndex, schedule.everyMs));
+    if (data.runsLeftOf(timerIndex) <= maxListedRuns) {
+      for (const atMs of dueTimes(this.#engine, timerIndex, this.#firstMs, this.#untilMs, maxListedRuns) ?? [])
+        this.#addAt(atMs, atMs >= this.#firstMs && atMs < this.#untilMs ? 1 : 0);
+    } else if (schedule.kind === "every")
+      this.#addInterval(dueMs + jitter, periodOf(data, timerIndex, schedule.everyMs));
     else if (schedule.kind !== "cron") this.#addAt(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
     else {
       const key =
@@ -187,8 +193,15 @@ export function dueTimes(
     periodMs === undefined ? nextOccurrence(recurrence, lastMs) : firstAtOrAfter(atMs, periodMs, lastMs + 1);
   const times: number[] = [];
   let atMs = expectedDueMs(data, timerIndex);
-  if (atMs !== undefined && atMs + jitterMs(definition, id, atMs) < fromMs) atMs = after(atMs, fromMs - 1);
-  for (; atMs !== undefined && atMs < untilMs; atMs = after(atMs, atMs)) {
+  let runsLeft = data.runsLeftOf(timerIndex);
+  if (atMs !== undefined && atMs + jitterMs(definition, id, atMs) < fromMs) {
+    // The occurrences before the window count toward `times` too.
+    const beforeMs = Math.max(atMs, fromMs - 1);
+    if (runsLeft !== Number.POSITIVE_INFINITY)
+      runsLeft -= 1 + (recurrence.cron?.count(atMs, beforeMs) ?? Math.floor((beforeMs - atMs) / (periodMs ?? 1)));
+    atMs = after(atMs, fromMs - 1);
+  }
+  for (; atMs !== undefined && atMs < untilMs && times.length < runsLeft; atMs = after(atMs, atMs)) {
     if (times.push(atMs + jitterMs(definition, id, atMs)) > max) return undefined;
   }
   return times;
@@ -200,7 +213,7 @@ function expectedDueMs(state: State, timerIndex: number): number | undefined {
   if (dueMs !== undefined || state.timers.status.get(timerIndex) !== Status.ACTIVE) return dueMs;
   const definition = state.definitionOf(timerIndex);
   const { schedule } = definition;
-  if (schedule.kind !== "every" || !isFixedDelay(definition)) return undefined;
+  if (schedule.kind !== "every" || !isFixedDelay(definition) || state.runsLeftOf(timerIndex) === 0) return undefined;
   return state.timers.lastDueAtMs.get(timerIndex) + periodOf(state, timerIndex, schedule.everyMs);
 }
 

@@ -12,7 +12,7 @@ import { parseRunId } from "../../core/model/run.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import { parseJobs } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, parseInteger, type RawOptions } from "../../core/options/option-parser.ts";
-import { cronOnlyNames, jobOptions, scheduleOptions } from "../../core/options/option-table.ts";
+import { cronOnlyNames, jobOptions, recurringOnlyNames, scheduleOptions } from "../../core/options/option-table.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
 import { planDismiss, stateError } from "../../core/plan/change-plans.ts";
@@ -223,8 +223,8 @@ const maxNextRuns = 10_000;
  * matches is slow to evaluate. Rejects with `KRON_OPTION_INVALID`.
  */
 async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10): Promise<number[]> {
-  const wanted = parseInteger(count, "count", 0, maxNextRuns);
   const { data, recurrences } = engine;
+  const wanted = Math.min(parseInteger(count, "count", 0, maxNextRuns), data.runsLeftOf(timerIndex));
   const id = data.timers.idOf(timerIndex) ?? "";
   const recurrence = recurrences.of(data, timerIndex);
   const timeSlice = new TimeSlice(systemClock());
@@ -326,6 +326,7 @@ function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string 
     ...(hasOneOf(updates, scheduleChoices)
       ? [...scheduleChoices, ...(hasOneOf(updates, ["cron"]) ? [] : cronOnlyNames)]
       : []),
+    ...(hasOneOf(updates, ["after", "at"]) ? recurringOnlyNames : []),
     ...(hasOneOf(updates, targetChoices) ? targetOptionNames : []),
   ];
   const retained = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));

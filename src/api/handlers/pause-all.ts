@@ -160,7 +160,8 @@ function forecastMisfires({ data, recurrences }: Engine, timerIndex: number, asO
   }
   const { lastAtMs, count } = occurrencesUntil(recurrence, firstMs, untilMs);
   const runAtMs = firstToRunMs(recurrence, firstMs, untilMs, lastAtMs);
-  const runCount = runAtMs === undefined ? 0 : countOccurrences(recurrence, runAtMs, lastAtMs);
+  const eligibleCount = runAtMs === undefined ? 0 : countOccurrences(recurrence, runAtMs, lastAtMs);
+  const runCount = Math.min(eligibleCount, data.runsLeftOf(timerIndex));
   const { name, tenant } = splitScopedId(data.timers.idOf(timerIndex) ?? "");
-  return { timerId: name, tenant, runCount, missedCount: count - runCount };
+  return { timerId: name, tenant, runCount, missedCount: count - eligibleCount };
 }

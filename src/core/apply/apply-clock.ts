@@ -75,8 +75,11 @@ export function trackProvisional(
   const { timerIndex } = outcome;
   const { anchorMs, lastScheduledAtMs } = state.timers;
   // An imported timer brings its own anchor, and a recurring timer continues after its last occurrence, so neither depends on this clock.
-  const lastMs = state.definitionOf(timerIndex).schedule.kind === "after" ? 0 : lastScheduledAtMs.get(timerIndex);
-  if (Math.max(anchorMs.get(timerIndex), lastMs) <= atMs + clockToleranceMs) untrustedClock.timers.add(timerIndex);
+  // Nor does an interval that counts from `starts`.
+  const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
+  const lastMs = schedule.kind === "after" ? 0 : lastScheduledAtMs.get(timerIndex);
+  const fromMs = Math.max(anchorMs.get(timerIndex), lastMs, schedule.kind === "every" ? startsMs : 0);
+  if (fromMs <= atMs + clockToleranceMs) untrustedClock.timers.add(timerIndex);
   else untrustedClock.timers.delete(timerIndex);
 }
 

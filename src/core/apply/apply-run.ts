@@ -28,7 +28,7 @@ import type { State } from "../state/state.ts";
 import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
 import { movePendingRun, reactivate } from "./apply-job.ts";
 import { setPayload } from "./define-timer.ts";
-import { addRunning, endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
+import { addRunning, countRuns, endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
 
 /** The records that `applyRun` handles. */
 export type RunRecord =
@@ -103,6 +103,7 @@ function takeOccurrence(
   const scheduledAtMs = timers.nextAtMs.get(timerIndex);
   state.changes.touch(timerIndex);
   timers.nextAtMs.set(timerIndex, nextAtMs);
+  countRuns(state, timerIndex, 1);
   timers.lastScheduledAtMs.set(timerIndex, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(timerIndex)));
   timers.lastDueAtMs.set(timerIndex, atMs);
   const newRun = { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null };

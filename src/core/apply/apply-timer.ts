@@ -52,6 +52,7 @@ import { setDefinition, setPayload } from "./define-timer.ts";
 import {
   addUnstarted,
   cancelRuns,
+  countRuns,
   ensureNextDueTime,
   finishJobIfDone,
   markEvictableIfDone,
@@ -85,6 +86,12 @@ export function applyTimer(
     case Kind.TIMER_DECLARED: {
       const { 2: time } = record;
       state.timers.declaredTime.set(timerIndex, time);
+      return { kind: "timer", timerIndex };
+    }
+    case Kind.TIMER_RUNS_IMPORTED: {
+      const { 2: count } = record;
+      if (state.isJob(timerIndex)) return scheduleChanged;
+      countRuns(state, timerIndex, count);
       return { kind: "timer", timerIndex };
     }
     case Kind.TIMER_PAUSED:
@@ -182,6 +189,7 @@ function create(state: State, atMs: number, record: TimerCreated, applied: Appli
 function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
   const { timers } = state;
   pinPayload(state, timerIndex);
+  timers.runCounts.delete(timerIndex);
   if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) timers.lastScheduledAtMs.set(timerIndex, 0);
   timers.lastDueAtMs.set(timerIndex, 0);
   timers.busyUntilMs.set(timerIndex, 0);
@@ -247,6 +255,7 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
     timers.groups.set(timerIndex, group || undefined);
   }
   if (!isEdit || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
+  if (!isEdit) timers.runCounts.delete(timerIndex);
   if (!isEdit || anchorMs !== 0) timers.anchorMs.set(timerIndex, anchorMs);
   if (!isEdit && !isOneShot(definition)) startSchedule(state, atMs, timerIndex, nextAtMs);
   return cancelledRuns.length === 0 ? { kind: "timer", timerIndex } : { kind: "timer", timerIndex, cancelledRuns };

@@ -191,6 +191,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.TIMER_PROMOTED:
     case Kind.TIMER_DISMISSED:
     case Kind.TIMER_DECLARED:
+    case Kind.TIMER_RUNS_IMPORTED:
     case Kind.TIMER_OPTIONS_INHERITED:
     case Kind.TIMER_CLOCK_CORRECTED:
     case Kind.TIMER_RESTORED:
@@ -327,7 +328,8 @@ function scheduleRebootTimers(state: State, atMs: number, applied: Applied): voi
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     if (!timers.has(timerIndex) || timers.nextAtMs.get(timerIndex) !== 0) continue;
     if (timers.status.get(timerIndex) === Status.CANCELLED) continue;
-    if (!isReboot(state.definitionOf(timerIndex))) continue;
+    const definition = state.definitionOf(timerIndex);
+    if (!isReboot(definition) || atMs < (definition.startsMs ?? 0) || state.runsLeftOf(timerIndex) === 0) continue;
     state.changes.touch(timerIndex);
     // Don't repeat an occurrence if the clock was set back.
     timers.nextAtMs.set(timerIndex, Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex) + 1));

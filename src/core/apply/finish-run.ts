@@ -76,9 +76,10 @@ export function finishJobIfDone({ timers }: State, timerIndex: number, outcome: 
 function advanceTimer(state: State, atMs: number, { timerIndex, isManual }: Run, nextAtMs: number): void {
   const { timers } = state;
   if (timers.nextAtMs.get(timerIndex) !== 0 || timers.status.get(timerIndex) === Status.CANCELLED) return;
-  if (state.definitionOf(timerIndex).schedule.kind === "every" && !isManual && nextAtMs !== 0) {
+  const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
+  if (schedule.kind === "every" && !isManual && nextAtMs !== 0 && state.runsLeftOf(timerIndex) > 0) {
     // Even if the clock was set back, the timer must keep going without repeating an occurrence.
-    timers.nextAtMs.set(timerIndex, Math.max(nextAtMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
+    timers.nextAtMs.set(timerIndex, Math.max(nextAtMs, startsMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
   } else {
     ensureNextDueTime(state, timerIndex, atMs);
   }
@@ -148,10 +149,19 @@ export function endAttempt(state: State, run: Run): void {
 export function ensureNextDueTime(state: State, timerIndex: number, atMs: number): void {
   const { timers } = state;
   if (timers.nextAtMs.get(timerIndex) !== 0 || timers.liveRuns.get(timerIndex) > 0) return;
-  const { schedule } = state.definitionOf(timerIndex);
-  if (schedule.kind !== "every") return;
+  const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
+  if (schedule.kind !== "every" || state.runsLeftOf(timerIndex) === 0) return;
   const fromMs = Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex));
-  timers.nextAtMs.set(timerIndex, fromMs + Math.min(schedule.everyMs, maxDurationMs));
+  timers.nextAtMs.set(timerIndex, Math.max(startsMs, fromMs + Math.min(schedule.everyMs, maxDurationMs)));
+}
+
+/** Counts runs toward the timer's `times`, if it has one. After the last run, the timer has no next due time. */
+export function countRuns(state: State, timerIndex: number, count: number): void {
+  const { times } = state.definitionOf(timerIndex);
+  if (times === undefined || count === 0) return;
+  const { runCounts, nextAtMs } = state.timers;
+  runCounts.set(timerIndex, Math.min(times, (runCounts.get(timerIndex) ?? 0) + count));
+  if (state.runsLeftOf(timerIndex) === 0) nextAtMs.set(timerIndex, 0);
 }
 
 /** Call when a timer or one of its runs finishes. A finished timer with no live runs may be evicted, oldest first. */

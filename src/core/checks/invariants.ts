@@ -127,10 +127,14 @@ function checkSchedule(state: State, timerIndex: number, name: string, problems:
   if (isOneTime) checkJob(state, timerIndex, name, problems);
   if (nextAtMs === 0) {
     const canLackDueTime =
-      isFinishedStatus(status) || timers.liveRuns.get(timerIndex) > 0 || definition.schedule.kind === "cron";
+      isFinishedStatus(status) ||
+      timers.liveRuns.get(timerIndex) > 0 ||
+      definition.schedule.kind === "cron" ||
+      state.runsLeftOf(timerIndex) === 0;
     if (!canLackDueTime) problems.push(`${name} has neither a due time nor a run that would set one`);
     return;
   }
+  if (state.runsLeftOf(timerIndex) <= 0) problems.push(`${name} is due, but has already run ${definition.times} times`);
   const lastMs = timers.lastScheduledAtMs.get(timerIndex);
   const isUnusedDueTime = isOneTime ? nextAtMs !== lastMs : nextAtMs > lastMs;
   if (!isUnusedDueTime) problems.push(`${name} is due at ${nextAtMs}, which is not after ${lastMs}`);

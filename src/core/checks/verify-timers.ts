@@ -11,8 +11,14 @@ import type { TimerDefinition } from "../model/definition.ts";
 import { Status } from "../model/outcome.ts";
 import { countOf, Kind, type LogRecord, nextAtMsOf, type RecordOf, type RecordsOf } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
-import { fixedDelayDueMs } from "../plan/misfire.ts";
-import { countOccurrences, isFixedDelay, isOneShot, nextOccurrence, type Recurrence } from "../plan/recurrence.ts";
+import {
+  countOccurrences,
+  firstDueMs,
+  isFixedDelay,
+  isOneShot,
+  nextOccurrence,
+  type Recurrence,
+} from "../plan/recurrence.ts";
 import { byteColumn, floatColumn } from "../state/column.ts";
 import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
@@ -43,6 +49,8 @@ export class TimerVerifier {
   /** These two are by timer index, as of the timer's last record: 1 if it was a job, and its number of history rows. */
   readonly #wasJob = byteColumn();
   readonly #rowCount = floatColumn();
+  /** By timer index: how many runs count toward its `times`. */
+  readonly #runCount = floatColumn();
   /** Indexes of timers whose time zone is unknown here, or has different rules than on the machine that wrote the log. */
   readonly #zoneMismatches = new Set<number>();
 
@@ -125,6 +133,12 @@ export class TimerVerifier {
       case Kind.RUN_DUE: {
         const [, , scheduledAtMs, nextMs] = record;
         this.#consume(index, timerIndex, { firstMs: scheduledAtMs, lastMs: scheduledAtMs, count: 1, nextMs });
+        this.#runCount.add(timerIndex, 1);
+        break;
+      }
+      case Kind.TIMER_RUNS_IMPORTED: {
+        const [, , count] = record;
+        this.#runCount.add(timerIndex, count);
         break;
       }
       case Kind.RUN_MISSED:
@@ -142,6 +156,12 @@ export class TimerVerifier {
         // A fixed delay counts from the end of the run, so that record may already have set the next due time.
         if (this.#expectedMs.get(timerIndex) === 0) this.#expect(timerIndex, 0);
     }
+    if (this.#isUsedUp(timerIndex)) this.#expectedMs.set(timerIndex, 0);
+  }
+
+  /** Whether the timer has run as many `times` as it may. */
+  #isUsedUp(timerIndex: number): boolean {
+    return this.#runCount.get(timerIndex) >= (this.#state.definitionOf(timerIndex).times ?? Number.POSITIVE_INFINITY);
   }
 
   /** Starts tracking a timer that no record created: one loaded from a snapshot, or a job created by `apply`. */
@@ -150,6 +170,7 @@ export class TimerVerifier {
     const nextMs = timers.nextAtMs.get(timerIndex);
     const lastMs = timers.lastScheduledAtMs.get(timerIndex);
     this.#expectedMs.set(timerIndex, nextMs);
+    this.#runCount.set(timerIndex, timers.runCounts.get(timerIndex) ?? 0);
     this.#wasJob.set(timerIndex, Number(timers.has(timerIndex) && this.#state.isJob(timerIndex)));
     this.#rowCount.set(timerIndex, timers.historyCount.get(timerIndex));
     // An update may have moved the timer back to due times that an earlier schedule already used.
@@ -168,7 +189,7 @@ export class TimerVerifier {
     if (!definitions.hasReboot) return;
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
       if (timers.idOf(timerIndex) === undefined || this.#expectedMs.get(timerIndex) !== 0) continue;
-      if (isReboot(this.#state.definitionOf(timerIndex)))
+      if (isReboot(this.#state.definitionOf(timerIndex)) && !this.#isUsedUp(timerIndex))
         this.#expectedMs.set(timerIndex, timers.nextAtMs.get(timerIndex));
     }
   }
@@ -199,6 +220,7 @@ export class TimerVerifier {
 
   #isStuck(timerIndex: number): boolean {
     const definition = this.#state.definitionOf(timerIndex);
+    if (this.#isUsedUp(timerIndex)) return false;
     if (isOneShot(definition) || isFixedDelay(definition)) return true;
     const recurrence = this.#recurrence(0, timerIndex);
     const lastMs = this.#lastMs.get(timerIndex) || this.#state.timers.anchorMs.get(timerIndex);
@@ -208,6 +230,7 @@ export class TimerVerifier {
   /** Checks the first due time of a schedule that starts at `anchorMs`. */
   #onScheduleStarted(index: number, timerIndex: number, anchorMs: number, nextMs: number): void {
     this.#zoneMismatches.delete(timerIndex);
+    this.#runCount.set(timerIndex, 0);
     this.#lastMs.set(timerIndex, 0);
     const definition = this.#state.definitionOf(timerIndex);
     const lastMs = this.#state.timers.lastScheduledAtMs.get(timerIndex);
@@ -216,7 +239,8 @@ export class TimerVerifier {
     const doneMs = Math.max(anchorMs, lastMs);
     if (!isFixedDelay(definition)) this.#checkNext(index, timerIndex, doneMs, nextMs);
     // A fixed-delay timer has no due time until its current run finishes.
-    else if (nextMs !== 0) this.#checkEqual(index, timerIndex, doneMs + fixedDelayDueMs(definition, 0), nextMs);
+    else if (nextMs !== 0)
+      this.#checkEqual(index, timerIndex, firstDueMs({ definition, anchorMs, cron: undefined }, doneMs), nextMs);
   }
 
   /** Only interval timers can get their next due time from a later record. */

@@ -135,6 +135,7 @@ const format1Shapes = parseShapes({
   TIMER_PROMOTED: ["timer: count"],
   TIMER_DISMISSED: ["timer: count", "by: text"],
   TIMER_REMOVED: ["id: text"],
+  TIMER_RUNS_IMPORTED: ["timer: timer", "count: count"],
   TIMER_DECLARED: ["timer: timer", "time: count"],
   TIMER_OPTIONS_INHERITED: ["timer: count", "definition: definition", "before: count"],
   TIMER_CLOCK_CORRECTED: ["timer: count", "anchorMs: time", "nextAtMs: time", "aheadFromMs: time"],

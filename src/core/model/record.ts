@@ -89,6 +89,7 @@ export const Kind = {
   TIMER_DECLARED: 46,
   TIMER_OPTIONS_INHERITED: 47,
   TIMER_DISMISSED: 48,
+  TIMER_RUNS_IMPORTED: 49,
   REQUEST_RECORDED: 50,
   QUEUES_DECLARED: 60,
   QUEUE_PAUSED: 61,
@@ -234,6 +235,8 @@ export type TimerDismissed = readonly [kind: typeof Kind.TIMER_DISMISSED, timer:
 export type TimerRemoved = readonly [kind: typeof Kind.TIMER_REMOVED, id: string];
 /** The job was declared. `time` comes from `declaredTimeOf`, and `timer` may be `previousTimer`. */
 export type TimerDeclared = readonly [kind: typeof Kind.TIMER_DECLARED, timer: number, time: number];
+/** Counts the runs that an imported timer has already had toward its `times`. `timer` may be `previousTimer`. */
+export type TimerRunsImported = readonly [kind: typeof Kind.TIMER_RUNS_IMPORTED, timer: number, count: number];
 /** Brings the options that the timer inherits from its task up to date, unless its definition is no longer number `before`. */
 export type TimerOptionsInherited = readonly [
   kind: typeof Kind.TIMER_OPTIONS_INHERITED,
@@ -520,6 +523,7 @@ export type LogRecord =
   | TimerDismissed
   | TimerRemoved
   | TimerDeclared
+  | TimerRunsImported
   | TimerOptionsInherited
   | TimerClockCorrected
   | TimersEvicted

@@ -12,6 +12,7 @@ import { allRetryInheritBits, retryInheritBits } from "../model/retry.ts";
 import { maxTagChars, maxTags } from "../model/tags.ts";
 import {
   duration,
+  instant,
   integer,
   json,
   type OptionalField,
@@ -33,7 +34,7 @@ export const scheduleOptions = {
     help: "run at this interval, measured from the end of each run if overlap is delay, or else from its due time",
   },
   after: { type: duration, help: "run once, after this delay" },
-  at: { type: string("instant", 100), help: "run once, at this time (RFC 3339, with an offset)" },
+  at: { type: instant, help: "run once, at this time (RFC 3339, with an offset)" },
   // The command line uses its global --tz.
   timezone: { type: string("zone", 100), help: "the time zone (default: UTC)", requires: "cron", flag: false },
   dst: {
@@ -50,6 +51,13 @@ export const scheduleOptions = {
 
 /** How a timer's runs are executed. Options are parsed, exported and listed in this order. */
 export const policyOptions = {
+  starts: {
+    type: instant,
+    help: "don't run before this time (RFC 3339, with an offset)",
+    field: "startsMs",
+    logIndex: 5,
+  },
+  times: { type: integer(1, 1_000_000_000), help: "stop after this many runs", field: "times", logIndex: 6 },
   overlap: {
     type: oneOf("policy", overlapPolicies),
     help: "what to do if the previous run hasn't finished (default: delay)",
@@ -135,6 +143,9 @@ export const timerOptions: Readonly<Record<keyof TimerOptions, OptionSpec>> = {
 export const cronOnlyNames = Object.entries(timerOptions).flatMap(([name, { requires }]) =>
   requires === "cron" ? [name] : [],
 );
+
+/** The options that are only valid with `cron` or `every`. */
+export const recurringOnlyNames = ["starts", "times"] as const;
 
 /** A row of `policyOptions`, with its name. */
 export type Policy = PolicySpec & { readonly name: string };

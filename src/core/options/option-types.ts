@@ -8,8 +8,10 @@ import {
   type ScheduleSpec,
 } from "../model/definition.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
+import { formatInstant, parseInstant } from "../time/instant.ts";
 import {
   type OptionLabeler,
+  optionError,
   parseChoice,
   parseInteger,
   parseNonEmptyString,
@@ -117,6 +119,23 @@ export const duration: OptionType & Codec<number> = {
   parse: (value, name, labelFor) => parseDuration(value, labelFor(name)),
   format: formatDuration,
   decode: asInteger,
+};
+
+/** A point in time, stored in epoch milliseconds. */
+export const instant: OptionType & Codec<number> = {
+  kind: "string",
+  label: "instant",
+  maxLength: 100,
+  parse(value, name, labelFor) {
+    const label = labelFor(name);
+    // The cast is safe because `parseInstant` checks the type.
+    const atMs = parseInstant(value as string, label);
+    // The log stores times as positive integers, with 0 meaning "none".
+    if (atMs > 0) return atMs;
+    throw optionError(label, `Expected ${label} to be after 1970-01-01T00:00:00Z, got ${formatInstant(atMs)}`);
+  },
+  format: formatInstant,
+  decode: (value, field) => asInteger(value, field, 1),
 };
 
 /** True or false. Its flag takes no value. */

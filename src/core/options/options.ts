@@ -21,7 +21,6 @@ import { inheritRetry, type RetryPolicy } from "../model/retry.ts";
 import { parseTags } from "../model/tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
-import { formatInstant, parseInstant } from "../time/instant.ts";
 import {
   identityLabel,
   isPlainObject,
@@ -38,10 +37,11 @@ import {
   isInherited,
   type Policy,
   policies,
+  recurringOnlyNames,
   scheduleOptions,
   timerOptions,
 } from "./option-table.ts";
-import type { ParseContext } from "./option-types.ts";
+import { instant, type ParseContext } from "./option-types.ts";
 import { providedRetryBits } from "./policy-options.ts";
 import { parseTarget, type TargetOptions } from "./target-options.ts";
 
@@ -163,6 +163,16 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
   readonly dst?: DstPolicy | undefined;
   /** Whether either (`"or"`, the default) or both (`"and"`) of the day-of-month and day-of-week fields must match. Only with `cron`. */
   readonly dayMatch?: DayMatch | undefined;
+  /**
+   * The earliest time at which a `cron` or `every` timer is due. An `every` timer's first run is at exactly this time. If it has already
+   * passed when you create the timer, nothing is caught up.
+   */
+  readonly starts?: InstantInput | undefined;
+  /**
+   * How many times a `cron` or `every` timer runs before it's completed. Missed and skipped occurrences, retries, and triggered runs don't
+   * count. Changing the schedule, `starts`, or `times` restarts the count. No limit by default.
+   */
+  readonly times?: number | undefined;
   /** What to do when an occurrence comes due while the previous run is unfinished. Defaults to `"delay"`. Jobs ignore it. */
   readonly overlap?: OverlapPolicy | undefined;
   /**
@@ -276,7 +286,7 @@ export function parseScheduleOptions(
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
   const raw = validateOptions(options, "the options", "", optionNames);
-  const atMs = raw.at === undefined ? undefined : parseAt(raw.at, labelFor("at"));
+  const atMs = raw.at === undefined ? undefined : instant.parse(raw.at, "at", labelFor);
   const schedule = parseSchedule(raw, labelFor);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor };
@@ -363,6 +373,12 @@ function parseSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {
       misplaced,
       `${labelFor(misplaced)} requires ${labelFor("cron")}, and can't be used with ${labelFor(kind)}`,
     );
+  const recurringOnly = kind === "every" ? undefined : recurringOnlyNames.find((name) => raw[name] !== undefined);
+  if (recurringOnly !== undefined)
+    throw optionError(
+      recurringOnly,
+      `${labelFor(recurringOnly)} requires ${labelFor("cron")} or ${labelFor("every")}, and can't be used with ${labelFor(kind)}`,
+    );
   switch (kind) {
     case "every":
       return { kind, everyMs: parseDuration(raw.every, labelFor(kind), { minMs: minEveryMs }) };
@@ -398,12 +414,4 @@ function intervalMs(schedule: ScheduleSpec, cron: Cron | undefined): number {
   const firstMs = cron?.next(intervalSampleMs) ?? 0;
   const secondMs = cron?.next(firstMs);
   return secondMs === undefined ? Number.POSITIVE_INFINITY : secondMs - firstMs;
-}
-
-/** The cast is safe because `parseInstant` checks the type. */
-function parseAt(value: unknown, label: string): number {
-  const atMs = parseInstant(value as string, label);
-  // The log stores times as positive integers, with 0 meaning "none".
-  if (atMs > 0) return atMs;
-  throw optionError(label, `Expected ${label} to be after 1970-01-01T00:00:00Z, got ${formatInstant(atMs)}`);
 }

@@ -2,7 +2,7 @@
  * Computes a timer's occurrences from its definition. Jitter is added separately, by `jitterOf`.
  *
  * `every` runs at a fixed rate from its anchor. With `overlap: "delay"` it's a fixed delay from the end of each run instead, so its next
- * occurrence can't be computed here.
+ * occurrence can't be computed here. `times` doesn't apply here either: it counts runs rather than occurrences, so `apply` enforces it.
  */
 
 import { stableHash } from "../../primitives/hash.ts";
@@ -28,7 +28,7 @@ export function isFixedDelay(definition: TimerDefinition): boolean {
 /** Whether two definitions produce the same due times from the same anchor. */
 export function isSameRecurrence(a: TimerDefinition, b: TimerDefinition): boolean {
   const isSameSchedule = JSON.stringify(a.schedule) === JSON.stringify(b.schedule);
-  return isSameSchedule && isFixedDelay(a) === isFixedDelay(b);
+  return isSameSchedule && isFixedDelay(a) === isFixedDelay(b) && a.startsMs === b.startsMs && a.times === b.times;
 }
 
 /** Returns the first occurrence strictly after `afterMs`, or undefined if there's none or it can't be computed. */
@@ -40,11 +40,23 @@ export function nextOccurrence(recurrence: Recurrence, afterMs: number): number 
 }
 
 function nextBySchedule(recurrence: Recurrence, afterMs: number): number | undefined {
-  const { schedule } = recurrence.definition;
-  if (recurrence.cron !== undefined) return recurrence.cron.next(afterMs);
+  const { schedule, startsMs = 0 } = recurrence.definition;
+  if (recurrence.cron !== undefined) return recurrence.cron.next(Math.max(afterMs, startsMs - 1));
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return undefined;
-  const periods = periodsUntil(recurrence.anchorMs, schedule.everyMs, afterMs);
-  return recurrence.anchorMs + (periods + 1) * schedule.everyMs;
+  const originMs = originOf(recurrence, schedule.everyMs);
+  return originMs + (periodsUntil(originMs, schedule.everyMs, afterMs) + 1) * schedule.everyMs;
+}
+
+/** Returns the time that a fixed rate counts from, which is one interval before its first occurrence. */
+function originOf({ definition: { startsMs }, anchorMs }: Recurrence, everyMs: number): number {
+  return startsMs === undefined ? anchorMs : startsMs - everyMs;
+}
+
+/** Returns the first due time of a recurring schedule that's set at `fromMs`, or 0 if it has none. */
+export function firstDueMs(recurrence: Recurrence, fromMs: number): number {
+  const { schedule, startsMs = 0 } = recurrence.definition;
+  if (schedule.kind !== "every" || !isFixedDelay(recurrence.definition)) return nextOccurrence(recurrence, fromMs) ?? 0;
+  return startsMs > fromMs ? startsMs : fromMs + schedule.everyMs;
 }
 
 /** Returns the last occurrence strictly before `beforeMs`. There must be one at or after `firstMs`. */
@@ -59,9 +71,9 @@ function previousBySchedule(recurrence: Recurrence, beforeMs: number, firstMs: n
   const { schedule } = recurrence.definition;
   if (recurrence.cron !== undefined) return Math.max(firstMs, recurrence.cron.prev(beforeMs) ?? firstMs);
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return firstMs;
-  const periods = Math.ceil((beforeMs - recurrence.anchorMs) / schedule.everyMs) - 1;
-  // The anchor itself isn't an occurrence.
-  return periods < 1 ? firstMs : Math.max(firstMs, recurrence.anchorMs + periods * schedule.everyMs);
+  const originMs = originOf(recurrence, schedule.everyMs);
+  const periods = Math.ceil((beforeMs - originMs) / schedule.everyMs) - 1;
+  return periods < 1 ? firstMs : Math.max(firstMs, originMs + periods * schedule.everyMs);
 }
 
 /**
@@ -80,8 +92,8 @@ function countBySchedule(recurrence: Recurrence, firstMs: number, lastMs: number
   const { schedule } = recurrence.definition;
   if (recurrence.cron !== undefined) return recurrence.cron.count(firstMs, lastMs) + 1;
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return 1;
-  const { anchorMs } = recurrence;
-  return periodsUntil(anchorMs, schedule.everyMs, lastMs) - periodsUntil(anchorMs, schedule.everyMs, firstMs) + 1;
+  const originMs = originOf(recurrence, schedule.everyMs);
+  return periodsUntil(originMs, schedule.everyMs, lastMs) - periodsUntil(originMs, schedule.everyMs, firstMs) + 1;
 }
 
 /**
@@ -94,9 +106,9 @@ export function jitterMs(definition: TimerDefinition, id: string, scheduledAtMs:
   return stableHash(text) % (definition.jitterMs + 1);
 }
 
-/** Counts the full intervals between the anchor and `atMs`. */
-function periodsUntil(anchorMs: number, everyMs: number, atMs: number): number {
-  return Math.max(0, Math.floor((atMs - anchorMs) / everyMs));
+/** Counts the full intervals between `originMs` and `atMs`. */
+function periodsUntil(originMs: number, everyMs: number, atMs: number): number {
+  return Math.max(0, Math.floor((atMs - originMs) / everyMs));
 }
 
 /** Returns the jitter for one of a timer's occurrences. Most timers have none, in which case this avoids allocating the ID string. */

@@ -28,8 +28,8 @@ import {
 } from "../model/record.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import type { State } from "../state/state.ts";
-import { fixedDelayDueMs, missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";
-import { isFixedDelay, isOneShot, isSameRecurrence, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
+import { missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";
+import { firstDueMs, isFixedDelay, isOneShot, isSameRecurrence, jitterMs, type Recurrence } from "./recurrence.ts";
 
 /** A timer as the caller requested it. */
 export interface TimerRequest {
@@ -51,7 +51,9 @@ export interface TimerRequest {
   /** Set by `update`, which either edits the timer or moves it to a new time, and by `enqueue` with `unique: "waiting"`. */
   readonly intent?: "edit" | "move" | "coalesce" | undefined;
   /** Set for an imported timer. Its schedule counts from `fromMs`, and a one-time timer runs no matter how old it is. */
-  readonly imported?: { readonly fromMs?: number | undefined; readonly isPaused: boolean } | undefined;
+  readonly imported?:
+    | { readonly fromMs?: number | undefined; readonly isPaused: boolean; readonly runCount?: number | undefined }
+    | undefined;
 }
 
 /** The state to plan against, and the time of the change. */
@@ -273,5 +275,5 @@ function firstTimes(
   const fromMs = imported?.fromMs ?? nowMs;
   const usedThroughMs = Math.max(fromMs, lastMs);
   const recurrence = { ...recurrences.create(id, definition, fromMs), ahead };
-  return [fromMs, nextOccurrence(recurrence, usedThroughMs) ?? fixedDelayDueMs(definition, usedThroughMs)];
+  return [fromMs, firstDueMs(recurrence, usedThroughMs)];
 }

@@ -62,6 +62,7 @@ function hashTimers(hasher: Hasher, state: State): void {
     hasher.value(timers.retryNumbers(timerIndex));
     hasher.value(timers.payload(timerIndex));
     hasher.value(timers.lastErrors.get(timerIndex));
+    if (timers.runCounts.has(timerIndex)) hasher.value(timers.runCounts.get(timerIndex));
     if (timers.traceparents.has(timerIndex)) hasher.value(timers.traceparents.get(timerIndex));
     if (timers.tags.has(timerIndex)) hasher.value(timers.ownTags(timerIndex));
     const group = timers.groups.get(timerIndex);

@@ -110,6 +110,12 @@ export class State {
     return isOneTimeSchedule(this.definitionOf(timerIndex).schedule);
   }
 
+  /** Returns how many more runs the timer's schedule may create, which is Infinity without `times`. */
+  runsLeftOf(timerIndex: number): number {
+    const { times } = this.definitionOf(timerIndex);
+    return times === undefined ? Number.POSITIVE_INFINITY : times - (this.timers.runCounts.get(timerIndex) ?? 0);
+  }
+
   definitionOf(timerIndex: number): TimerDefinition {
     return this.definitions.get(this.timers.definition.get(timerIndex));
   }

@@ -96,6 +96,8 @@ export class TimerTable {
   readonly lastErrors = new Map<number, LoggedError>();
   /** The trace context of the call that scheduled a one-time timer, until its run inherits it. See `setTraceparent`. */
   readonly traceparents = new Map<number, string>();
+  /** For timers with `times`, how many runs their current schedule has created. Absent if none. */
+  readonly runCounts = new Map<number, number>();
   /** The timers' own tags. See `ownTags` and `setTags`. */
   readonly tags = new PayloadTable();
   readonly groups = new GroupTable();
@@ -193,6 +195,7 @@ export class TimerTable {
     this.groups.set(timerIndex, undefined);
     if (this.#retries.size > 0) this.#retries.delete(timerIndex);
     if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
+    if (this.runCounts.size > 0) this.runCounts.delete(timerIndex);
     if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);
     if (this.#generation.get(timerIndex) >= this.#maxGeneration) return;
     this.#generation.add(timerIndex, 1);

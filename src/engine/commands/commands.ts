@@ -277,10 +277,13 @@ export class Commands {
       }
     };
     const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
+    const importedRunCount = nextAtMsOf(change) === -1 ? 0 : (registration.imported?.runCount ?? 0);
     const propose = (): void => {
       logWriter.propose(change, settle, weightOf(registration));
       if (declaredTime !== undefined)
         logWriter.propose([Kind.TIMER_DECLARED, previousTimer, declaredTime], ignoreOutcome);
+      if (importedRunCount > 0)
+        logWriter.propose([Kind.TIMER_RUNS_IMPORTED, previousTimer, importedRunCount], ignoreOutcome);
       if (late !== undefined) logWriter.propose(late, ignoreOutcome);
       if (startsPaused) logWriter.propose([Kind.TIMER_PAUSED, previousTimer], ignoreOutcome);
     };

@@ -333,6 +333,7 @@ type WithoutEvent =
       | "TIMERS_EVICTED"
       | "TIMER_RESTORED"
       | "TIMER_DECLARED"
+      | "TIMER_RUNS_IMPORTED"
       | "TIMER_OPTIONS_INHERITED"
       | "IDS_DROPPED"
       | "REQUEST_RECORDED"

@@ -52,7 +52,7 @@ function resumePointOf(
   nowMs: number,
 ): ResumePoint | undefined {
   const { timers } = state;
-  const { schedule } = recurrence.definition;
+  const { schedule, startsMs = 0 } = recurrence.definition;
   const nextMs = timers.nextAtMs.get(timerIndex);
   const anchorMs = timers.anchorMs.get(timerIndex);
   const lastMs = timers.lastScheduledAtMs.get(timerIndex);
@@ -64,9 +64,10 @@ function resumePointOf(
     return { anchorMs: Math.max(0, nextAtMs - schedule.afterMs), nextAtMs, aheadFromMs: 0 };
   }
   if (schedule.kind === "every" && isFixedDelay(recurrence.definition)) {
-    if (Math.max(nextMs - schedule.everyMs, lastMs) <= nowMs + clockToleranceMs) return undefined;
+    const isAhead = Math.max(nextMs - schedule.everyMs, lastMs) > nowMs + clockToleranceMs;
+    if (!isAhead || (nextMs !== 0 && nextMs === startsMs)) return undefined;
     // Offset by 1 ms from the earlier sequence, so that no run reuses a due time.
-    const nextAtMs = nextMs === 0 ? 0 : nowMs + 1 + Math.min(remainingMs, schedule.everyMs - 1);
+    const nextAtMs = nextMs === 0 ? 0 : Math.max(startsMs, nowMs + 1 + Math.min(remainingMs, schedule.everyMs - 1));
     return { anchorMs: Math.min(anchorMs, nowMs), nextAtMs, aheadFromMs: 0 };
   }
   // For timers that predate the correction, every occurrence up to this point has an outcome, or the timer resumes from here.

@@ -5,7 +5,7 @@
  *     row    0, generation, position in the free list                                        a free index
  *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
- *     extras [payload or null, retries or null, last error or null?, traceparent?], count of live runs, each run as a block
+ *     extras [payload or null, retries or null, last error or null?, traceparent or null?, run count?], count of live runs, each as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
@@ -88,9 +88,10 @@ export class PageEncoder {
     const retries = timers.retryNumbers(timerIndex);
     const error = timers.lastErrors.get(timerIndex);
     const traceparent = timers.traceparents.get(timerIndex);
+    const runCount = timers.runCounts.get(timerIndex);
     const liveRuns = runs.ofTimer(timerIndex);
     const evictableSince = evictable.get(timerIndex);
-    const hasOtherExtras = retries.length > 0 || (error ?? traceparent) !== undefined;
+    const hasOtherExtras = retries.length > 0 || (error ?? traceparent ?? runCount) !== undefined;
     const hasExtras = hasSmall || hasOtherExtras || liveRuns.length > 0;
     let flags =
       flag.timer |
@@ -111,7 +112,8 @@ export class PageEncoder {
     if (hasSmall && !hasOtherExtras) this.#encodePayloadOnly(timerIndex);
     else {
       const extras = [hasSmall ? timers.payload(timerIndex) : null, retries.length === 0 ? null : retries];
-      if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
+      if (runCount !== undefined) this.#block([...extras, error ?? null, traceparent ?? null, runCount]);
+      else if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
       else this.#block(error === undefined ? extras : [...extras, error]);
     }
     writer.number(liveRuns.length);
@@ -237,7 +239,13 @@ export class PageDecoder {
     // Fast path: if the extras are just a small payload, store it without decoding it.
     const mayBePlain = bytes[start] === msgpack.twoItems && bytes[end - 1] === msgpack.none;
     if (!mayBePlain || !timers.payloads.restore(timerIndex, reader.view, start + 1, end - 1)) {
-      const [payload, retries, error = null, traceparent] = asArray(reader.unpack(start, length), 2, reader, 4);
+      const [payload, retries, error = null, traceparent, runCount] = asArray(
+        reader.unpack(start, length),
+        2,
+        reader,
+        5,
+      );
+      if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
       if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
       if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, 4, reader, 5) as unknown as LoggedError);
       if (payload !== null) restorePayload(this.#state, timerIndex, payload, false);

@@ -255,6 +255,7 @@ const entries: Entry[] = [
   [4_200, [Kind.TIMER_CANCELLED, 15, 2]],
   [4_200, [Kind.TIMER_REMOVED, "job"]],
   [4_201, [Kind.NODE_LOST, "n2"], [Kind.NODE_LOST, "n3"]],
+  [4_201, [Kind.TIMER_RUNS_IMPORTED, 0, 2]],
   [4_202, [Kind.NODE_RECOVERED, "n2"], [Kind.NODE_REMOVED, "n3"]],
   // A job is missed, then dismissed.
   [4_203, [Kind.TIMER_CREATED, "late", oneShot, 4_000, 4_000, null], [Kind.RUN_MISSED, -1, 4_000, 4_000, 1, 0, "late"]],
