@@ -1,9 +1,10 @@
-/** The `kron export` format: a header line, then the timers, then the run history. See docs/operations/backup.md. */
+/** The `kron export` format: a header line, then the queues, the timers, and the run history. See docs/operations/backup.md. */
 
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
 import { fromLoggedPayload } from "../core/model/payload.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
+import { formatQueueLimits } from "../core/options/queue-options.ts";
 import type { State } from "../core/state/state.ts";
 import { redactDefinition, redactedOptions } from "../core/views/redact.ts";
 import { viewRow } from "../engine/views.ts";
@@ -56,6 +57,19 @@ export function headerLine(state: State, { version, uuid, nowMs, timerCount, has
     timers: timerCount,
     history: hasHistory,
   };
+}
+
+/** Builds a line for each queue that has a pause or overridden limits. Queues themselves are declared in code, so they aren't exported. */
+export function queueLines({ queues }: State): object[] {
+  return [...new Set([...queues.pauses.keys(), ...queues.overrides.keys()])].sort().map((key) => {
+    const [pause, override] = [queues.pauseOf(key), queues.overrideOf(key)];
+    return {
+      kind: "queue",
+      name: key,
+      ...(pause && { pause: { untilMs: pause.untilMs, reason: pause.reason, by: pause.by } }),
+      ...(override && { override: { limits: formatQueueLimits(override.limits), by: override.by } }),
+    };
+  });
 }
 
 /** Builds a timer's line. Unless `withSecrets` is set, secrets are replaced with `[redacted]` and listed in `redacted`. */

@@ -1,5 +1,8 @@
 /** Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the first. */
 
+import type { InputOf } from "../api/contract/operations.ts";
+import { parseInput } from "../api/contract/params.ts";
+import { parseNote } from "../api/handlers/pause-all.ts";
 import type { TimerDefinition } from "../core/model/definition.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/model/ids.ts";
 import {
@@ -10,6 +13,7 @@ import {
   validateOptions,
 } from "../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
+import { parseQueueChanges, parseQueueName } from "../core/options/queue-options.ts";
 import { nextOccurrence } from "../core/plan/recurrence.ts";
 import { maxInstantMs } from "../core/time/instant.ts";
 import { rejectRedacted } from "../core/views/redact.ts";
@@ -30,6 +34,12 @@ export interface ImportedTimer {
   /** How many of its `times` the timer has already run. */
   readonly runCount: number;
   readonly payloadBytes: number;
+}
+
+/** The calls that restore a queue's pause and overridden limits. */
+export interface ImportedQueue {
+  readonly pause: InputOf<"queue.pause"> | undefined;
+  readonly update: InputOf<"queue.update"> | undefined;
 }
 
 /** A line and its 1-based line number. */
@@ -54,9 +64,14 @@ const timerFields: ReadonlySet<string> = new Set([
   "runCount",
 ]);
 
+const queueFields: ReadonlySet<string> = new Set(["kind", "name", "pause", "override"]);
+const pauseFields: ReadonlySet<string> = new Set(["untilMs", "reason", "by"]);
+const overrideFields: ReadonlySet<string> = new Set(["limits", "by"]);
+
 /** Parses an export line by line. */
 export class ImportParser {
   readonly timers: ImportedTimer[] = [];
+  readonly queues: ImportedQueue[] = [];
   readonly problems: LineProblem[] = [];
   problemCount = 0;
   /** History lines, which are ignored. */
@@ -110,8 +125,9 @@ export class ImportParser {
       if (kind !== "export") throw invalidKindError('"export" in the first line', kind);
       this.#parseHeader(validateOptions(line, "the first line", "", headerFields));
     } else if (kind === "timer") this.#parseTimer(validateOptions(line, "a timer's line", "", timerFields), number);
+    else if (kind === "queue") this.queues.push(parseQueue(validateOptions(line, "a queue's line", "", queueFields)));
     else if (kind === "history") this.historyLines += 1;
-    else throw invalidKindError('"timer" or "history"', kind);
+    else throw invalidKindError('"timer", "queue", or "history"', kind);
   }
 
   #parseHeader({ format, timers, asOfMs }: RawOptions): void {
@@ -165,6 +181,27 @@ export class ImportParser {
     this.rescheduled += 1;
     return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
   }
+}
+
+function parseQueue(line: RawOptions): ImportedQueue {
+  const { tenant, name } = splitScopedId(parseScopedId(line.name));
+  // No process has declared the queue here yet.
+  const queue = { queue: parseQueueName(name), ...(tenant !== null && { tenant }), isDeclared: true };
+  const imported: { -readonly [Name in keyof ImportedQueue]: ImportedQueue[Name] } = {
+    pause: undefined,
+    update: undefined,
+  };
+  if (line.pause !== undefined) {
+    const { untilMs, ...notes } = validateOptions(line.pause, "pause", "pause.", pauseFields);
+    imported.pause = parseInput("queue.pause", { ...queue, ...notes, until: parseTime(untilMs, "pause.untilMs", 1) });
+  }
+  if (line.override !== undefined) {
+    const override = validateOptions(line.override, "override", "override.", overrideFields);
+    parseQueueChanges(override.limits);
+    imported.update = parseInput("queue.update", { ...queue, ...override });
+  }
+  for (const note of [imported.pause?.reason, imported.pause?.by, imported.update?.by]) parseNote(note ?? "", "a note");
+  return imported;
 }
 
 function parseLine(text: string): RawOptions {

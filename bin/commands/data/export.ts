@@ -1,6 +1,6 @@
 /** `kron export`: prints every timer as JSON Lines, followed by the run history with `--history`. */
 
-import { headerLine, historyLine, timerLine } from "../../../src/admin/export.ts";
+import { headerLine, historyLine, queueLines, timerLine } from "../../../src/admin/export.ts";
 import type { Offline } from "../../../src/admin/offline.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { pluralize } from "../../../src/text/format.ts";
@@ -10,7 +10,7 @@ import { type CommandContext, jsonVersion, type Options } from "../../context.ts
 import type { ExitCodeValue } from "../../exit-codes.ts";
 import { reportPrunedHistory } from "../../format/times.ts";
 
-/** Prints a header line, the timers sorted by ID, and then the history, newest first. */
+/** Prints a header line, the queues, the timers sorted by ID, and then the history, newest first. */
 export async function exportLines(
   context: CommandContext,
   { history: hasHistory = false, secrets = false }: Options<never, "history" | "secrets">,
@@ -35,6 +35,7 @@ async function printExport(
     output.jsonLine(
       headerLine(state, { version: jsonVersion, uuid, nowMs: nowMs(), timerCount: timers.length, hasHistory }),
     );
+    for (const line of queueLines(state)) output.jsonLine(line);
     context.progress.begin("writing timers", "timers", timers.length);
     for (const { timerIndex } of timers) {
       const line = timerLine(state, timerIndex, withSecrets);

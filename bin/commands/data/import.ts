@@ -1,7 +1,7 @@
 /** `kron import [file]`: recreates the timers in an export through the regular API operations. */
 
 import { createReadStream } from "node:fs";
-import { type ImportedTimer, ImportParser, type NumberedLine } from "../../../src/admin/import.ts";
+import { type ImportedQueue, type ImportedTimer, ImportParser, type NumberedLine } from "../../../src/admin/import.ts";
 import { inBatches } from "../../../src/admin/timer-store.ts";
 import type { Caller } from "../../../src/api/contract/operations.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
@@ -34,7 +34,7 @@ export async function importLines(
   if (parser.problemCount > 0) return reportProblems(context, parser);
   const counts: ImportCounts = { created: 0, replaced: 0, skipped: 0 };
   try {
-    await importInto(context, parser.timers, { onConflict, isDryRun: dryRun }, counts);
+    await importInto(context, parser, { onConflict, isDryRun: dryRun }, counts);
   } catch (error) {
     const importedCount = dryRun ? 0 : counts.created + counts.replaced;
     const note = `note: up to ${pluralize(importedCount, "timer")} may already be imported; rerun with --on-conflict skip to continue`;
@@ -48,13 +48,15 @@ export async function importLines(
 /** Writes the timers, updating `counts` as it goes so that the counts survive a failure. */
 function importInto(
   context: CommandContext,
-  timers: readonly ImportedTimer[],
+  { timers, queues }: ImportParser,
   { onConflict, isDryRun }: { readonly onConflict: OnConflict; readonly isDryRun: boolean },
   counts: ImportCounts,
 ): Promise<ImportCounts> {
   return withTimerStore(context, isDryRun, async (store) => {
     const existing = await store.recorded(new Set(timers.map(({ id }) => id)));
     if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing.keys()]);
+    // Queues go first, or a paused queue's jobs could start.
+    for (const queue of isDryRun ? [] : queues) await importQueue(store.caller, queue, context.nowMs());
     context.progress.begin("writing timers", "timers", timers.length);
     const largestPayloadBytes = timers.reduce((largest, { payloadBytes }) => Math.max(largest, payloadBytes), 1);
     await inBatches(
@@ -70,6 +72,12 @@ function importInto(
     );
     return counts;
   });
+}
+
+async function importQueue(client: Caller, { pause, update }: ImportedQueue, nowMs: number): Promise<void> {
+  if (pause !== undefined && Number(pause.until ?? Number.POSITIVE_INFINITY) > nowMs)
+    await client.call("queue.pause", pause);
+  if (update !== undefined) await client.call("queue.update", update);
 }
 
 /** Creates or replaces one timer, and resolves to whether anything changed. */
@@ -116,14 +124,15 @@ function reportProblems(context: CommandContext, parser: ImportParser): ExitCode
 
 function printSummary(context: CommandContext, parser: ImportParser, counts: ImportCounts, isDryRun: boolean): void {
   const { output } = context;
-  const { historyLines, finishedTimers, rescheduled } = parser;
+  const { historyLines, finishedTimers, rescheduled, queues } = parser;
   const outcome = isDryRun ? "would be imported" : "imported";
   const notes = [
     [finishedTimers, "timer", " that had already finished (completed, dead, missed, or cancelled)"],
     [historyLines, "line", " of history; to restore history too, use `kron backup` and `kron restore`"],
   ] as const;
-  printResult(context, { outcome, ...counts, rescheduled, finishedTimers, historyLines }, () => {
+  printResult(context, { outcome, ...counts, queues: queues.length, rescheduled, finishedTimers, historyLines }, () => {
     output.line(`${outcome}: ${counts.created} created, ${counts.replaced} replaced, ${counts.skipped} skipped`);
+    if (queues.length > 0) output.line(`${outcome}: the pauses and limits of ${pluralize(queues.length, "queue")}`);
     for (const [count, noun, reason] of notes) {
       if (count > 0) output.message(`note: ignored ${pluralize(count, noun)}${reason}`);
     }

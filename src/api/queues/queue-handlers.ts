@@ -71,7 +71,9 @@ export async function updateQueue(context: QueryContext, input: InputOf<"queue.u
   return changeQueue(context, input, (key, { name, tenant, tasks }) => {
     const before = queues.overrideOf(key)?.limits;
     if (changes.every((limit, at) => limit < 0 || limit === (before?.[at] ?? 0))) return undefined;
-    if (before === undefined && ownerOf(engine, name, tenant, tasks) !== tenant) {
+    // An import restores a tenant's override before the tenant's workers have declared the queue.
+    const isKnown = tasks.length > 0 || engine.queues.declared.get(null)?.limitsOf(name) !== undefined;
+    if (before === undefined && isKnown && ownerOf(engine, name, tenant, tasks) !== tenant) {
       throw new KronError("KRON_FORBIDDEN", `Queue ${quote(name)} is shared, so a tenant can't change its limits`, {
         hint: "Update it without a tenant",
       });

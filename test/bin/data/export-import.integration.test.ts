@@ -481,4 +481,37 @@ test("export redacts secrets with a note, and import rejects the placeholders", 
   assert.match(kron(["journal", "dump", "--data-dir", dataDir]).stdout, /\[redacted\]/);
 });
 
+test("queue pauses, overridden limits, and a timer's run count survive a round trip", () => {
+  const queues = [
+    { kind: "queue", name: "acme\u241fown", override: { limits: { groupConcurrency: 2 } } },
+    {
+      kind: "queue",
+      name: "media",
+      pause: { reason: "outage", by: "ada" },
+      override: { limits: { rate: "5/1m" }, by: "bob" },
+    },
+  ];
+  const expired = { kind: "queue", name: "mail", pause: { untilMs: 1 } };
+  const options = { every: "1h", task: "mail", starts: "2100-01-01T00:00:00Z", times: 3 };
+  const timers = [timer("done", options, { runCount: 3 }), timer("halfway", options, { runCount: 1 })];
+  const lines = [header(), ...[...queues, expired].map((line) => JSON.stringify(line)), ...timers];
+  const dataDir = fresh();
+  const invalid = JSON.stringify({ kind: "queue", name: "media", override: { limits: { concurrency: 0 } } });
+  assert.is(importText(dataDir, [...lines, invalid].join("\n")).exitCode, 2);
+  assert.is(importText(dataDir, lines.join("\n")).exitCode, 0);
+  const text = exportOf(dataDir);
+  assert.equal(
+    linesOf(text).filter(({ kind }) => kind === "queue"),
+    queues,
+  );
+  assert.equal(
+    timersOf(text).map(({ runCount, nextAtMs }) => [runCount, nextAtMs]),
+    [
+      [3, null],
+      [1, Date.parse(options.starts)],
+    ],
+  );
+  assert.is(kron(["doctor", "--data-dir", dataDir]).exitCode, 0);
+});
+
 test.run();
