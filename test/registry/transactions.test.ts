@@ -15,7 +15,7 @@ const test = suite("database library transactions", 600_000);
 const directory = join(scratchDirectory(), "app");
 const packages = [
   ...["pg@8", "@types/pg@8", "postgres@3", "knex@3", "kysely", "drizzle-orm", "typeorm", "reflect-metadata"],
-  ...["@types/node@20", repositoryPath("")],
+  ...["sequelize@6", "@types/node@20", repositoryPath("")],
 ];
 
 const app = `
@@ -25,6 +25,7 @@ import { Kron, type WithinTransaction } from "kron-scheduler";
 import { Kysely, PostgresDialect } from "kysely";
 import pg from "pg";
 import postgres from "postgres";
+import { Sequelize } from "sequelize";
 import { DataSource } from "typeorm";
 
 const url = process.argv[2] as string;
@@ -74,12 +75,14 @@ const db = drizzle(pool);
 await tryBoth("drizzle", (work) => db.transaction((tx) => work(kron.within(tx))));
 const source = await new DataSource({ type: "postgres", url }).initialize();
 await tryBoth("typeorm", (work) => source.transaction((manager) => work(kron.within(manager))));
+const sequelize = new Sequelize(url, { logging: false });
+await tryBoth("sequelize $1 :name ?", (work) => sequelize.transaction((tx) => work(kron.within(tx))));
 await tryBoth("a function", (work) => sql.begin((tx) => work(kron.within((statement) => tx.unsafe(statement)))));
 
-while (payloads.length < 7) await pause();
+while (payloads.length < 8) await pause();
 console.log(JSON.stringify(payloads));
 await kron.shutdown();
-await Promise.all([sql.end(), knex.destroy(), source.destroy()]);
+await Promise.all([sql.end(), knex.destroy(), source.destroy(), sequelize.close()]);
 await pool.end();
 `;
 
@@ -98,7 +101,16 @@ test("each library type-checks, and enqueues a job only if its transaction commi
   const server = await PostgresServer.start("fsync=off");
   try {
     const { stdout } = await promisify(execFile)(process.execPath, ["app.js", server.url], { cwd: directory });
-    assert.equal(JSON.parse(stdout), ["pg", "postgres.js", "knex ?", "kysely", "drizzle", "typeorm", "a function"]);
+    assert.equal(JSON.parse(stdout), [
+      "pg",
+      "postgres.js",
+      "knex ?",
+      "kysely",
+      "drizzle",
+      "typeorm",
+      "sequelize $1 :name ?",
+      "a function",
+    ]);
   } finally {
     await server.remove();
   }
