@@ -102,6 +102,7 @@ export type {
   OutputEvent,
   PauseEvent,
   ProgressEvent,
+  QueueEvent,
   RunEvent,
   RunEventType,
   ShutdownEvent,

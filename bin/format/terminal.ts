@@ -282,6 +282,12 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   kron.on("pause", ({ type, tenant, untilMs, reason }) => {
     logger.warn(omitUndefined({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);
   });
+  kron.on("queue", ({ type, queue, tenant, untilMs, reason, limits, by }) => {
+    logger.info(
+      omitUndefined({ queue, tenant, until: untilMs && formatInstant(untilMs), reason, ...limits, by }),
+      type,
+    );
+  });
   kron.on("node", ({ type, node }) => logger[type === "NODE_LOST" ? "warn" : "info"]({ node }, type));
   kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The system clock changed, or the machine was suspended"));
   kron.on("writable", (isWritable) => {

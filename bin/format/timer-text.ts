@@ -159,7 +159,8 @@ function eventFields(event: unknown): Readonly<Record<string, unknown>> {
 /** Formats everything about an event except its type, time and timer. */
 export function formatEventDetail(fields: Readonly<Record<string, unknown>>): string {
   const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = fields;
-  const parts = typeof fields.node === "string" ? [fields.node] : [];
+  const parts = [fields.node, fields.queue].filter((name) => typeof name === "string").map(printable);
+  if (isPlainObject(fields.limits)) parts.push(formatJson(fields.limits));
   const run = typeof runId === "string" ? [runId] : [];
   if (typeof attempt === "number" && attempt > 0) run.push(`attempt ${attempt}`);
   if (run.length > 0) parts.push(run.join(" "));

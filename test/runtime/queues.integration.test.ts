@@ -91,7 +91,16 @@ for (const mode of modes) {
       const started: string[] = [];
       kron.queue("media", { concurrency: 1 });
       kron.task("thumbnail", { queue: "media" }, recordStarts(started));
+      const events: object[] = [];
+      kron.on("queue", ({ atMs: _atMs, by: _by, ...event }) => events.push(event));
       await checkQueue(kron, started);
+      await until(() => events.length === 4, "the events have arrived");
+      equal(events, [
+        { type: "QUEUE_PAUSED", queue: "media", reason: "outage" },
+        { type: "QUEUE_UPDATED", queue: "media", limits: { globalConcurrency: 1, rate: "100/1s" } },
+        { type: "QUEUE_UPDATED", queue: "media", limits: { globalConcurrency: 1 } },
+        { type: "QUEUE_RESUMED", queue: "media" },
+      ]);
       await checkBatch(kron, mode === "attached" ? 10_000 : undefined);
     } finally {
       await close();

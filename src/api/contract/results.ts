@@ -7,6 +7,7 @@
 import type { HistoryGaps } from "../../core/model/history.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { Termination } from "../../core/model/outcome.ts";
+import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { ErrorInfo, ProcessName, TimerState } from "../../core/views/views.ts";
@@ -258,7 +259,7 @@ export interface TestNotification {
 // Events that a server streams to clients. Each client reads at its own pace, and is told how many events it missed.
 
 /** The event types that the API reports. */
-export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "node">;
+export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "queue" | "node">;
 
 /** A durable event. */
 export interface ApiEvent {
@@ -267,7 +268,7 @@ export interface ApiEvent {
   readonly type: ApiEventType;
   readonly atMs: number;
   readonly tenant: Tenant;
-  /** Absent from worker, pause and node events. */
+  /** Absent from worker, pause, queue and node events. */
   readonly timerId?: string;
   readonly runId?: string;
   readonly attempt?: number;
@@ -278,13 +279,17 @@ export interface ApiEvent {
   readonly error?: ErrorInfo;
   readonly retryAtMs?: number;
   readonly reason?: string;
-  /** For `ALL_PAUSED`: when the pause expires. */
+  /** For `ALL_PAUSED` and `QUEUE_PAUSED`: when the pause expires. */
   readonly untilMs?: number;
   readonly termination?: Termination;
   /** For `RUN_MISSED` and `RUN_SKIPPED_OVERLAP`: the number of occurrences, which range from `firstAtMs` to `lastAtMs`. */
   readonly count?: number;
   readonly firstAtMs?: number;
   readonly lastAtMs?: number;
+  /** The queue that the event is about. `limits` and `by` are as in `QueueEvent`. */
+  readonly queue?: string;
+  readonly limits?: QueueLimitOptions;
+  readonly by?: string;
   /** The cluster node that the event is about. */
   readonly node?: string;
   /** The worker that the event is about, or that holds the run. */

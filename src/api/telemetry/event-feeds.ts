@@ -25,7 +25,7 @@ export type JournalEvent =
   | { readonly kind: "event"; readonly index: number; readonly event: LoggedEvent }
   | { readonly kind: "dropped"; readonly firstIndex: number; readonly lastIndex: number };
 
-type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause" | "node"][0];
+type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause" | "queue" | "node"][0];
 
 /** The entries to replay, with both ends included. */
 export interface ReplayRange {
@@ -262,7 +262,7 @@ function cachedView(event: RingEvent): ApiEvent {
 function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolean {
   if (types !== undefined && !types.includes(event.type)) return false;
   if (name !== undefined && event.timerId !== name) return false;
-  const isForAll = event.tenant === null && eventTypes[event.type] === "pause";
+  const isForAll = event.tenant === null && (eventTypes[event.type] === "pause" || event.queue !== undefined);
   return tenant === undefined || event.tenant === tenant || isForAll;
 }
 

@@ -78,6 +78,7 @@ export function typeOfEvent(name: keyof KronEvents, event: KronEvents[EventName]
     case "timer":
     case "worker":
     case "pause":
+    case "queue":
     case "node":
       return (event as KronEvents[typeof name][0]).type;
     case "clock":

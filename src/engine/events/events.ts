@@ -1,6 +1,7 @@
 /** Builds events from applied records, so an event never reports something that could still be lost. */
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
+import { splitScopedId } from "../../core/model/ids.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import { copyPayload, fromLoggedPayload } from "../../core/model/payload.ts";
 import {
@@ -16,6 +17,8 @@ import {
   tookUsOf,
 } from "../../core/model/record.ts";
 import { formatRunId, outcomeFrom, type Run } from "../../core/model/run.ts";
+import { formatQueueLimits, type QueueLimitOptions } from "../../core/options/queue-options.ts";
+import { noLimits } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
@@ -124,6 +127,21 @@ export interface PauseEvent {
   readonly reason?: string;
 }
 
+/** A queue was paused or resumed, or its limits were overridden, either for everyone or for `tenant`. */
+export interface QueueEvent {
+  readonly type: TypesOf<"queue">;
+  readonly queue: string;
+  readonly tenant?: string;
+  readonly atMs: number;
+  /** The pause's end time. This and `reason` are set for `QUEUE_PAUSED`, if the pause has them. */
+  readonly untilMs?: number;
+  readonly reason?: string;
+  /** For `QUEUE_UPDATED`: the limits that are now overridden. It's empty if the queue is back to the limits in its code. */
+  readonly limits?: QueueLimitOptions;
+  /** Who paused or updated the queue, if known. */
+  readonly by?: string;
+}
+
 /** The cluster's leader has lost contact with a node, or a lost node has come back or been removed from the cluster. */
 export interface NodeEvent {
   readonly type: TypesOf<"node">;
@@ -183,6 +201,8 @@ export interface KronEvents {
   worker: [event: WorkerEvent];
   /** All timers, or all of a tenant's timers, were paused or resumed. */
   pause: [event: PauseEvent];
+  /** A queue was paused or resumed, or its limits were overridden. */
+  queue: [event: QueueEvent];
   /** A cluster node was lost, or a lost node has come back or been removed. */
   node: [event: NodeEvent];
   /** The wall clock was set, or the machine was suspended. */
@@ -301,6 +321,11 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
       sink.emit("pause", { type: kindName(kind), ...(tenant !== "" && { tenant }), atMs, ...pauseFields });
       break;
     }
+    case Kind.QUEUE_PAUSED:
+    case Kind.QUEUE_RESUMED:
+    case Kind.QUEUE_UPDATED:
+      sink.emit("queue", queueEvent(state, atMs, record));
+      break;
     case Kind.NODE_LOST:
     case Kind.NODE_RECOVERED:
     case Kind.NODE_REMOVED: {
@@ -318,13 +343,26 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
   }
 }
 
+function queueEvent({ queues }: State, atMs: number, record: RecordsOf<"QUEUE_">): QueueEvent {
+  const [kind, key] = record;
+  const { tenant, name } = splitScopedId(key);
+  const event = { type: kindName(kind), queue: name, ...(tenant !== null && { tenant }), atMs };
+  if (record[0] === Kind.QUEUE_RESUMED) return event;
+  if (record[0] === Kind.QUEUE_PAUSED) {
+    const [, , untilMs, reason, by] = record;
+    return { ...event, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }), ...(by !== "" && { by }) };
+  }
+  const [, , by] = record;
+  return { ...event, limits: formatQueueLimits(queues.overrideOf(key)?.limits ?? noLimits), ...(by !== "" && { by }) };
+}
+
 function timerIdOf({ timers }: State, outcome: Outcome): string {
   return (outcome.kind === "timer" && timers.idOf(outcome.timerIndex)) || "";
 }
 
 /** Records that emit no event. Clock corrections, which rewind timers, are reported separately. */
 type WithoutEvent =
-  | RecordsOf<"RUNTIME_" | "QUEUE" | "TOKEN" | "SYNC_">
+  | RecordsOf<"RUNTIME_" | "QUEUES_" | "TOKEN" | "SYNC_">
   | RecordOf<
       | "FORMAT_RAISED"
       | "CLOCK_DISTRUSTED"
