@@ -75,6 +75,7 @@ class QueueChecker {
 
   async #end(): Promise<void> {
     const running = this.#model.jobs.filter(({ state }) => state === "running");
+    if (running.length === 0 && this.#model.isRateUsedUp) return this.#updateLimits();
     if (running.length === 0) return this.#model.isPaused ? this.#pauseOrResume() : this.#enqueue();
     const job = this.#random.pick(running);
     const ending = this.#random.pick(["succeed", "succeed", "succeed", "fail", "die", "snooze"] as const);
@@ -104,9 +105,11 @@ class QueueChecker {
       concurrency: isGlobal ? null : total,
       globalConcurrency: isGlobal ? total : null,
       groupConcurrency: this.#random.pick([null, 1, 2]),
+      rateCount: this.#random.chance(0.4) ? this.#model.ratedStartCount + this.#random.int(1, 8) : null,
     };
     this.trace.push(`update ${JSON.stringify(this.#model.limits)}`);
-    await this.#deployment.api.queue(task).update(this.#model.limits);
+    const { rateCount, ...limits } = this.#model.limits;
+    await this.#deployment.api.queue(task).update({ ...limits, rate: rateCount === null ? null : `${rateCount}/30m` });
   }
 
   async #pauseOrResume(): Promise<void> {

@@ -10,6 +10,8 @@ export interface Limits {
   readonly concurrency: number | null;
   readonly globalConcurrency: number | null;
   readonly groupConcurrency: number | null;
+  /** The count of a `rate` whose window is longer than the test. */
+  readonly rateCount: number | null;
 }
 
 /** An unfinished job. */
@@ -27,9 +29,11 @@ export interface QueuedJob {
 
 /** The expected state of a queue whose jobs all run in one process. */
 export class QueueModel {
-  limits: Limits = { concurrency: null, globalConcurrency: null, groupConcurrency: null };
+  limits: Limits = { concurrency: null, globalConcurrency: null, groupConcurrency: null, rateCount: null };
   isPaused = false;
   jobs: QueuedJob[] = [];
+  /** The starts that happened under a `rate`. A restart or failover must not reset it. */
+  ratedStartCount = 0;
   #deadCount = 0;
   #lastPlace = 0;
   /** For each group, the other groups that have started a job since its last start, while it could have gone instead. */
@@ -42,13 +46,17 @@ export class QueueModel {
     return counts;
   }
 
+  get isRateUsedUp(): boolean {
+    return this.ratedStartCount >= (this.limits.rateCount ?? Number.POSITIVE_INFINITY);
+  }
+
   /** The jobs that may start next: for each group that has room and the most urgent priority, the job that was due first. */
   get candidates(): QueuedJob[] {
     const { concurrency, globalConcurrency, groupConcurrency } = this.limits;
     const running = this.jobs.filter(({ state }) => state === "running");
     const hasRoom = (count: number, limit: number | null): boolean => limit === null || count < limit;
-    if (this.isPaused || !hasRoom(running.length, concurrency) || !hasRoom(running.length, globalConcurrency))
-      return [];
+    if (this.isPaused || this.isRateUsedUp) return [];
+    if (!hasRoom(running.length, concurrency) || !hasRoom(running.length, globalConcurrency)) return [];
     const open = this.jobs
       .filter(({ state }) => state === "waiting")
       .filter((job) => hasRoom(running.filter(({ group }) => group === job.group).length, groupConcurrency))
@@ -87,6 +95,7 @@ export class QueueModel {
         throw new Error(`With ${id}, group ${job.group} has had two turns before group ${group} had one`);
       this.#passedBy.set(group, passedBy.add(job.group));
     }
+    if (this.limits.rateCount !== null) this.ratedStartCount += 1;
     job.state = "running";
   }
 
