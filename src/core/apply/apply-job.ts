@@ -48,20 +48,35 @@ export function requestRun(job: TimerChange, dueMs: number, keepsTime: boolean):
   const { state, timerIndex } = job;
   const run = pendingRunOf(state, timerIndex);
   const canReuse = run === undefined ? hasPendingRun(state, timerIndex) : !hasStarted(run);
-  if (!canReuse) return addPendingRun(job, dueMs);
+  if (!canReuse) return addPendingRun(job, dueMs, keepsTime);
   if (!keepsTime) movePendingRun(job, dueMs);
   return [];
 }
 
 /** Creates a pending run that supersedes the timer's existing runs, and returns those. Call it before replacing the payload. */
-export function addPendingRun(job: TimerChange, dueMs: number): readonly Run[] {
+export function addPendingRun(job: TimerChange, dueMs: number, isCoalesced = false): readonly Run[] {
   const { state, atMs, timerIndex, applied } = job;
   setDueTime(job, dueMs);
   reactivate(state, timerIndex);
   const runs = state.runs.ofTimer(timerIndex);
   if (runs.length === 0) return runs;
   pinPayload(state, timerIndex);
-  return cancelRuns(state, atMs, runs, { reason: "replaced", abort: false }, applied);
+  const coalescedBy = isCoalesced && { coalescedBy: state.recordCount };
+  return cancelRuns(state, atMs, runs, { reason: "replaced", abort: false, ...coalescedBy }, applied);
+}
+
+/**
+ * Call when a run is released. A request with `unique: "waiting"` may have superseded it because it looked like it was running, when it
+ * was only prefetched. If so, the run takes that request's place, as if it had been waiting all along: new payload, same place in line.
+ */
+export function absorbCoalescedRun({ timers }: State, run: Run): void {
+  const { timerIndex, cancellation } = run;
+  // Any later request that moves or replaces the pending run also changes its rank.
+  const isPending = timers.nextAtMs.get(timerIndex) !== 0 && timers.rank.get(timerIndex) === cancellation?.coalescedBy;
+  if (!isPending || hasStarted(run)) return;
+  timers.nextAtMs.set(timerIndex, 0);
+  run.cancellation = undefined;
+  run.payload = null;
 }
 
 /** Changes when the pending run's next attempt is due. A run that's due and stays due keeps its place in line. */

@@ -26,7 +26,7 @@ import { lastAttemptOf, maxStoredFailures, type Run, retainedFirstFailures } fro
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
-import { movePendingRun, reactivate } from "./apply-job.ts";
+import { absorbCoalescedRun, movePendingRun, reactivate } from "./apply-job.ts";
 import { setPayload } from "./define-timer.ts";
 import { addRunning, countRuns, endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
 
@@ -427,6 +427,7 @@ function release(state: State, atMs: number, [, id, token]: RunReleased, applied
     state.timers.waitingRuns.add(run.timerIndex, 1);
     Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
   }
+  absorbCoalescedRun(state, run);
   return run.cancellation === undefined ? run : finishCancelled(state, atMs, run, applied);
 }
 

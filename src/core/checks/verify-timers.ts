@@ -93,8 +93,11 @@ export class TimerVerifier {
       this.#findings.problem("occurrence-off-schedule", index, id, "The job got a run that nothing requested");
     } else if (beforeMs !== 0 && afterMs === 0) {
       const hasRow = timers.historyCount.get(timerIndex) > this.#rowCount.get(timerIndex);
+      // See `absorbCoalescedRun`.
+      const isAbsorbed = record[0] === Kind.RUN_RELEASED && timers.waitingRuns.get(timerIndex) > 0;
       if (record[0] === Kind.RUN_TRIGGERED) this.tally.ran += 1;
-      else if (!hasRow) this.#findings.problem("occurrence-dropped", index, id, "The job's pending run has no outcome");
+      else if (!hasRow && !isAbsorbed)
+        this.#findings.problem("occurrence-dropped", index, id, "The job's pending run has no outcome");
     }
     this.adopt(timerIndex);
   }

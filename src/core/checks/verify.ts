@@ -300,6 +300,8 @@ export class RunVerifier {
       // The attempt was allowed when it started, even if the limit has since been lowered.
       live.maxAttempts = Math.max(live.maxAttempts, live.attempt);
       live.attempt -= 1;
+      // See `absorbCoalescedRun`.
+      live.isCancelled &&= run.cancellation !== undefined;
     }
   }
 

@@ -39,6 +39,8 @@ export interface Cancellation {
   readonly reason: CancelReason;
   /** Whether the running attempt is to be aborted, rather than left to finish. */
   readonly abort: boolean;
+  /** The number of the record that superseded the run, if it came from `unique: "waiting"`. See `absorbCoalescedRun`. */
+  readonly coalescedBy?: number;
 }
 
 /** An unfinished run. Only `apply` modifies it. */

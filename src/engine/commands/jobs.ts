@@ -226,9 +226,11 @@ export class Jobs {
 
   /** A request that coalesces with a pending run never makes that run less urgent. */
   #withMostUrgentPriority(job: Registration): KeyedDefinition {
-    const { data, taskDefaults } = this.#engine;
+    const { data, taskDefaults, dispatcher } = this.#engine;
     const timerIndex = job.intent === "coalesce" ? data.timers.indexOf(job.id) : undefined;
-    if (timerIndex === undefined || !hasPendingRun(data, timerIndex)) return job;
+    if (timerIndex === undefined) return job;
+    const isPrefetched = data.runs.ofTimer(timerIndex).some((run) => dispatcher.prefetch.has(run));
+    if (!isPrefetched && !hasPendingRun(data, timerIndex)) return job;
     const { priority = 0 } = taskDefaults.of(timerIndex).definition;
     if (priority >= (taskDefaults.fill(job, tenantOf(job.id)).definition.priority ?? 0)) return job;
     const inheritedOptions = (job.definition.inheritedOptions ?? 0) & ~policyOptions.priority.inheritBit;

@@ -296,7 +296,8 @@ function encodeRun(run: Run): unknown[] {
   ];
   const { process, waitedFor, metadata, isSnoozed, cancellation } = run;
   if (isSnoozed || cancellation !== undefined) {
-    const cancelled = cancellation === undefined ? null : [cancellation.reason, cancellation.abort];
+    const coalescedBy = cancellation?.coalescedBy === undefined ? [] : [cancellation.coalescedBy];
+    const cancelled = cancellation === undefined ? null : [cancellation.reason, cancellation.abort, ...coalescedBy];
     return [...fields, run.worker, run.interruptions, process, waitedFor, metadata ?? null, isSnoozed, cancelled];
   }
   if (process !== "" || waitedFor !== 0 || metadata !== undefined) {
@@ -309,7 +310,7 @@ function encodeRun(run: Run): unknown[] {
 function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
   const state = runStates[fields[6] as number];
   if (state === undefined) throw reader.corrupt("has a run in an unknown state");
-  const cancelled = fields[18] as readonly [CancelReason, boolean] | null | undefined;
+  const cancelled = fields[18] as readonly [CancelReason, boolean, number?] | null | undefined;
   return {
     kind: "run",
     id: fields[0] as number,
@@ -332,7 +333,9 @@ function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[]
     waitedFor: (fields[15] as number | undefined) ?? 0,
     metadata: (fields[16] as Run["metadata"] | null) ?? undefined,
     isSnoozed: fields[17] === true,
-    cancellation: cancelled ? { reason: cancelled[0], abort: cancelled[1] } : undefined,
+    cancellation: cancelled
+      ? { reason: cancelled[0], abort: cancelled[1], ...(cancelled[2] !== undefined && { coalescedBy: cancelled[2] }) }
+      : undefined,
   };
 }
 

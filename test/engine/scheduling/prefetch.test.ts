@@ -12,6 +12,7 @@ import { Pool, type Slot } from "../../../src/engine/scheduling/slots.ts";
 import type { Clock } from "../../../src/ports.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("prefetching");
@@ -90,6 +91,25 @@ test("clearing a queue cancels its prefetched jobs too", async () => {
   await rig.clock.advance("1s");
   assert.equal([changedCount, work.startedAt.length], [98, 2]);
 });
+
+for (const isMovedNext of [false, true]) {
+  test(`a prefetched job that coalesces ${isMovedNext ? "can still be postponed" : "keeps its place"}`, async () => {
+    const { rig, work } = await rigWithJobs(30);
+    const options = { task: "work", unique: "waiting", after: "1h", payload: "new" };
+    const job = parseJobRegistration("job-5", options, rig.engine.recurrences, rig.clock.nowMs());
+    const calls: Promise<unknown>[] = [new Jobs(rig.engine).enqueue([job])];
+    if (isMovedNext) calls.push(rig.schedule("job-5", { task: "work", after: "1h" }));
+    rig.log.release();
+    await rig.settle(Promise.all(calls));
+    await rig.clock.advance("1m");
+    const at = work.contexts.findIndex(({ timerId }) => timerId === "job-5");
+    if (isMovedNext) assert.is(at, -1);
+    else assert.equal([at, work.contexts[at]?.payload, rig.historySummary("job-5").length], [5, "new", 1]);
+    await rig.clock.advance("2h");
+    assert.is(work.contexts.length, 100);
+    assertLogVerifies(rig.store.entries());
+  });
+}
 
 test("doesn't prefetch jobs that can't afford an interruption", async () => {
   for (const setup of [{ retry: false }, { taskRetry: false }] as const) {
