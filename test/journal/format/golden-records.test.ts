@@ -51,6 +51,7 @@ const errorWithDetails = [
   { exitCode: 2, stderr: "no space", at: [1, null] },
 ] as const;
 
+const bounded = encodeDefinition(definitionOf({ startsMs: 9_000, times: 3 }));
 const oneShot = [[3], [0], ...policies, ...unset];
 
 const entries: Entry[] = [
@@ -255,11 +256,11 @@ const entries: Entry[] = [
   [4_200, [Kind.TIMER_CANCELLED, 15, 2]],
   [4_200, [Kind.TIMER_REMOVED, "job"]],
   [4_201, [Kind.NODE_LOST, "n2"], [Kind.NODE_LOST, "n3"]],
-  [4_201, [Kind.TIMER_RUNS_IMPORTED, 0, 2]],
   [4_202, [Kind.NODE_RECOVERED, "n2"], [Kind.NODE_REMOVED, "n3"]],
   // A job is missed, then dismissed.
   [4_203, [Kind.TIMER_CREATED, "late", oneShot, 4_000, 4_000, null], [Kind.RUN_MISSED, -1, 4_000, 4_000, 1, 0, "late"]],
   [4_203, [Kind.TIMER_DISMISSED, 2 ** 24 + 15, "ada"]],
+  [4_204, [Kind.TIMER_CREATED, "bounded", bounded, 4_204, 9_000, null], [Kind.TIMER_RUNS_IMPORTED, -1, 2]],
 ];
 
 async function write(): Promise<SimDisk> {
