@@ -3,12 +3,12 @@
  * other work. It isn't atomic: after a crash, call it again.
  */
 
-import type { Outcome } from "../../core/apply/applied.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { CancelMode, Kind, type LogRecord } from "../../core/model/record.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Engine } from "../../engine/engine.ts";
+import type { Settle } from "../../engine/log-writer.ts";
 import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
@@ -102,8 +102,17 @@ class Batch {
     const records = this.#records.splice(0);
     if (this.#isDryRun) this.changedCount += records.length;
     if (this.#isDryRun || records.length === 0) return;
+    const { logWriter } = this.#engine;
     this.#engine.requireOpen();
-    const outcomes: Outcome[] = await Promise.all(records.map((record) => this.#engine.logWriter.submit(record)));
-    this.changedCount += outcomes.filter(({ kind }) => kind !== "rejected").length;
+    // One callback for the batch, because a promise per record would cost more than the record itself.
+    await new Promise<void>((resolve, reject) => {
+      let remaining = records.length;
+      const settle: Settle = (outcome, error) => {
+        if (outcome === undefined) reject(error);
+        else if (outcome.kind !== "rejected") this.changedCount += 1;
+        if (--remaining === 0) resolve();
+      };
+      for (const record of records) logWriter.propose(record, settle);
+    });
   }
 }

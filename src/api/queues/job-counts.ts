@@ -1,9 +1,9 @@
 /**
  * Counts jobs by task, tenant, and state, so that reading a queue's counts doesn't depend on how many jobs it has.
  *
- * The counters are built on first use, so an app that never reads them pays nothing. From then on, only the timers that change are
- * recounted. Pending jobs sit in heaps ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have
- * come due since the last one.
+ * A runtime builds the counters in the background when it starts, and from then on, only the timers that change are recounted. Pending
+ * jobs sit in heaps ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have come due since the
+ * last one.
  */
 
 import type { HistorySource } from "../../core/model/history.ts";
@@ -112,7 +112,10 @@ export class JobCounts {
   }
 
   async #countAll(): Promise<void> {
+    if (!this.#state.definitions.hasTasks) return;
     const timeSlice = new TimeSlice(systemClock());
+    // Let the runtime finish starting first.
+    if (this.#state.timers.indexCount > batchSize) await timeSlice.next();
     for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) {
       this.#recount(timerIndex);
       if (timerIndex % batchSize === 0 && timeSlice.isOver) await timeSlice.next();

@@ -3,6 +3,7 @@
  * on it. The user-facing methods are in `kron.ts`.
  */
 
+import { jobCountsOf } from "../../api/queues/job-counts.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import { isHandlerTarget } from "../../core/model/definition.ts";
 import type { HistorySource } from "../../core/model/history.ts";
@@ -521,6 +522,8 @@ function createEngine(
         attemptAdopter.adopt(attempts);
       }),
   });
+  // Start counting now, so that the first `counts()` doesn't have to scan every job.
+  jobCountsOf(state);
   const closeRunners = async (): Promise<void> => {
     if (attemptAdopter === undefined || inherited.length === 0) return await runners.close();
     const warn = (err: unknown): void => logger.warn({ err }, "Failed to close the previous engine's runners");
