@@ -361,13 +361,13 @@ export class Engine implements LogWriterListener {
     this.workerRegistry.start();
     this.apps.lead();
     for (const run of data.runs.values()) {
-      this.scheduler.onRunChanged(run);
+      this.scheduler.timeline.onRunChanged(run);
       if (run.state === "running" && run.worker === 0 && !outlivesRuntime(data, run)) this.#recordLost(run);
       else this.#stop(run);
     }
     this.scheduler.onQueuesChanged();
     this.orphanDeadlines.startAll();
-    this.scheduler.armAll();
+    this.scheduler.timeline.armAll();
     this.#upgradeFormatAtMonotonicMs = this.clock.monotonicMs() + formatUpgradeDelayMs;
     this.wakeSoon();
   }
@@ -411,7 +411,10 @@ export class Engine implements LogWriterListener {
   #stop(run: Run): void {
     if (run.state !== "running") return;
     const { cancellation } = run;
-    if (this.dispatcher.prefetch.has(run)) this.dispatcher.prefetch.release(run);
+    const isPrefetched = this.dispatcher.prefetch.has(run);
+    // A job that coalesces keeps its place, so the ones behind it go back too.
+    if (isPrefetched && cancellation?.coalescedBy !== undefined) this.scheduler.recallPrefetched();
+    else if (isPrefetched) this.dispatcher.prefetch.release(run);
     else if (cancellation?.abort !== true) return;
     else if (this.apps.has(run)) this.apps.abort(run, cancellation.reason);
     else if (run.worker === 0) this.dispatcher.abort(run, cancellation.reason);
@@ -437,14 +440,14 @@ export class Engine implements LogWriterListener {
   /** Call when a timer's callback has been registered. */
   onCallbackRegistered(timerIndex: number): void {
     if (this.#state === "following") return;
-    this.scheduler.onCallbackRegistered(timerIndex);
+    this.scheduler.timeline.onCallbackRegistered(timerIndex);
     this.wakeSoon();
   }
 
   /** Call when processes gain or lose these timers' callbacks. A timer left with none starts its orphan countdown. */
   onRunnersChanged(timerIndexes: Iterable<number>): void {
     if (this.#state === "following") return;
-    for (const timerIndex of timerIndexes) this.scheduler.onRunnersChanged(timerIndex);
+    for (const timerIndex of timerIndexes) this.scheduler.timeline.onRunnersChanged(timerIndex);
     this.rearm();
   }
 
@@ -485,7 +488,7 @@ export class Engine implements LogWriterListener {
     // 4. Start and stop attempts.
     for (const run of applied.runs) {
       if (!isFollowing) {
-        this.scheduler.onRunChanged(run);
+        this.scheduler.timeline.onRunChanged(run);
         this.workerRegistry.reconcile(run);
         this.apps.reconcile(run);
       }
@@ -500,7 +503,7 @@ export class Engine implements LogWriterListener {
       return;
     }
     // 5. Requeue the timers that changed.
-    for (const timerIndex of applied.timerIndexes) this.scheduler.arm(timerIndex);
+    for (const timerIndex of applied.timerIndexes) this.scheduler.timeline.arm(timerIndex);
     this.#alerts?.applied(entry, applied);
     this.clockMonitor.onApplied();
   }
@@ -602,7 +605,7 @@ export class Engine implements LogWriterListener {
     if (
       this.#stallWarnings.scanForMissingHandlers(
         this.scheduler.tasks,
-        this.scheduler.expireOrphanDeadlines(monotonicMs),
+        this.scheduler.timeline.expireOrphanDeadlines(monotonicMs),
       )
     )
       this.wakeSoon();

@@ -147,7 +147,7 @@ export class Pollers {
   #serveTask(task: string, tenant: TenantScope): void {
     const { scheduler } = this.#engine;
     const hasWork = ({ worker }: Poll): boolean =>
-      scheduler.next({ worker, routes: [task], scope: tenant }) !== undefined;
+      scheduler.starter.next({ worker, routes: [task], scope: tenant }) !== undefined;
     while (scheduler.lanes.countOf(task, tenant) > 0) {
       const poll = this.#waiters.first(task, tenant, hasWork);
       if (poll === undefined) return;
@@ -178,12 +178,12 @@ export class Pollers {
     const { scheduler, logWriter, clock } = this.#engine;
     const batch = new ClaimBatch((result) => this.#onClaimsSettled(poll, result));
     const executor: Executor = { worker: poll.worker, routes: poll.tasks, scope: poll.scope, settle: batch.settle };
-    if (scheduler.next(executor) === undefined) return false;
+    if (scheduler.starter.next(executor) === undefined) return false;
     const nowMs = clock.nowMs();
     logWriter.together(poll.requestId, () => {
       let bytes = 0;
       while (batch.count < max && bytes < maxClaimBytes) {
-        const claimed = scheduler.claim(executor, nowMs);
+        const claimed = scheduler.starter.claim(executor, nowMs);
         if (claimed === undefined) break;
         batch.count += 1;
         bytes += this.#payloadBytes(claimed);

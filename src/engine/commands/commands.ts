@@ -253,9 +253,10 @@ export class Commands {
     }
     const { missed, change, late } = plan;
     this.#warnIfExhausted(registration, nextAtMsOf(change));
-    if (!isNew) this.#engine.scheduler.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
+    if (!isNew)
+      this.#engine.scheduler.timeline.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
-      if (!isNew) this.#engine.scheduler.endChange(timerIndex);
+      if (!isNew) this.#engine.scheduler.timeline.endChange(timerIndex);
       if (outcome === undefined) {
         // The change failed, so any occurrence that was due still is.
         if (!isNew) this.#engine.onCallbackRegistered(timerIndex);
@@ -267,7 +268,7 @@ export class Commands {
         // A pause requested right after this call must take effect before the first run.
         if (this.#locks.hasWaiters(id) && !this.#heldTimers.has(id)) {
           this.#heldTimers.set(id, outcome.timerIndex);
-          this.#engine.scheduler.beginChange(outcome.timerIndex);
+          this.#engine.scheduler.timeline.beginChange(outcome.timerIndex);
         }
         resolve({ timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" });
       } else if (outcome.kind === "rejected" && outcome.code === "KRON_TIMERS_FULL") {
@@ -371,9 +372,9 @@ export class Commands {
       this.#engine.requireOpen();
       const settled = this.#propose(records, requestId);
       // Without this, a timer with a backlog would always start its next occurrence first.
-      this.#engine.scheduler.beginChange(timerIndex);
+      this.#engine.scheduler.timeline.beginChange(timerIndex);
       const outcome = await settled.finally(() => {
-        this.#engine.scheduler.endChange(timerIndex);
+        this.#engine.scheduler.timeline.endChange(timerIndex);
         this.#engine.rearm();
       });
       if (outcome.kind !== "rejected") return { changed: true, run: outcome.kind === "run" ? outcome.id : undefined };
@@ -411,13 +412,13 @@ export class Commands {
         return this.#withLock(id, () => this.#triggerJob(id, this.planTrigger(payload, by, traceparent), requestId));
       }
       this.#checkCanTrigger(id, timerIndex);
-      const worker = this.#engine.scheduler.pickExecutorForNewRun(timerIndex)?.worker;
+      const worker = this.#engine.scheduler.starter.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(timerIndex);
       const record = triggerRecord(timer, payload, worker, by, traceparent);
-      if (startsNow) this.#engine.scheduler.reserveSlot(record, timerIndex, worker);
+      if (startsNow) this.#engine.scheduler.starter.reserveSlot(record, timerIndex, worker);
       else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
-        this.#engine.scheduler.replaceRuns(timerIndex);
+        this.#engine.scheduler.occurrences.replaceRuns(timerIndex);
       const outcome = await this.#engine.logWriter.submit(record, 64 + payloadBytes, requestId);
       if (outcome.kind === "rejected" && outcome.originalRuns?.[0] !== undefined) {
         return this.#triggerResult(id, outcome.originalRuns[0]);
@@ -520,7 +521,7 @@ export class Commands {
     const { logWriter, scheduler } = this.#engine;
     this.#engine.requireOpen();
     const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
-    for (const timerIndex of timerIndexes) scheduler.beginChange(timerIndex);
+    for (const timerIndex of timerIndexes) scheduler.timeline.beginChange(timerIndex);
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
       await logWriter.caughtUp();
@@ -531,7 +532,7 @@ export class Commands {
       });
       return await Promise.all(outcomes);
     } finally {
-      for (const timerIndex of timerIndexes) scheduler.endChange(timerIndex);
+      for (const timerIndex of timerIndexes) scheduler.timeline.endChange(timerIndex);
       this.#engine.rearm();
     }
   }
@@ -543,7 +544,7 @@ export class Commands {
     const [first] = records;
     const timerIndex = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
     if (timerIndex !== undefined && data.definitionOf(timerIndex).overlap === "replace")
-      scheduler.replaceRuns(timerIndex);
+      scheduler.occurrences.replaceRuns(timerIndex);
     return first === undefined ? undefined : this.#propose(records);
   }
 
@@ -589,7 +590,7 @@ export class Commands {
       const timerIndex = this.#heldTimers.get(id);
       if (timerIndex !== undefined) {
         this.#heldTimers.delete(id);
-        this.#engine.scheduler.endChange(timerIndex);
+        this.#engine.scheduler.timeline.endChange(timerIndex);
         // `change` may not write anything, and then nothing else would wake the scheduler.
         this.#engine.rearm();
       }

@@ -246,7 +246,7 @@ export class Jobs {
     logWriter.together(requestId ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
       for (const [index, { record, definition, nowMs, weight }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, weight);
-        if (record[0] === Kind.TIMER_CREATED) scheduler.onJobCreated(definition, record, nowMs, isInOrder);
+        if (record[0] === Kind.TIMER_CREATED) scheduler.starter.onJobCreated(definition, record, nowMs, isInOrder);
       }
     });
   }

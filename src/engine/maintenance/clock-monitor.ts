@@ -84,7 +84,7 @@ export class ClockMonitor {
   begin(scheduler: Scheduler): void {
     this.#assess();
     const { clockHistory, atMs } = this.#logWriter.state;
-    scheduler.onClockStep(clockHistory.trustedNowMs(atMs, this.#createdAtMs), this.#createdAtMs);
+    scheduler.timeline.onClockStep(clockHistory.trustedNowMs(atMs, this.#createdAtMs), this.#createdAtMs);
   }
 
   /** Call before any decision that depends on the wall clock. Returns whether the clock has stepped. */
@@ -106,7 +106,7 @@ export class ClockMonitor {
     }
     if (stepMs === 0) return false;
     const nowMs = this.#clock.nowMs();
-    scheduler.onClockStep(nowMs - stepMs, nowMs);
+    scheduler.timeline.onClockStep(nowMs - stepMs, nowMs);
     return true;
   }
 

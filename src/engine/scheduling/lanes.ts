@@ -95,14 +95,6 @@ export interface Backlog {
   readonly oldestDueMs: number;
 }
 
-/** A group's jobs. `group` is undefined for a tenant's ungrouped jobs. */
-export interface GroupLoad {
-  readonly tenant: Tenant;
-  readonly group: string | undefined;
-  readonly waitingCount: number;
-  readonly runningCount: number;
-}
-
 const noLanes: readonly Lane[] = [];
 
 /** The due jobs of all queues. */
@@ -363,24 +355,6 @@ export class Lanes {
       remaining -= 1;
     }
     return oldestDueMs;
-  }
-
-  /** Returns the `limit` groups with the most due jobs in a queue. Takes time proportional to the number of groups. */
-  busiestGroups(queueName: string, limit: number, scope?: TenantScope): GroupLoad[] {
-    const busiest: GroupLoad[] = [];
-    for (const queue of this.#queues.values()) {
-      if (queue.config.name !== queueName) continue;
-      for (const { lanes, runningCount } of queue.groups.values()) {
-        const lane = lanes[0];
-        const waitingCount = lanes.reduce((sum, { count }) => sum + count, 0);
-        if (lane === undefined || waitingCount <= (busiest[limit - 1]?.waitingCount ?? 0)) continue;
-        if (scope !== undefined && lane.tenant !== scope) continue;
-        const at = busiest.findLastIndex((other) => other.waitingCount >= waitingCount) + 1;
-        busiest.splice(at, 0, { tenant: lane.tenant, group: lane.group, waitingCount, runningCount });
-        busiest.length = Math.min(busiest.length, limit);
-      }
-    }
-    return busiest;
   }
 
   /** Moves a lane to its place in the heaps, or takes it out if it's closed. */

@@ -15,6 +15,7 @@
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { Kind } from "../../core/model/record.ts";
+import { maxInterruptionsOf } from "../../core/model/retry.ts";
 import type { Run } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
@@ -41,6 +42,11 @@ const smoothingFactor = 1 / 8;
 export function canPrefetch(definition: TimerDefinition): boolean {
   const { kind } = definition.target;
   return kind === "task" || (kind === "callback" && (definition.overlap === "allow" || isOneShot(definition)));
+}
+
+/** Like `canPrefetch`, for one job. It needs an interruption to spare, in case the process crashes before its handler is called. */
+export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined): boolean {
+  return canPrefetch(definition) && (run?.interruptions ?? 0) < maxInterruptionsOf(definition.retry);
 }
 
 /** The dependencies of `PrefetchBuffer`. */

@@ -157,6 +157,7 @@ export class Slots {
   readonly #awaiting = new ChurnSet<Slot>();
   readonly #proposedByTimer = wordColumn();
   #localProposedCount = 0;
+  #isStale = false;
   /** By queue, then by worker number. */
   #pools = new Map<QueueState, Map<number, Pools>>();
   readonly #sharedByApp = new Map<number, Pool>();
@@ -314,8 +315,16 @@ export class Slots {
       if (slot.isPrefetched && slot.own === own && slot.priority > priority) prefetch.recall(slot);
   }
 
-  /** Rereads the limits and recounts every slot, since a task may have moved to another queue. Call it after `Lanes.refresh`. */
+  /** Makes the next `refresh` reread the queues' settings. */
+  invalidate(): void {
+    this.#isStale = true;
+  }
+
+  /** Brings the lanes and limits up to date if necessary, and recounts every slot, since a task may have moved to another queue. */
   refresh(): void {
+    if (!this.#isStale && !this.#lanes.needsSweep) return;
+    this.#isStale = false;
+    this.#lanes.refresh();
     const previous = this.#pools;
     this.#pools = new Map();
     this.#sharedByApp.clear();

@@ -241,7 +241,7 @@ test("a new leader counts the attempts that apps are still running", async () =>
   equal([work.contexts.length, work.peakExecuting], [4, 2]);
 });
 
-test("reports a queue's backlog and its busiest groups", async () => {
+test("reports a queue's backlog", async () => {
   const rig = new EngineRig();
   const dueMs = rig.clock.nowMs();
   await enqueue(rig, { id: "old", task: "work", priority: 9 });
@@ -249,10 +249,6 @@ test("reports a queue's backlog and its busiest groups", async () => {
   await enqueue(rig, ...grouped("a1 a2 b1 b2 b3"));
   const { lanes } = rig.engine.scheduler;
   equal(lanes.backlogOf("work"), { count: 6, oldestDueMs: dueMs });
-  equal(
-    lanes.busiestGroups("work", 2).map(({ group, waitingCount }) => `${group} ${waitingCount}`),
-    ["b 3", "a 2"],
-  );
 });
 
 for (const where of ["this process", "an app"]) {

@@ -51,7 +51,7 @@ const errorWithDetails = [
   { exitCode: 2, stderr: "no space", at: [1, null] },
 ] as const;
 
-const bounded = encodeDefinition(definitionOf({ startsMs: 9_000, times: 3 }));
+const bounded = [[1, 1_000], [0], ...policies, ...unset, [null, null, null, null, null, 9_000, 3]];
 const oneShot = [[3], [0], ...policies, ...unset];
 
 const entries: Entry[] = [

@@ -1,0 +1,343 @@
+/**
+ * Keeps every timer and pending run in its place: on the timeline until it's due, and then in a lane.
+ *
+ * Work that its own timer holds back is in neither place: the timer is paused, has no callback, is being changed, or is waiting for one of
+ * its other runs. Whatever changes that must call `arm`.
+ */
+
+import type { Outcome } from "../../core/apply/applied.ts";
+import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
+import { Status } from "../../core/model/outcome.ts";
+import type { Run } from "../../core/model/run.ts";
+import { DueQueue } from "../../core/plan/due-queue.ts";
+import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
+import { type Span, stepConfirmMs } from "../../core/state/clock-history.ts";
+import { byteColumn } from "../../core/state/column.ts";
+import { isReboot } from "../../core/state/definition-table.ts";
+import type { State } from "../../core/state/state.ts";
+import { describeDelay } from "./delay-reasons.ts";
+import { type DueRun, isDelayedByRun, orphanSweepMs, overlapAllowsStart } from "./occurrences.ts";
+import { canPrefetchJob } from "./prefetch.ts";
+import { BlockedRuns, DueRunQueue } from "./run-queue.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler.ts";
+import { dueRecord } from "./start-records.ts";
+import { localRoute } from "./task-router.ts";
+
+/** Smaller clock steps are harmless to one-time timers. */
+const minSuspectStepMs = 3_600_000;
+/** Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from the lane earlier. */
+const runRankOffset = -(2 ** 53);
+
+/** Bit flags for why a timer is in `#inFlight`. */
+const InFlight = {
+  /** A record for its due occurrences has been proposed. */
+  OCCURRENCE: 1,
+  /** A change to the timer is pending. An occurrence recorded now would carry the old schedule's next due time. */
+  CHANGE: 2,
+  /** The pending change may postpone a job's run, so that run mustn't start either. */
+  MOVE: 4,
+} as const;
+
+/** The work that can't start yet, for one leader's term. */
+export class Timeline {
+  /** Set when work is added to a lane. The scheduler clears it. */
+  hasNewWork = false;
+  /** Until the scheduler opens, every timer is waiting, which isn't worth logging. */
+  isLoggingWaits = false;
+  readonly #deps: SchedulerDeps;
+  readonly #parts: SchedulerParts;
+  readonly #state: State;
+  readonly #timers = new DueQueue();
+  readonly #retries = new DueRunQueue();
+  readonly #blockedRuns = new BlockedRuns();
+  /** `InFlight` flags by timer index. A timer with any flag set is neither on the timeline nor in a lane. */
+  readonly #inFlight = byteColumn();
+  /** The most recent forward clock step, which may turn out to be a mistake. */
+  #suspectStep: Span | undefined;
+
+  constructor(deps: SchedulerDeps, parts: SchedulerParts) {
+    this.#deps = deps;
+    this.#parts = parts;
+    this.#state = deps.state;
+  }
+
+  /** The earliest due time on the timeline, or Infinity if it's empty. */
+  get nextDueMs(): number {
+    return Math.min(this.#timers.peekDueMs(), this.#retries.peekDueMs());
+  }
+
+  /** Counts the timers on the timeline that are due at `nowMs`. */
+  dueCount(nowMs: number): number {
+    return this.#timers.countUntil(nowMs);
+  }
+
+  /** Updates a timer's place, and unblocks its runs. Call it after every change to the timer. */
+  arm(timerIndex: number): void {
+    this.#moveRunOf(timerIndex);
+    this.unblockRuns(timerIndex);
+    if (this.#inFlight.get(timerIndex) !== 0) return;
+    const dueMs = this.#dueMs(timerIndex);
+    const isReady = dueMs !== undefined && this.#hasPassed(dueMs) && this.#needsSlot(timerIndex);
+    if (isReady) this.#addToLane(timerIndex, undefined, dueMs);
+    else this.#parts.lanes.remove(timerIndex);
+    if (isReady || dueMs === undefined) this.#timers.remove(timerIndex);
+    else this.#timers.set(timerIndex, dueMs, this.#rankOf(timerIndex));
+  }
+
+  /** Arms every timer. With a million timers, this is a significant part of startup time. */
+  armAll(): void {
+    for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.arm(timerIndex);
+  }
+
+  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. With `isMove`, its runs wait too. */
+  beginChange(timerIndex: number, isMove = false): void {
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE | (isMove ? InFlight.MOVE : 0));
+    this.#timers.remove(timerIndex);
+    this.#parts.lanes.remove(timerIndex);
+  }
+
+  endChange(timerIndex: number): void {
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~(InFlight.CHANGE | InFlight.MOVE));
+    this.arm(timerIndex);
+  }
+
+  /** Updates a run's place and its slot. Call it after every change to the run, and for every run at startup. */
+  onRunChanged(run: Run): void {
+    this.#parts.slots.reconcile(run);
+    this.#parts.lanes.remove(run.timerIndex, run);
+    this.#retries.drop(run);
+    this.#blockedRuns.drop(run);
+    if (run.state === "running" || run.state === "finished") return;
+    if (run.state === "retrying" && !this.#hasPassed(run.retryAtMs)) this.#retries.add(run);
+    else this.#onRunDue(run);
+  }
+
+  /** Takes the first item off the timeline. */
+  advance(nowMs: number): void {
+    const dueMs = this.#timers.peekDueMs();
+    const run = this.#retries.takeDue(dueMs);
+    if (run !== undefined) {
+      this.#onRunDue(run);
+      return;
+    }
+    const timerIndex = this.#timers.pop();
+    if (this.#needsSlot(timerIndex)) this.#addToLane(timerIndex, undefined, dueMs);
+    // A timer under `pauseAll` is rearmed when the pause ends.
+    else if (this.#state.pauseOf(timerIndex) === undefined) this.#queueOccurrence(timerIndex, nowMs);
+  }
+
+  /** Handles an occurrence that can't start: it's missed, skipped, or becomes a run that waits for the timer's other runs. */
+  #queueOccurrence(timerIndex: number, nowMs: number): void {
+    const due = this.takeOccurrences(timerIndex, nowMs);
+    if (due === undefined) return;
+    if (this.#state.definitionOf(timerIndex).overlap === "replace") this.#parts.occurrences.replaceRuns(timerIndex);
+    this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
+  }
+
+  /** Records a timer's missed or skipped occurrences, and returns the one to run, if any. */
+  takeOccurrences(timerIndex: number, nowMs: number): DueRun | undefined {
+    const taken = this.#parts.occurrences.take(timerIndex, nowMs);
+    if (taken === "nothing") this.arm(timerIndex);
+    else this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.OCCURRENCE);
+    return typeof taken === "string" ? undefined : taken;
+  }
+
+  /** Call when the log settles an occurrence's record. If it was applied, the entry rearms the timer. Otherwise we do it here. */
+  onOccurrenceSettled(timer: number, outcome: Outcome | undefined): void {
+    const timerIndex = this.#state.timers.resolve(timer);
+    if (timerIndex === undefined) return;
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) & ~InFlight.OCCURRENCE);
+    if (outcome === undefined || outcome.kind === "rejected") this.arm(timerIndex);
+  }
+
+  /** Whether a record for the timer's due occurrences has been proposed, but hasn't settled. */
+  isOccurrenceInFlight(timerIndex: number): boolean {
+    return (this.#inFlight.get(timerIndex) & InFlight.OCCURRENCE) !== 0;
+  }
+
+  /** Returns whether a run that was just taken from its lane may start. If not, it waits for its timer's other runs. */
+  admit(run: Run): boolean {
+    const mayStart = this.#mayStart(run, 0);
+    if (!mayStart) this.#blockedRuns.add(run);
+    return mayStart;
+  }
+
+  /** Moves as many of a timer's blocked runs to their lane as the timer has room for. */
+  unblockRuns(timerIndex: number): void {
+    for (let count = 0; ; count++) {
+      const run = this.#blockedRuns.first(timerIndex);
+      if (run === undefined || !this.#mayStart(run, count)) return;
+      this.#blockedRuns.drop(run);
+      this.#addRunToLane(run);
+    }
+  }
+
+  /**
+   * Call when the set of processes with the timer's callback changes. If none is left, its runs wait for `onCallbackRegistered`, and its
+   * occurrences are treated like those of any timer with no callback.
+   */
+  onRunnersChanged(timerIndex: number): void {
+    if (!this.#state.timers.has(timerIndex)) return;
+    if (!this.#deps.canRun(timerIndex)) this.#deps.orphanDeadlines.start(timerIndex);
+    this.onCallbackRegistered(timerIndex);
+  }
+
+  /** Call when a timer has a callback again, or is about to. */
+  onCallbackRegistered(timerIndex: number): void {
+    if (this.#deps.canRun(timerIndex)) this.#deps.orphanDeadlines.cancel(timerIndex);
+    this.arm(timerIndex);
+    for (const run of this.#state.runs.ofTimer(timerIndex)) this.onRunChanged(run);
+  }
+
+  /**
+   * Call when the wall clock steps from `beforeMs` to `nowMs`. One-time timers that fall due because of a large step wait until it has
+   * persisted, since running them can't be undone.
+   */
+  onClockStep(beforeMs: number, nowMs: number): void {
+    const stepMs = nowMs - beforeMs;
+    const step = stepMs >= minSuspectStepMs ? { fromMs: beforeMs, toMs: beforeMs } : this.#suspectStep;
+    if (step === undefined) return;
+    const toMs = step.toMs + stepMs;
+    this.#suspectStep = toMs - step.fromMs >= minSuspectStepMs ? { fromMs: step.fromMs, toMs } : undefined;
+    for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) {
+      if (this.#state.timers.has(timerIndex) && isOneShot(this.#state.definitionOf(timerIndex))) this.arm(timerIndex);
+    }
+  }
+
+  /**
+   * Handles expired orphan deadlines. A timer that still has no callback is orphaned, and its occurrences are missed. Returns whether any
+   * expired.
+   */
+  expireOrphanDeadlines(monotonicMs: number): boolean {
+    const { orphanDeadlines } = this.#deps;
+    const hasExpired = orphanDeadlines.nextDeadlineMs() <= monotonicMs;
+    for (
+      let expired = orphanDeadlines.takeExpired(monotonicMs);
+      expired !== undefined;
+      expired = orphanDeadlines.takeExpired(monotonicMs)
+    ) {
+      if (expired !== "all") this.arm(expired);
+      else this.#armOrphans();
+    }
+    return hasExpired;
+  }
+
+  #armOrphans(): void {
+    const { definition, indexCount } = this.#state.timers;
+    // Most timers are jobs, which need no callback and share a definition with the previous job.
+    let lastTaskDefinition = 0;
+    for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
+      const number = definition.get(timerIndex);
+      if (number === 0 || number === lastTaskDefinition) continue;
+      if (this.#parts.tasks.taskOf(timerIndex) !== undefined) lastTaskDefinition = number;
+      else if (!this.#deps.canRun(timerIndex)) this.arm(timerIndex);
+    }
+  }
+
+  #hasPassed(dueMs: number): boolean {
+    return dueMs <= this.#state.atMs && dueMs <= this.#deps.clock.nowMs() && this.#deps.isClockInSync();
+  }
+
+  #onRunDue(run: Run): void {
+    const { timerIndex } = run;
+    // `onCallbackRegistered` requeues the run.
+    if (!this.#deps.canRun(timerIndex)) return;
+    if (this.#blockedRuns.first(timerIndex) === undefined && this.#mayStart(run, 0)) this.#addRunToLane(run);
+    else {
+      this.#blockedRuns.add(run);
+      this.unblockRuns(timerIndex);
+      if (this.#parts.lanes.laneOf(timerIndex, run) === undefined)
+        this.#logWait(timerIndex, "waiting for its other runs");
+    }
+  }
+
+  /** Updates the place of a job's pending run, since a change to the job may pause it, or give it another priority or group. */
+  #moveRunOf(timerIndex: number): void {
+    const { liveRuns, runningRuns } = this.#state.timers;
+    if (liveRuns.get(timerIndex) !== 1 || runningRuns.get(timerIndex) !== 0) return;
+    const [run] = this.#state.runs.ofTimer(timerIndex);
+    if (run === undefined || this.#parts.lanes.laneOf(timerIndex, run) === undefined) return;
+    if (this.#state.isHeld(timerIndex)) this.onRunChanged(run);
+    else this.#addRunToLane(run);
+  }
+
+  /** A retry or snooze goes to the back of its lane, but an interrupted run keeps its place. */
+  #addRunToLane(run: Run): void {
+    const goesToBack = run.state === "retrying" && (run.isSnoozed || run.failures?.at(-1)?.outcome !== "LOST");
+    this.#addToLane(run.timerIndex, run, goesToBack ? run.retryAtMs : run.scheduledAtMs);
+  }
+
+  #addToLane(timerIndex: number, run: Run | undefined, dueMs: number): void {
+    const rank = run === undefined ? this.#rankOf(timerIndex) : run.id + runRankOffset;
+    const lane = this.#parts.lanes.add(timerIndex, run, dueMs, rank);
+    this.hasNewWork = true;
+    if (run?.state !== "retrying") this.#parts.waitReasons.onQueued(timerIndex, dueMs, lane);
+    if (lane.position !== -1) this.#parts.slots.recallLessUrgent(lane, this.#deps.prefetch);
+    const reason = this.#isDebugging ? describeDelay(this.#parts, this.#state.pauseOf(timerIndex), lane) : undefined;
+    if (reason !== undefined) this.#logWait(timerIndex, reason);
+  }
+
+  /** Breaks due time ties in definition order. Timer indexes won't do, because they're reused. */
+  #rankOf(timerIndex: number): number {
+    return this.#state.timers.rank.get(timerIndex);
+  }
+
+  /** Whether the occurrence would start immediately, given a slot. An overlapping one is skipped, queued, or replaces a run instead. */
+  #needsSlot(timerIndex: number): boolean {
+    const isAlone = this.#state.timers.liveRuns.get(timerIndex) === 0;
+    return (isAlone || this.#state.definitionOf(timerIndex).overlap === "allow") && this.#deps.canRun(timerIndex);
+  }
+
+  /** Whether a run's own timer lets it start after the starts that are already proposed, and `aheadCount` more. */
+  #mayStart(run: Run, aheadCount: number): boolean {
+    const { timerIndex } = run;
+    if (!this.#deps.canRun(timerIndex)) return false;
+    if ((this.#inFlight.get(timerIndex) & InFlight.MOVE) !== 0) return false;
+    const startingCount = this.#parts.slots.proposedCountOf(timerIndex) + aheadCount;
+    if (overlapAllowsStart(this.#state, run, startingCount)) return true;
+    const { concurrency, overlap } = this.#state.definitionOf(timerIndex);
+    if (overlap !== "allow" || this.#parts.tasks.routeOf(timerIndex) !== localRoute) return false;
+    // Double the depth, because the log counts attempts as running until their result is durable.
+    const depth = Math.min(concurrency, this.#deps.prefetch.targetDepth(this.#parts.slots.shared, 2 * concurrency));
+    return (
+      canPrefetchJob(this.#deps.defaults.of(timerIndex).definition, run) &&
+      overlapAllowsStart(this.#state, run, startingCount - depth)
+    );
+  }
+
+  /** Returns when a timer's next occurrence should be taken, or undefined if something else has to happen first. */
+  #dueMs(timerIndex: number): number | undefined {
+    const { timers } = this.#state;
+    const nextAtMs = timers.nextAtMs.get(timerIndex);
+    if (nextAtMs === 0 || timers.status.get(timerIndex) !== Status.ACTIVE) return undefined;
+    if (awaitsTrustedClock(this.#state, timerIndex)) return undefined;
+    const canRun = this.#deps.canRun(timerIndex);
+    const isDue = nextAtMs <= this.#state.atMs;
+    if (!canRun) this.#parts.waitReasons.record(timerIndex, "process");
+    if (!canRun && isDue) this.#logWait(timerIndex, "no process has registered its callback");
+    if (!canRun && this.#deps.orphanDeadlines.has(timerIndex)) return undefined;
+    const definition = this.#state.definitionOf(timerIndex);
+    const dueMs = nextAtMs + jitterOf(this.#state, timerIndex, nextAtMs);
+    if (!canRun) return isOneShot(definition) ? undefined : dueMs + orphanSweepMs;
+    if (isDelayedByRun(this.#state, timerIndex, definition, dueMs)) {
+      if (isDue) this.#logWait(timerIndex, "waiting for its other runs");
+      return undefined;
+    }
+    const step = isOneShot(definition) ? this.#suspectStep : undefined;
+    if (step !== undefined && dueMs > step.fromMs && dueMs <= step.toMs) {
+      this.#logWait(timerIndex, "the clock jumped forward, possibly by mistake");
+      return step.toMs + stepConfirmMs;
+    }
+    // An `@reboot` timer is due as soon as Kron starts, even if the clock was set back and its nominal time is later.
+    return isReboot(definition) ? Math.min(dueMs, this.#state.atMs + dueMs - nextAtMs) : dueMs;
+  }
+
+  #logWait(timerIndex: number, reason: string): void {
+    if (!this.#isDebugging) return;
+    this.#deps.logger.debug({ timerId: this.#state.timers.idOf(timerIndex), reason }, "A due timer is waiting");
+  }
+
+  get #isDebugging(): boolean {
+    return this.isLoggingWaits && this.#deps.logger.isLevelEnabled?.("debug") !== false;
+  }
+}
