@@ -248,7 +248,7 @@ test("import reports every error with its line number and changes nothing", () =
   const invalidLines: [string, RegExp][] = [
     ["{", /Invalid JSON: /],
     ["[]", /a JSON object/],
-    [JSON.stringify({ kind: "run" }), /kind to be "timer" or "history", got "run"/],
+    [JSON.stringify({ kind: "run" }), /kind to be "timer", "queue", or "history", got "run"/],
     [timer("a", {}), /exactly one of cron, every, after, or at, got none/],
     [timer("b", { every: "1h", evry: 1 }), /Unknown option: "evry" .*Did you mean every/],
     [timer("c", { every: "1h" }, { colour: 1 }), /Unknown option: "colour"/],
