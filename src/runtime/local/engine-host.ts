@@ -171,6 +171,8 @@ export class EngineHost {
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(components.engine, deps.onReplay?.(snapshot.state));
       opened = { ...(await opener.recover(log, snapshot, replay, ({ archive }) => archive)), ...components };
+      // Start counting now, so that the first `counts()` doesn't have to scan every job.
+      jobCountsOf(snapshot.state);
     } catch (error) {
       return await opener.abandon(error);
     }
@@ -522,8 +524,6 @@ function createEngine(
         attemptAdopter.adopt(attempts);
       }),
   });
-  // Start counting now, so that the first `counts()` doesn't have to scan every job.
-  jobCountsOf(state);
   const closeRunners = async (): Promise<void> => {
     if (attemptAdopter === undefined || inherited.length === 0) return await runners.close();
     const warn = (err: unknown): void => logger.warn({ err }, "Failed to close the previous engine's runners");
