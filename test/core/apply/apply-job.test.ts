@@ -83,11 +83,20 @@ test("a follow-up supersedes the older run's retries", () => {
   for (const ending of unsuccessfulEndings) {
     const lab = new JobLab();
     const run = lab.start();
-    lab.do(lab.update(20_000, JobIntent.COALESCE));
+    lab.do(lab.update(20_000, ending(run)[0] === Kind.RUN_RELEASED ? JobIntent.REQUEST : JobIntent.COALESCE));
     lab.run(ending(run));
     assert.equal([lab.status("a"), lab.nextAtMs("a"), lab.outcomes()], [Status.ACTIVE, 20_000, ["CANCELLED"]]);
     assert.is(lab.history("a")[0]?.detail?.reason, "replaced");
   }
+});
+
+test("a run that's released before it has executed absorbs a coalescing request", () => {
+  const lab = new JobLab();
+  const run = lab.start();
+  lab.do(lab.update(20_000, JobIntent.COALESCE));
+  lab.run([Kind.RUN_RELEASED, run.id, run.token]);
+  assert.equal([run.state, run.payload, run.cancellation], ["waiting", null, undefined]);
+  assert.equal([lab.nextAtMs("a"), lab.state.timers.payload(run.timerIndex), lab.outcomes()], [0, "new", []]);
 });
 
 test("a move keeps a retrying or snoozed run, and a request replaces it", () => {
