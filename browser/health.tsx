@@ -4,7 +4,12 @@ import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 import type { Health, HealthIssue } from "../src/core/health/health.ts";
 import type { IconName } from "./components.tsx";
-import type { ApiError } from "./connection.ts";
+import { type ApiError, callApi } from "./connection.ts";
+import { useLive, usePageState } from "./live.ts";
+import { currentRoute } from "./route.ts";
+
+/** Health that's older than this says nothing about the present. */
+const maxHealthAgeMs = 30_000;
 
 /** The latest health report. */
 export interface HealthState {
@@ -18,6 +23,22 @@ export interface HealthState {
 
 /** Provided by the page, from `useHealthPoll`. */
 export const HealthContext = createContext<HealthState>({ isStale: false });
+
+/** Polls for the current tenant's health once `canFetch` is true. */
+export function useHealthPoll(canFetch: boolean): HealthState {
+  const { times, pulse, isOffline } = usePageState();
+  const key = currentRoute().query.get("tenant") ?? "";
+  const live = useLive(canFetch ? key : undefined, async () => {
+    const health = await callApi("health", {});
+    return { health, isComplete: !pulse.isLive || health.checks.every(({ status }) => status !== "pending") };
+  });
+  const health = live.key === key ? live.value?.health : undefined;
+  return {
+    health,
+    isStale: isOffline || (health !== undefined && times.nowMs - health.asOfMs > maxHealthAgeMs),
+    apiError: live.error?.key === key ? live.error.apiError : undefined,
+  };
+}
 
 /** Returns the latest health report, even if it's stale. */
 export function useHealth(): HealthState {
