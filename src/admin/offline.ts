@@ -56,6 +56,19 @@ export async function readStateOrEmpty(options: DirectoryOptions): Promise<State
   return offline.state;
 }
 
+/** Stands in for a directory that Kron hasn't written to yet, and that may not exist. */
+export function emptyDirectory(directory: string): Omit<Offline, keyof DirectoryReadResult> & Pick<Offline, "state"> {
+  const state = new State();
+  return {
+    directory,
+    state,
+    recurrences: new Recurrences(systemZones()),
+    runtime: findRuntime(directory, state),
+    history: historyOfFiles(directory, nodeDisk, { state, retention: unlimitedRetention, clock: systemClock() }),
+    close: () => Promise.resolve(),
+  };
+}
+
 /** Like `openOffline`, but starts from the older snapshot if it can, so that `watch` sees as many entries as the journal still has. */
 export async function replayDirectory(options: DirectoryOptions, watch: ReadDirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;

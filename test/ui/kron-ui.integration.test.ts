@@ -3,6 +3,7 @@
 import { existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import type { Activity } from "../../src/api/dashboard/activity-view.ts";
 import type { Overview, Pulse } from "../../src/api/dashboard/responses.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
@@ -27,7 +28,11 @@ async function startApplication() {
 }
 
 async function open(...flags: string[]) {
-  const ui = new KronProcess(["ui", ...(flags.includes("--store") ? [] : ["--data-dir", dataDir]), ...flags]);
+  const ui = new KronProcess([
+    "ui",
+    ...(flags.includes("--store") || flags.includes("--data-dir") ? [] : ["--data-dir", dataDir]),
+    ...flags,
+  ]);
   const url = new URL((await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "");
   const anonymous = new Page(Number(url.port), "/");
   const link = url.hash.replace("#link=", "");
@@ -35,8 +40,24 @@ async function open(...flags: string[]) {
   return { ui, url, link, anonymous, page: new Page(anonymous.port, "/", { token }) };
 }
 
-test("exits with code 3 when there's no Kron data to show", async () => {
-  const { exitCode, stderr } = await kronAsync(["ui", "--data-dir", freshDirectory()]);
+test("starts before the data directory exists, creates nothing, and connects once Kron starts", async () => {
+  const directory = join(scratchDirectory(), "new");
+  const { ui, page } = await open("--data-dir", directory);
+  const { isLive, lastAtMs } = await page.call<Pulse>("pulse");
+  assert.equal([isLive, lastAtMs, (await page.call<Overview>("overview")).isEmpty], [false, 0, true]);
+  for (const name of ["health", "activity", "queue.list", "timeline", "failure.list", "search"]) await page.call(name);
+  assert.is(existsSync(directory), false);
+  await using kron = createKron({ dataDir: directory });
+  await kron.start();
+  await until(async () => (await page.call<Pulse>("pulse")).isLive, "the dashboard connects");
+  ui.child.kill();
+  await ui.exited();
+});
+
+test("exits with code 3 if the data directory is a file", async () => {
+  const path = join(scratchDirectory(), "file");
+  writeFileSync(path, "");
+  const { exitCode, stderr } = await kronAsync(["ui", "--data-dir", path]);
   assert.is(exitCode, 3, stderr);
 });
 
@@ -112,12 +133,13 @@ else {
     await (await kron.tenant("acme").trigger("own")).finished();
     const { ui, page } = await open("--allow-changes", "--store", `${stores.url}?kron_schema=${stores.schema}`);
     const countsOf = async (query: string): Promise<number[]> => {
-      const { timerCount, lastHour } = await page.call<Overview>(query);
-      return [timerCount, lastHour.count];
+      const { timerCount } = await page.call<Overview>(`overview${query}`);
+      const { buckets } = await page.call<Activity>(`activity${query}`);
+      return [timerCount, buckets.reduce((sum, bucket) => sum + (bucket?.completed ?? 0), 0)];
     };
     assert.equal(await page.call("tenant.list"), ["acme"]);
     assert.equal(
-      [await countsOf("overview"), await countsOf("overview&tenant=acme")],
+      [await countsOf(""), await countsOf("&tenant=acme")],
       [
         [0, 0],
         [1, 1],
@@ -126,7 +148,7 @@ else {
     await page.call("all.pause", { reason: "move" });
     assert.is((await page.call<Pulse>("pulse&tenant=acme")).pause?.reason, "move");
     await kron.shutdown();
-    assert.equal(await countsOf("overview&tenant=acme"), [1, 1]);
+    assert.equal(await countsOf("&tenant=acme"), [1, 1]);
     assert.match(await page.rejection("call=all.resume"), /^503 /);
     ui.child.kill();
     assert.is((await ui.exited()).exitCode, 0, ui.stderr);
