@@ -26,7 +26,7 @@ export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
         {sentences(sentence(reason && bidiIsolate(reason)), `Paused ${times.at(sinceMs)}.`)}
       </p>
       {tenant === (session.tenant ?? currentRoute().query.get("tenant")) && (
-        <DialogButton renderDialog={(close) => <ResumeAllDialog close={close} pause={pause} />}>Resume…</DialogButton>
+        <DialogButton renderDialog={(close) => <ResumeAllDialog close={close} />}>Resume…</DialogButton>
       )}
     </div>
   );
@@ -39,6 +39,9 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
   const end = untilMs === undefined ? {} : { until: untilMs };
   const preview = useLive(String(untilMs), () => callApi("all.pause", { ...end, dryRun: true }));
   const { runningCount = 0 } = preview.value ?? {};
+  // The count includes runs that are already due. With no end time, the server looks an hour ahead.
+  const describeDue = ({ asOfMs, dueCount }: PauseResult): string =>
+    `${pluralize(dueCount, "run")} will be due ${untilMs === undefined ? "after the first hour" : `by ${times.when(asOfMs)}`}.`;
   const description = sentences(
     "Nothing new will start while paused.",
     runningCount > 0 && `${pluralize(runningCount, "active run")} will finish.`,
@@ -54,9 +57,9 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
       {fields}
       <p class="box soft" role="status">
         {describePreview(
-          preview,
-          ({ asOfMs, dueCount }) => `${pluralize(dueCount, "run")} will come due before ${times.when(asOfMs)}.`,
-          "afterward",
+          preview.key === String(untilMs) ? preview : { error: preview.error },
+          describeDue,
+          untilMs === undefined ? "if you resume then" : "afterward",
         )}
       </p>
     </ConfirmDialog>
@@ -101,11 +104,9 @@ export function usePauseFields(): {
   return { reason, untilMs, fields };
 }
 
-function ResumeAllDialog({ close, pause }: DialogProps & { readonly pause: Pause }): VNode {
-  const { times } = usePageState();
+function ResumeAllDialog({ close }: DialogProps): VNode {
   const preview = useLive("", () => callApi("all.resume", { dryRun: true }));
-  const describeDue = ({ dueCount }: PauseResult): string =>
-    `${pluralize(dueCount, "run has", "runs have")} come due since ${times.when(pause.sinceMs)}.`;
+  const describeDue = ({ dueCount }: PauseResult): string => `${pluralize(dueCount, "run is", "runs are")} due.`;
   return (
     <ConfirmDialog
       title="Resume everything?"

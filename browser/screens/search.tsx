@@ -59,10 +59,13 @@ function Search({
   // A retried job has several runs.
   const jobIds = new Set(items.flatMap(({ task, timerId }) => (task === undefined ? [] : timerId)));
   const noun = jobIds.size === items.length ? "job" : "run";
+  // We only know about this page, so the count is a lower bound if there's another.
+  const isPartial = next !== undefined;
+  const more = isLaterPage ? "more " : "";
   const countLabel =
     items.length === 0
-      ? `No ${isLaterPage ? "more " : ""}runs`
-      : pluralize(items.length, `${isLaterPage ? "more " : ""}${noun}`);
+      ? `${isPartial ? "So far, no" : "No"} ${more}runs`
+      : `${isPartial ? "At least " : ""}${pluralize(items.length, `${more}${noun}`)}`;
   const isSingular = items.length === 1;
   const isPlain = texts.length > 0 && Object.keys(filter).length === 1;
   const name = isPlain
@@ -80,12 +83,12 @@ function Search({
         ? "unfinished runs and jobs"
         : `back to ${times.when(searchedToMs)}`;
   const description = sentences(
+    (isPartial || isLaterPage) && failedCount + waitingCount > 0 && "On this page:",
     sentence(
       failedCount > 0 && `${formatCount(failedCount)} failed`,
       waitingCount > 0 && `${formatCount(waitingCount)} waiting`,
     ),
     `Searched ${coverage}${texts.length > 0 ? " (IDs, tags, payloads, errors, and logs)" : ""}.`,
-    next !== undefined && "There may be more results.",
     prunedUntilMs !== undefined && `Runs up to ${times.when(prunedUntilMs)} may have been pruned.`,
     isDamaged === true && "Some history is damaged or missing; run kron doctor.",
   );
@@ -115,7 +118,7 @@ function Search({
       {next !== undefined && (
         <div class="actions below">
           <a class="button" href={hrefWithQuery({ after: next })}>
-            Search older runs
+            Next page
           </a>
         </div>
       )}
