@@ -26,7 +26,7 @@ import { formatNumber, median, printTable } from "./stats.ts";
 const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);
 const busy = Array.from({ length: 2_000 }, (_, n) => `busy:${n}`);
 /** Maps each screen's route to its operation. */
-const screens = { now: "overview", timeline: "timeline", timers: "timer.table", failures: "failure.list" };
+const screens = { overview: "overview", timeline: "timeline", timers: "timer.table", failures: "failure.list" };
 const sliceMs = 5_000;
 
 /** The child process's response to every command. */
@@ -168,7 +168,7 @@ async function measureThroughput({ command, query }: Served): Promise<void> {
     return ((after.count - before.count) / (after.atMs - before.atMs)) * 1_000;
   };
   const rows = [];
-  for (const screen of [screens.now, screens.timeline]) {
+  for (const screen of [screens.overview, screens.timeline]) {
     const all: (readonly [number, number])[] = [];
     while (all.length < pairs) all.push([await runsPerSecond(), await runsPerSecond(screen)]);
     const [without, open] = [median(all.map(([rate]) => rate)), median(all.map(([, rate]) => rate))];

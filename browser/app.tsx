@@ -10,9 +10,11 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
 import { formatRoughDuration } from "../src/text/prose.ts";
 import { formatApiError, type ScreenView } from "./components.tsx";
-import { type ApiError, connection, type Disconnection } from "./connection.ts";
+import { type ApiError, connection } from "./connection.ts";
 import { Header, tabs } from "./header.tsx";
+import { HealthContext, useHealthPoll } from "./health.tsx";
 import { PageContext, useEvent, useForceUpdate, useLive, usePageState } from "./live.ts";
+import { overviewScreen } from "./overview/screen.tsx";
 import { PauseBanner } from "./pause-all.tsx";
 import { currentRoute, href, type Route } from "./route.ts";
 import { findZone } from "./schedule-text.ts";
@@ -20,7 +22,6 @@ import { cronScreen } from "./screens/cron.tsx";
 import { failuresScreen } from "./screens/failures.tsx";
 import { jobScreen } from "./screens/job.tsx";
 import { LoginScreen } from "./screens/login.tsx";
-import { overviewScreen } from "./screens/overview.tsx";
 import { processesScreen } from "./screens/processes.tsx";
 import { queueScreen } from "./screens/queue.tsx";
 import { queuesScreen } from "./screens/queues.tsx";
@@ -58,7 +59,7 @@ export function App(): VNode | null {
   const { session, pulse, disconnection, login } = connection;
   const isOffline = disconnection !== undefined;
   useEffect(() => {
-    // Pulses normally drive rendering, so tick locally while offline to keep the countdown moving.
+    // Pulses normally drive rendering, so tick locally while offline to keep the data's age up to date.
     const ticker = isOffline ? setInterval(redraw, 1_000) : undefined;
     return () => clearInterval(ticker);
   }, [isOffline]);
@@ -73,11 +74,7 @@ export function App(): VNode | null {
 
   if (login !== undefined) return <LoginScreen {...login} />;
   if (session === undefined || pulse === undefined) {
-    return disconnection === undefined ? (
-      <div class="loading" />
-    ) : (
-      <main>{errorScreen(disconnection.apiError).content}</main>
-    );
+    return disconnection === undefined ? <div class="loading" /> : <main>{errorScreen(disconnection).content}</main>;
   }
   const zone = findZone(route.query.get("zone")) ?? findZone(localZoneName()) ?? zones.get("UTC");
   // Use the last pulse's time, so relative times freeze along with the data while offline.
@@ -103,6 +100,9 @@ function Page({ route }: { readonly route: Route }): VNode {
   const isMissing = live.key !== hash && apiError?.code !== undefined;
   const shown = isMissing ? { ...errorScreen(apiError), screenKey: "" } : live.value;
   const isLoaded = live.key === hash || isMissing;
+  // Data for the header waits for the first screen, so that it doesn't slow that down.
+  const canFetch = shown !== undefined || apiError !== undefined;
+  const health = useHealthPoll(canFetch || route.screen === "overview");
 
   useEffect(() => {
     document.title = shown === undefined ? "Kron" : `${shown.title} · Kron`;
@@ -110,19 +110,21 @@ function Page({ route }: { readonly route: Route }): VNode {
   useScrollRestoration(main, shown?.screenKey, isLoaded ? hash : undefined);
   useEvent(window, "keydown", handleKey);
   return (
-    <>
+    <HealthContext.Provider value={health}>
       <header>
         <button type="button" class="skip" onClick={() => main.current?.focus()}>
           Skip to content
         </button>
-        <Header route={route} canFetch={shown !== undefined || apiError !== undefined} />
+        <Header route={route} canFetch={canFetch} />
         <div role="status">
-          {connection.disconnection !== undefined && <OfflineBanner disconnection={connection.disconnection} />}
+          {connection.disconnection !== undefined && <OfflineBanner />}
           {!pulse.isLive && (
             <div class="banner">
               <p>
-                <strong>Kron isn't running.</strong> Showing saved data from {times.when(pulse.lastAtMs)}. Actions are
-                disabled until Kron starts.
+                <strong>Kron isn't running.</strong>{" "}
+                {pulse.lastAtMs === 0
+                  ? "This page will connect as soon as it starts."
+                  : `Showing saved data from ${times.when(pulse.lastAtMs)}. Actions are disabled until Kron starts.`}
               </p>
             </div>
           )}
@@ -149,28 +151,19 @@ function Page({ route }: { readonly route: Route }): VNode {
         <div key={shown?.screenKey}>{shown?.content}</div>
       </main>
       <HatchPatterns />
-    </>
+    </HealthContext.Provider>
   );
 }
 
-function OfflineBanner({ disconnection }: { readonly disconnection: Disconnection }): VNode {
+function OfflineBanner(): VNode {
   const { times } = usePageState();
-  const nowMs = connection.nowMs();
-  const next =
-    disconnection.retryAtMs > nowMs
-      ? `Retrying in ${formatRoughDuration(disconnection.retryAtMs - nowMs)}.`
-      : "Retrying now.";
   return (
     <div class="banner">
       <p>
         <strong>Offline since {times.when(times.nowMs, true)}.</strong>{" "}
-        <span aria-live="off">
-          Showing data from {formatRoughDuration(nowMs - times.nowMs)} ago. {next}
-        </span>
+        <span aria-live="off">Showing data from {formatRoughDuration(connection.nowMs() - times.nowMs)} ago.</span>{" "}
+        Reconnecting…
       </p>
-      <button type="button" onClick={() => connection.open()}>
-        Retry now
-      </button>
     </div>
   );
 }
@@ -214,7 +207,9 @@ function useScrollRestoration(
     const isNewEntry = history.state === null;
     if (isNewEntry) history.replaceState(String(Math.random()), "");
     const { top = isNewEntry ? 0 : scrollY, link } = positions.get(history.state) ?? {};
-    if (previousKey.current !== screenKey && previousKey.current !== undefined) {
+    // The user may have started a search while this screen was loading.
+    const isSearching = document.activeElement?.matches(".search-box input") === true;
+    if (previousKey.current !== screenKey && previousKey.current !== undefined && !isSearching) {
       const clickedLink = link ? main.current?.querySelector<HTMLElement>(`a[href="${CSS.escape(link)}"]`) : undefined;
       (clickedLink ?? main.current)?.focus({ preventScroll: true });
     }

@@ -17,16 +17,6 @@ export function otherTimerGroups({ timerGroups }: FailureGroup, timerGroup: Grou
   return timerGroups.filter(({ kind, id }) => kind !== timerGroup.kind || id !== timerGroup.id);
 }
 
-/** Returns text like `price-sync hit the same error and recovered at 03:15.`, or undefined if nothing else hit the error. */
-export function describeSameError(group: FailureGroup, timerGroup: GroupKey, times: TimeFormatter): string | undefined {
-  const others = otherTimerGroups(group, timerGroup);
-  const [first] = others;
-  if (first === undefined) return undefined;
-  const recoveredAtMs = others.length === 1 && first.openCount === 0 ? first.recoveredAtMs : undefined;
-  const recovery = recoveredAtMs === undefined ? "" : ` and recovered ${times.at(recoveredAtMs)}`;
-  return `${formatNames(others, group.timerGroupCount - 1)} hit the same error${recovery}.`;
-}
-
 /** Formats a list of names, truncating long ones: `a, b, and 12 more`. */
 export function formatNames(timerGroups: readonly GroupKey[], count = timerGroups.length): string {
   const names = timerGroups.slice(0, count > 3 ? 2 : 3).map(timerGroupName);

@@ -112,6 +112,20 @@ export function ConfirmDialog(
   );
 }
 
+/** Confirms cancelling one run. */
+export function CancelRunDialog(props: DialogProps & { readonly runId: string; readonly isRunning: boolean }): VNode {
+  const { runId, isRunning, close } = props;
+  return (
+    <ConfirmDialog
+      title="Cancel this run?"
+      description={isRunning ? "Kron signals it to stop and won't retry it." : "It won't run. This can't be undone."}
+      confirmLabel="Cancel run"
+      close={close}
+      onConfirm={() => callApi("run.cancel", { runId })}
+    />
+  );
+}
+
 /** The "Run again" button for work that didn't fail. It asks for confirmation, because a second run may repeat side effects. */
 export function RunAgainButton({
   id,

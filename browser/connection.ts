@@ -24,12 +24,6 @@ export class ApiError extends Error {
   }
 }
 
-/** Describes a lost connection and the next reconnection attempt. */
-export interface Disconnection {
-  readonly retryAtMs: number;
-  readonly apiError: ApiError;
-}
-
 /** Determines what the login screen shows. */
 export interface LoginPrompt {
   readonly kind: Login;
@@ -48,19 +42,20 @@ const pulseTimeoutMs = 8_000;
 /** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
 const streamTimeoutMs = 3_000;
 const pollMs = 1_000;
-const retryDelaysMs = [1_000, 1_000, 2_000, 4_000, 8_000];
-const maxRetryMs = 15_000;
+/** There's no backoff, because a visible tab makes a request this often even when all is well, and a hidden one makes none. */
+const retryMs = 1_000;
 
 /** Emits `change` whenever a public field changes. `refreshAfter()` also dispatches `useraction` on it. */
 class Connection extends EventTarget {
   session: Session | undefined;
   /** The most recent pulse. Retained while offline. */
   pulse: Pulse | undefined;
-  disconnection: Disconnection | undefined;
+  /** Why the connection was lost, until it's back. */
+  disconnection: ApiError | undefined;
   /** Set while the user needs to log in. */
   login: LoginPrompt | undefined;
   #clockOffsetMs = 0;
-  #failureCount = 0;
+  #hasFailed = false;
   #stream = new AbortController();
   #retry: ReturnType<typeof setTimeout> | undefined;
 
@@ -76,7 +71,7 @@ class Connection extends EventTarget {
     return Date.now() + this.#clockOffsetMs;
   }
 
-  /** Opens the pulse stream, closing any previous one. Reconnects automatically with backoff. */
+  /** Opens the pulse stream, closing any previous one. Reconnects automatically. */
   open(): void {
     clearTimeout(this.#retry);
     this.#stream.abort();
@@ -124,21 +119,20 @@ class Connection extends EventTarget {
     this.disconnection = undefined;
     this.login = undefined;
     this.#clockOffsetMs = pulse.nowMs - Date.now();
-    this.#failureCount = 0;
+    this.#hasFailed = false;
     this.dispatchEvent(new Event("change"));
   }
 
   #onError(apiError: ApiError): void {
-    if (apiError.login === undefined && this.pulse !== undefined && this.#failureCount === 0) {
+    if (apiError.login === undefined && this.pulse !== undefined && !this.#hasFailed) {
       // Proxies cut off long-lived requests, so reconnect once before showing the offline banner.
-      this.#failureCount = 1;
+      this.#hasFailed = true;
       this.#retry = setTimeout(() => this.open(), 200);
       return;
     }
     if (apiError.login === undefined) {
-      const delayMs = retryDelaysMs[this.#failureCount++] ?? maxRetryMs;
-      this.disconnection = { retryAtMs: this.nowMs() + delayMs, apiError };
-      this.#retry = setTimeout(() => this.open(), delayMs);
+      this.disconnection = apiError;
+      this.#retry = setTimeout(() => this.open(), retryMs);
     } else {
       this.login = {
         kind: apiError.login,
@@ -162,6 +156,7 @@ const inFlightCalls = new Map<string, Promise<unknown>>();
 /** Queries that aggregate incrementally, and accept a `wait` time budget. */
 const incrementalQueries: ReadonlySet<CallableName> = new Set([
   "overview",
+  "health",
   "activity",
   "timeline",
   "timer.table",

@@ -6,11 +6,12 @@ import { localZoneName } from "../src/system/zone-source.ts";
 import { DialogButton } from "./changes.tsx";
 import { Icon } from "./components.tsx";
 import { callApi, connection } from "./connection.ts";
+import { useHealth } from "./health.tsx";
 import { useLive, usePageState } from "./live.ts";
 import { PauseAllDialog } from "./pause-all.tsx";
 import { href, type Route, replaceQuery, searchHref } from "./route.ts";
 import { findZone } from "./schedule-text.ts";
-import { mutedKeys, readSetting, writeSetting } from "./storage.ts";
+import { readSetting, writeSetting } from "./storage.ts";
 import { zoneCity } from "./text.ts";
 
 /** The tabs, in the order of their number-key shortcuts. */
@@ -36,13 +37,7 @@ const parentTabs: Readonly<Record<string, string>> = {
 export function Header({ route, canFetch }: { readonly route: Route; readonly canFetch: boolean }): VNode {
   const { session, pulse, times, isOffline } = usePageState();
   const tenant = route.query.get("tenant") ?? "";
-  const overview = useLive(
-    canFetch ? `${route.screen === "overview"} ${tenant}` : undefined,
-    () => callApi("overview", {}),
-    route.screen === "overview" ? 0 : 5_000,
-  ).value;
-  const muted = mutedKeys();
-  const failureCount = overview?.failureKeys.filter((key) => !muted.includes(key)).length ?? 0;
+  const overview = useLive(canFetch ? tenant : undefined, () => callApi("overview", {}), 60_000).value;
   const current = parentTabs[route.screen] ?? route.screen;
   const zoneNames = [
     localZoneName(),
@@ -60,12 +55,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
         {tabs.map(([screen, name]) => (
           <a key={screen} href={href(screen)} aria-current={screen === current ? "page" : undefined}>
             {name}
-            {screen === "failures" && failureCount > 0 && (
-              <span class="count">
-                {failureCount}
-                <span class="sr-only"> unresolved</span>
-              </span>
-            )}
+            {screen === "overview" && <IssueBadge />}
           </a>
         ))}
       </nav>
@@ -101,6 +91,18 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
         </span>
       </div>
     </div>
+  );
+}
+
+/** The number of open issues: red if any is critical, and amber otherwise. */
+function IssueBadge(): VNode | null {
+  const { issueCount = 0, status } = useHealth().health ?? {};
+  if (issueCount === 0) return null;
+  return (
+    <span class={status === "critical" ? "count" : "count warning"}>
+      {issueCount > 99 ? "99+" : issueCount}
+      <span class="sr-only">{issueCount === 1 ? " issue" : " issues"}</span>
+    </span>
   );
 }
 

@@ -1,6 +1,6 @@
-/** Per-dashboard settings in `localStorage`: the token, the theme, and muted errors. */
+/** Per-dashboard settings in `localStorage`: the token and the theme. */
 
-type SettingName = "token" | "theme" | "muted";
+type SettingName = "token" | "theme";
 
 /** Fallback for browsers that block `localStorage`. These values last until the page is closed. */
 const inMemory = new Map<SettingName, string>();
@@ -24,19 +24,6 @@ export function writeSetting(name: SettingName, value: string): void {
   }
   // The browser fires this event only in other tabs.
   dispatchEvent(new Event("storage"));
-}
-
-const maxMutedKeys = 200;
-
-/** Returns the keys of the muted failure groups. */
-export function mutedKeys(): readonly string[] {
-  return readSetting("muted").split(" ").filter(Boolean).map(decodeURIComponent);
-}
-
-/** Mutes or unmutes a failure group. */
-export function setMuted(key: string, isMuted: boolean): void {
-  const keys = [...mutedKeys().filter((other) => other !== key), ...(isMuted ? [key] : [])];
-  writeSetting("muted", keys.slice(-maxMutedKeys).map(encodeURIComponent).join(" "));
 }
 
 function storageKey(name: SettingName): string {

@@ -93,6 +93,13 @@ export class TimeFormatter {
     return `${this.#isThisYear(atMs) ? this.date(atMs) : this.monthAndDay(atMs)}, ${clock}`;
   }
 
+  /** Like `when`, but shorter: `02:00` today, `Fri 02:00` within six days, and `Oct 26` otherwise. */
+  brief(atMs: number): string {
+    const days = Math.abs(this.#day(atMs) - this.#day(this.nowMs));
+    if (days > 6) return this.monthAndDay(atMs);
+    return days === 0 ? this.clock(atMs) : `${this.weekday(atMs).slice(0, 3)} ${this.clock(atMs)}`;
+  }
+
   /** Returns `at 02:00`, `tomorrow at 02:00`, or `on Mon, Oct 26 at 02:00`. */
   at(atMs: number): string {
     const near = this.#nearDay(atMs);

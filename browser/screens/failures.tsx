@@ -12,7 +12,6 @@ import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { runHref, searchHref, searchTerm, timerGroupSearchTerm } from "../route.ts";
 import { FailureCounts } from "../small-charts.tsx";
-import { mutedKeys, setMuted } from "../storage.ts";
 import type { TimeFormatter } from "../text.ts";
 
 /** Route: `#/failures`. */
@@ -22,21 +21,19 @@ export async function failuresScreen(): Promise<ScreenView> {
 }
 
 function Failures({ list: { count, groupCount, groups, isComplete } }: { readonly list: FailureList }): VNode {
-  const muted = mutedKeys();
-  const urgent = groups.filter(({ needsAttention, key }) => needsAttention && !muted.includes(key));
-  const attentionText =
-    groupCount === 1 ? "It needs attention." : `${pluralize(urgent.length, "needs", "need")} attention.`;
+  const openCount = groups.filter((group) => group.openCount > 0).length;
+  const openText = groupCount === 1 ? "It's unresolved." : `${pluralize(openCount, "is", "are")} unresolved.`;
   const description = sentences(
     count === 0
       ? isComplete && "No runs failed in the last 24 hours."
       : `${isComplete ? "" : "At least "}${pluralize(count, "run")} failed in the last 24 hours (${pluralize(groupCount, "distinct error")}).`,
-    count > 0 && isComplete && (urgent.length === 0 ? "Nothing needs attention." : attentionText),
+    count > 0 && isComplete && (openCount === 0 ? "Nothing is left to retry." : openText),
     !isComplete && "Still checking…",
   );
   return (
     <>
       <Title name="Failures" description={description} />
-      <StableList rows={[...urgent, ...groups.filter((group) => !urgent.includes(group))]} keyOf={({ key }) => key}>
+      <StableList rows={groups} keyOf={({ key }) => key}>
         {(shown) =>
           shown.length > 0 && (
             <>
@@ -45,7 +42,7 @@ function Failures({ list: { count, groupCount, groups, isComplete } }: { readonl
               </p>
               <ul class="items failures">
                 {shown.map((group) => (
-                  <FailureRow key={group.key} group={group} isMuted={muted.includes(group.key)} />
+                  <FailureRow key={group.key} group={group} />
                 ))}
               </ul>
             </>
@@ -61,11 +58,11 @@ function Failures({ list: { count, groupCount, groups, isComplete } }: { readonl
   );
 }
 
-function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly isMuted: boolean }): VNode {
+function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
   const { times } = usePageState();
   const [result, setResult] = useState("");
-  const { key, parts, errorName, count, counts, timerGroups, timerGroupCount, openIds, openCount } = group;
-  const isQuiet = isMuted || !group.needsAttention;
+  const { parts, errorName, count, counts, timerGroups, timerGroupCount, openIds, openCount } = group;
+  const isQuiet = openCount === 0;
   const [latest] = timerGroups
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
     .sort((a, b) => b.atMs - a.atMs);
@@ -98,7 +95,7 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
         </h2>
         <p class="description">
           {pluralize(count, "run")} of <a href={groupHref(group)}>{formatNames(timerGroups, timerGroupCount)}</a>.{" "}
-          {sentences(describeCause(group, times), isMuted && "Muted in this browser.")}{" "}
+          {describeCause(group, times)}{" "}
           <span class="live" role="status">
             {result}
           </span>
@@ -108,7 +105,6 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
       <div class="actions">
         {openIds.length > 0 && (
           <DialogButton
-            variant={isQuiet ? "bare" : undefined}
             renderDialog={(close) => (
               <ConfirmDialog
                 title={`${retryLabel}?`}
@@ -126,9 +122,6 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
             {retryLabel}…
           </DialogButton>
         )}
-        <button type="button" class="bare" onClick={() => setMuted(key, !isMuted)}>
-          {isMuted ? "Unmute" : "Mute"}
-        </button>
       </div>
     </li>
   );
@@ -149,8 +142,7 @@ export function groupHref({ parts, timerGroups, timerGroupCount, firstAtMs }: Fa
 }
 
 function describeCause(group: FailureGroup, times: TimeFormatter): string {
-  const { timerGroups, isBaseline, openCount, lastAtMs } = group;
-  if (isBaseline) return "In line with previous days.";
+  const { timerGroups, openCount, lastAtMs } = group;
   const unresolved = timerGroups.filter((timerGroup) => timerGroup.openCount > 0);
   const recovered = timerGroups.filter(
     ({ openCount, recoveredAtMs }) => openCount === 0 && recoveredAtMs !== undefined,

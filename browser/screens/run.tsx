@@ -18,6 +18,7 @@ import { describeAfterStart, otherTimerGroups } from "../causes.ts";
 import {
   ActionButton,
   ActionResult,
+  CancelRunDialog,
   ConfirmDialog,
   DialogButton,
   type DialogProps,
@@ -130,16 +131,8 @@ function Actions({
   const requestId = newRequestId();
   if (run !== undefined) {
     const { runId, state } = run;
-    const description =
-      state === "running" ? "Kron signals it to stop and won't retry it." : "It won't run. This can't be undone.";
     const cancel = (close: () => void): VNode => (
-      <ConfirmDialog
-        title="Cancel this run?"
-        description={description}
-        confirmLabel="Cancel run"
-        close={close}
-        onConfirm={() => callApi("run.cancel", { runId })}
-      />
+      <CancelRunDialog runId={runId} isRunning={state === "running"} close={close} />
     );
     return (
       <>
@@ -500,8 +493,8 @@ function findRelatedEvents(
     if (current !== undefined && current.count > 1) {
       const runs = pluralize(current.count, `${timerGroupName(current)} run`);
       all.push({
-        icon: group.isBaseline ? "scheduled" : "failed",
-        text: `${runs} failed with this error ${between(current)}${group.isBaseline ? ", in line with previous days" : ""}`,
+        icon: "failed",
+        text: `${runs} failed with this error ${between(current)}`,
         link,
       });
     }

@@ -53,15 +53,14 @@ function Timers({
   page,
 }: { readonly table: TimerTable } & Readonly<Record<"show" | "match" | "page", string>>): VNode {
   const { rows, total, next } = table;
-  const { counts, jobCount, groups } = table.summary as TableSummary;
+  const { counts, groups } = table.summary as TableSummary;
   const description = sentences(
-    (counts.all > 0 || jobCount === 0) && `${pluralize(counts.all, "timer")}.`,
+    `${pluralize(counts.all, "timer")}.`,
     sentence(
       counts.dead > 0 && `${formatCount(counts.dead)} failed`,
       counts.running > 0 && pluralize(counts.running, "is running", "are running"),
       counts.paused > 0 && pluralize(counts.paused, "is paused", "are paused"),
     ),
-    jobCount > 0 && `${pluralize(jobCount, "job is", "jobs are")} unfinished.`,
     match !== "" && `${pluralize(total, "matches", "match")} the filter.`,
   );
   const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;
@@ -89,7 +88,10 @@ function Timers({
       <StableList key={`${show} ${match} ${page}`} rows={all} keyOf={keyOf}>
         {(shown) =>
           shown.length === 0 ? (
-            <p class="soft">{show === "" && match === "" ? "No active timers." : "No timers match this filter."}</p>
+            <p class="soft">
+              {show === "" && match === "" ? "No active timers." : "No timers match this filter."} Jobs are under{" "}
+              <a href={href("queues")}>Queues</a>.
+            </p>
           ) : (
             <table class="timers">
               <thead>
@@ -173,11 +175,10 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
 
 function GroupRow({ group }: { readonly group: TableGroup }): VNode {
   const { times } = usePageState();
-  const { kind, counts, schedule, nextAtMs } = group;
+  const { counts, schedule, nextAtMs } = group;
   // `H` resolves to a different value for each timer.
   const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
-  const scheduleText =
-    kind === "task" ? "Task" : isShared ? describeSchedule(schedule, "", times.zone.name) : "Various schedules";
+  const scheduleText = isShared ? describeSchedule(schedule, "", times.zone.name) : "Various schedules";
   const states = stateFilters
     .map((name) => counts[name] > 0 && `${formatCount(counts[name])} ${filterLabels[name]}`)
     .filter(Boolean)

@@ -19,8 +19,8 @@ const tickChoicesMs = [1, 2, 5, 15, 30, 60, 120, 180, 360, 720].map((minutes) =>
 /** The sticky axis above the rows. */
 export function Axis({ context }: { readonly context: ChartContext }): VNode {
   const { view, scale, times } = context;
-  const { succeeded, dead, usual, due } = view.all;
-  const past = scale.steps(view, "past", succeeded, dead, usual);
+  const { succeeded, dead, due } = view.all;
+  const past = scale.steps(view, "past", succeeded, dead);
   const future = scale.steps(view, "future", due);
   const size = { maxCount: largestCount([...past, ...future], 4), bottom: axisHeight, height: 30 };
   const ticks = axisTicks(context).filter(

@@ -156,29 +156,23 @@ function drawMissed(drawing: Drawing): void {
 
 function drawFailures(drawing: Drawing): void {
   const { times, shapes, hotspots } = drawing;
-  for (const isBaseline of [true, false]) {
-    const runs = spansFor(
-      drawing,
-      isBaseline ? "usual" : "dead",
-      (mark) => mark.outcome === "DEAD" && (mark.isBaseline ?? false) === isBaseline,
-    );
-    for (const failed of mergeSpans(runs, isBaseline ? 1 : minFailureGap + 4)) {
-      const { count, mark } = failed;
-      const { left, right } = widen(failed, isBaseline ? 4 : blockWidth(count), drawing);
-      shapes.push(isBaseline ? bar("usual", left, right - left, 6) : failedBlock(left, right - left, count));
-      const isSingle = count === 1 && mark !== undefined;
-      hotspots.push({
-        left,
-        right,
-        title: isSingle
-          ? `${capitalize(formatInstant(drawing, mark.fromMs))}, failed`
-          : `${pluralize(count, "run")} failed, ${formatSpan(failed, times)}`,
-        text: isBaseline ? "In line with previous days." : "",
-        tone: isBaseline ? undefined : "bad",
-        href: isSingle ? runHref(mark.timerId, mark.runId) : spanSearchHref(drawing, failed, "is:failed"),
-        failed: mark,
-      });
-    }
+  const runs = spansFor(drawing, "dead", (mark) => mark.outcome === "DEAD");
+  for (const failed of mergeSpans(runs, minFailureGap + 4)) {
+    const { count, mark } = failed;
+    const { left, right } = widen(failed, blockWidth(count), drawing);
+    shapes.push(failedBlock(left, right - left, count));
+    const isSingle = count === 1 && mark !== undefined;
+    hotspots.push({
+      left,
+      right,
+      title: isSingle
+        ? `${capitalize(formatInstant(drawing, mark.fromMs))}, failed`
+        : `${pluralize(count, "run")} failed, ${formatSpan(failed, times)}`,
+      text: "",
+      tone: "bad",
+      href: isSingle ? runHref(mark.timerId, mark.runId) : spanSearchHref(drawing, failed, "is:failed"),
+      failed: mark,
+    });
   }
 }
 
@@ -242,18 +236,18 @@ function drawDueTimes(drawing: Drawing): void {
 
 function drawCounts(drawing: Drawing): void {
   const { row, view, scale, times, shapes, hotspots } = drawing;
-  const { succeeded, dead, usual, missed, due } = row.counts;
-  const past = scale.steps(view, "past", succeeded, dead, usual, missed);
+  const { succeeded, dead, missed, due } = row.counts;
+  const past = scale.steps(view, "past", succeeded, dead, missed);
   const future = scale.steps(view, "future", due);
   const size = { maxCount: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
-  const ran = scale.steps(view, "past", succeeded, dead, usual);
+  const ran = scale.steps(view, "past", succeeded, dead);
   shapes.push(
     steppedArea({ className: "ran", steps: ran, ...size }, scale),
     steppedArea({ className: "later", steps: future, ...size }, scale),
   );
   for (const step of past) {
     const { index, left, right, count } = step;
-    const [failedCount = 0, usualCount = 0, missedCount = 0] = [dead, usual, missed].map((list) => list?.[index]);
+    const [failedCount = 0, missedCount = 0] = [dead, missed].map((list) => list?.[index]);
     const baselineBar = (className: string, height: number): VNode => (
       <rect
         class={className}
@@ -265,11 +259,10 @@ function drawCounts(drawing: Drawing): void {
       />
     );
     if (missedCount > 0) shapes.push(baselineBar("missed", 9));
-    if (failedCount + usualCount > 0) shapes.push(failedCount > 0 ? baselineBar("failed", 7) : baselineBar("usual", 3));
+    if (failedCount > 0) shapes.push(baselineBar("failed", 7));
     const title = sentence(
       pluralize(count, "run"),
       failedCount > 0 && `${formatCount(failedCount)} failed`,
-      usualCount > 0 && `${formatCount(usualCount)} failed at the typical rate`,
       missedCount > 0 && `${formatCount(missedCount)} missed`,
     ).slice(0, -1);
     const tone = failedCount > 0 ? "bad" : missedCount > 0 ? "warn" : undefined;
@@ -347,7 +340,7 @@ export function findPeak(steps: readonly Bucket[]): Bucket | undefined {
 /** Returns the runs with one kind of outcome: individually if the server sent them all, otherwise by bucket. */
 function spansFor(
   { row, view, scale }: Drawing,
-  list: "succeeded" | "dead" | "usual" | "missed",
+  list: "succeeded" | "dead" | "missed",
   matches: (mark: Mark) => boolean,
 ): Span[] {
   return row.hasAllMarks ? marksToSpans(row.marks.filter(matches), scale) : scale.steps(view, "past", row.counts[list]);

@@ -263,31 +263,27 @@ function keyOf({ kind, id }: TimelineRow): string {
 }
 
 function groupName({ needsAttention, kind, tag }: TimelineRow, hasTags: boolean): string {
-  if (needsAttention) return "Needs attention";
+  if (needsAttention) return "Failed or waiting";
   if (kind === "task") return "Tasks";
   if (kind === "others") return "More";
   return tag === undefined ? (hasTags ? "Untagged" : "Timers") : capitalize(tag);
 }
 
 function summary(view: TimelineView, scale: Scale, spanLabel: string, times: TimeFormatter): string {
-  const { succeeded, dead, usual, missed } = view.all;
+  const { succeeded, dead, missed } = view.all;
   const sum = (...lists: readonly (readonly number[] | undefined)[]): number =>
     scale.steps(view, "past", ...lists).reduce((total, { count }) => total + count, 0);
-  const [failedCount, usualCount, missedCount] = [sum(dead), sum(usual), sum(missed)];
+  const [failedCount, missedCount] = [sum(dead), sum(missed)];
   const problems = [
     failedCount > 0 && `${pluralize(failedCount, "run")} failed`,
     missedCount > 0 && pluralize(missedCount, "run was missed", "runs were missed"),
   ].filter(Boolean);
-  const healthyText =
-    usualCount > 0 ? "failures were in line with previous days" : sum(succeeded) > 0 ? "no runs failed" : "nothing ran";
+  const healthyText = sum(succeeded) > 0 ? "no runs failed" : "nothing ran";
   const [change] = zoneChangesInView(view, times.zone, times.nowMs, scale.toMs);
   const where = change?.zone.name === times.zone.name ? "" : ` in ${zoneCity(change?.zone.name ?? "")}`;
   return sentences(
     (view.isComplete || problems.length > 0) &&
       `In the last ${spanLabel.replace(/^1 /, "")}, ${problems.length === 0 ? healthyText : `${view.isComplete ? "" : "at least "}${problems.join(" and ")}`}.`,
-    failedCount > 0 &&
-      usualCount > 0 &&
-      `${pluralize(usualCount, "other failure was", "other failures were")} in line with previous days.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.relative(change.atMs)}.`,
     !view.isComplete && "Still loading…",
   );

@@ -52,30 +52,26 @@ if (chromiumPath !== undefined) {
 
 const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
   [
-    "now",
-    "3 issues need attention. 999 of 1,000 timers are on schedule.",
-    "price-sync hit the same error and recovered at 03:15.",
-    "4 invoice-pdf jobs failed",
-    "erp-order jobs are waiting",
+    "overview",
+    "4 issues need attention. 1 of 4 queues and 999 of 1,000 timers are healthy.",
+    "stock-import failed",
+    "4 dead invoice-pdf jobs",
+    "No process can run erp-order",
+    "Kron started",
     "renew:* timers are due in the same minute",
     "Clocks go back from 03:00 to 02:00. stock-import runs once.",
   ],
   [
     "timeline",
     "11 runs failed and 3 runs were missed",
-    "Needs attention",
+    "Failed or waiting",
     "Kron was down",
     "02–03 repeats (DST)",
     "Mon 16:05 →",
     "renew:*",
   ],
   ["timers", "1,000 timers. 1 failed, 1 is running, 1 is paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
-  [
-    "failures",
-    "(3 distinct errors). 2 need attention.",
-    "In line with previous days.",
-    "price-sync has since recovered, but stock-import hasn't.",
-  ],
+  ["failures", "(3 distinct errors). 3 are unresolved.", "price-sync has since recovered, but stock-import hasn't."],
   [
     "timer/stock-import",
     "Every day at 02:00, Berlin time. Failed last night.",
@@ -92,7 +88,7 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
   ["processes", "1 process, healthy.", "Kron started at 04:47"],
   ["cron", "Every day at 02:30, Berlin time", "02:30 does not exist; there is one run at 03:00 instead"],
   ["timer/nobody", "Not found"],
-  ["now?tenant=new", "No timers yet."],
+  ["now?tenant=new", "No jobs or timers yet."],
 ];
 
 for (const [route, ...texts] of screens) {
@@ -151,11 +147,11 @@ test("shows unresponsive workers and cluster nodes", async () => {
   await page.unrouteAll();
 });
 
-test("shows a job-only tenant's job count, and elides the middle of a long ID", async () => {
+test("keeps jobs out of Timers, and elides the middle of a long ID", async () => {
   const id = `order/${"0123456789".repeat(10)}/last`;
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
-  await open("timers?tenant=jobs");
-  assert.is(await page.getByText("1 job is unfinished.").textContent(), "1 job is unfinished.");
+  await open("timers?tenant=jobs&q=order");
+  await waitForText("No timers match this filter.");
   await shop.kron.tenant("jobs").trigger(id);
   await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
   await waitForHeading("order/01234567890123456789012345…90123456789/last");
@@ -163,12 +159,15 @@ test("shows a job-only tenant's job count, and elides the middle of a long ID", 
 });
 
 test("views, rows, search and timeline marks are all keyboard accessible", async () => {
-  await open("now");
+  await open("overview");
+  // The previous screen stays up while the next one loads, so wait for the title rather than for text that both might have.
   await page.keyboard.press("3");
-  await waitForText("1,000 timers");
+  await waitForTitle("Timers");
   for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);
-  await waitForHeading("stock-import");
+  await waitForTitle("stock-import");
   await page.keyboard.press("4");
+  await waitForTitle("Timeline");
+  await page.getByText("Still loading…").waitFor({ state: "detached" });
   await link("price-sync").focus();
   await page.keyboard.press("Shift+ArrowLeft");
   await waitForText("2 runs missed");
@@ -238,7 +237,7 @@ test("renders IDs, payloads, errors and log lines as text, never as HTML", async
   });
   await shop.kron.trigger(id);
   await shop.clock.advance("1s");
-  for (const route of ["now", "failures", "search?q=onerror", `run/${encodeURIComponent(id)}`]) {
+  for (const route of ["overview", "failures", "search?q=onerror", `run/${encodeURIComponent(id)}`]) {
     await open(route);
     await waitForText(markup);
     assert.is(await page.locator("main img, main h1 b").count(), 0);
@@ -276,31 +275,29 @@ test("pauses, resumes and triggers a timer, then cancels its run", async () => {
 });
 
 test("previews the effect of pausing and resuming everything", async () => {
-  await open("now");
+  await open("overview");
   await button("Pause all…").click();
   const { dueCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
-  await waitForText(
-    `${dueCount} runs will come due before 10:41. ${runCount} will run afterward, and 4 will be missed.`,
-  );
+  await waitForText(`${dueCount} runs will be due by 10:41. ${runCount} will run afterward, and 4 will be missed.`);
   await assertAccessible();
+  await page.getByLabel("Until resumed").check();
+  await waitForText("will be due after the first hour.");
+  await page.getByLabel("Until 10:41").check();
   await page.getByLabel("Reason").fill("Warehouse moves");
   await button("Pause all").click();
   await waitForHeading("Paused until 10:41.");
   await waitForText("Warehouse moves.");
   await shop.clock.advance("5m");
   await button("Resume…").click();
-  await waitForText(`${dueCount - 5} runs have come due since 09:41.`);
+  await waitForText(`${dueCount - 5} runs are due.`);
   await button("Resume").click();
   await button("Pause all…").waitFor();
   assert.equal(await shop.kron.pauses(), []);
 });
 
-test("mutes and retries a failure group", async () => {
+test("retries a failure group", async () => {
   await open("failures");
   const group = page.getByRole("listitem").filter({ hasText: "vatId" });
-  await group.getByRole("button", { name: "Mute" }).click();
-  await waitForText("1 needs attention");
-  await group.getByRole("button", { name: "Unmute" }).click();
   shop.isFixed = true;
   await confirm("Retry 4 runs…", "Retry 4 runs");
   await waitForText("You retried 4 runs");
@@ -351,6 +348,43 @@ test("keeps its data and disables actions while disconnected", async () => {
   assert.ok(await button("Run now").isEnabled());
 });
 
+test("says that the status is unknown while offline or stale, and keeps the rest live if one section fails", async () => {
+  await open("overview");
+  await waitForHeading("need attention");
+  await shop.unplug();
+  await waitForHeading("Status unknown.");
+  assert.ok(await button("Retry").isDisabled());
+  await shop.listen();
+  await waitForHeading("need attention");
+  const json = { error: { code: "KRON_QUEUE_FULL", message: "Too busy" } };
+  await page.route(/call=(health|process\.list)/, (route) => route.fulfill({ status: 429, json }));
+  await waitForText("Couldn't load health.");
+  await waitForText("Couldn't load processes.");
+  await shop.clock.advance("40s");
+  await waitForHeading("Status unknown.");
+  assert.ok(await button("Retry").isDisabled());
+  await assertAccessible();
+  await page.unrouteAll();
+  await waitForHeading("need attention");
+  assert.ok(await button("Retry").isEnabled());
+});
+
+test("the activity chart switches ranges, and shows a bucket's values from the keyboard", async () => {
+  await open("overview");
+  await link("24 hours").click();
+  const chart = page.getByRole("figure");
+  await chart.getByText(/^\d+ in the last 24 hours, \d+ dead$/).waitFor();
+  await chart.focus();
+  // From 09:45 back to 04:15, when Kron was down.
+  for (let count = 0; count < 23; count++) await page.keyboard.press("ArrowLeft");
+  await chart.getByText("No data on Sat 04:15–04:30").first().waitFor();
+});
+
+test("a search doesn't present one page as the total", async () => {
+  await open("search?q=task:mail");
+  await waitForHeading("At least 50 jobs match");
+});
+
 test("a hidden tab closes its stream and reopens it when shown", async () => {
   const show = (isShown: boolean) =>
     page.evaluate(`Object.defineProperty(document, "hidden", { value: ${!isShown}, configurable: true });
@@ -363,9 +397,9 @@ test("a hidden tab closes its stream and reopens it when shown", async () => {
 test("a reader gets no action buttons, and an anonymous visitor sees only the login", async () => {
   shop.access = "reader";
   await page.reload();
-  for (const route of ["now", "failures", "timer/stock-import", "run/stock-import"]) {
+  for (const route of ["overview", "failures", "timer/stock-import", "run/stock-import"]) {
     await open(route);
-    assert.equal(await page.getByRole("button", { name: /Run|Retry|Edit|Pause|Cancel/ }).allInnerTexts(), []);
+    assert.equal(await page.getByRole("button", { name: /Run|Retry|Edit|Pause|Cancel|Dismiss/ }).allInnerTexts(), []);
   }
   shop.access = false;
   await page.reload();
@@ -472,9 +506,9 @@ async function tour(): Promise<void> {
     .filter({ has: link("erp-order") })
     .getByRole("link", { name: "stock-import" })
     .waitFor();
-  await link("Overview").click();
-  const item = page.getByRole("listitem").filter({ hasText: "stock-import failed last night" });
-  await item.getByRole("link", { name: "View error" }).click();
+  await page.getByRole("link", { name: /^Overview/ }).click();
+  const item = page.getByRole("listitem").filter({ hasText: "stock-import failed" });
+  await item.getByRole("link", { name: "stock-import failed" }).click();
   await waitForHeading("stock-import failed last night");
   for (const text of ["connect ETIMEDOUT 10.20.0.14:22", "price-sync recovered at 03:15", "connecting to the supplier"])
     await waitForText(text);
@@ -505,6 +539,10 @@ function waitForText(text: string): Promise<void> {
 
 function waitForHeading(name: string): Promise<void> {
   return page.getByRole("heading", { name }).first().waitFor();
+}
+
+function waitForTitle(name: string): Promise<void> {
+  return page.getByRole("heading", { level: 1, name, exact: true }).waitFor();
 }
 
 function button(name: string): Locator {

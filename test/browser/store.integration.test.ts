@@ -21,10 +21,10 @@ const skipReason = postgresMissing ?? (chromiumPath === undefined ? "Chromium is
 const stores = new Stores(test);
 
 const screens = [
-  ["now?", "1 issue needs attention."],
+  ["overview?", "1 issue needs attention."],
   ["timeline?", "1 run failed."],
   ["timers?", "1 failed."],
-  ["failures?", "It needs attention."],
+  ["failures?", "It's unresolved."],
   ["timer/digest?", "Failed, triggered manually: no route"],
   ["run/digest?", "after 1 attempt."],
   ["search?q=route&", "1 job mentions route"],
@@ -64,7 +64,7 @@ test("every screen works for existing and new tenants, and survives a failover",
     }
     const allShow = (route: string, text: string) => Promise.all(pages.map((page) => shows(page, route, text)));
     await allShow("processes", "2 processes, all healthy.");
-    await allShow("now?tenant=globex", "No timers yet.");
+    await allShow("overview?tenant=globex", "No jobs or timers yet.");
     await kron.tenant("globex").schedule("welcome", { task: "fail", every: "1h" });
     await allShow("timers?tenant=globex", "welcome");
     await killApplication(leader);
@@ -79,11 +79,11 @@ test("every screen works for existing and new tenants, and survives a failover",
       await page.getByLabel("Reason").fill("move");
       await page.getByRole("button", { name: "Pause all", exact: true }).click();
       await until(async () => (await kron.pauses()).length === 1, "the pause takes effect");
-      await shows(page, "now?tenant=acme", "Paused until");
+      await shows(page, "overview?tenant=acme", "Paused until");
       await Promise.all([kron.resumeAll(), kron.tenant("acme").resumeAll()]);
     }
     await kron.shutdown();
-    await shows(pages[0] as Page, "now?tenant=acme", "Kron isn't running.");
+    await shows(pages[0] as Page, "overview?tenant=acme", "Kron isn't running.");
     assert.equal(pageErrors, []);
   } finally {
     await browser.close();

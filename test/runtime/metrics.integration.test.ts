@@ -1,7 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match, not } from "uvu/assert";
-import { dashboardContextOf } from "../../src/kron.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
@@ -106,9 +105,9 @@ test("a broken channel is reported until a delivery succeeds, even after its not
   const healthAfter = async (id: string) => {
     await kron.schedule(id, { after: 0, retry: false }, fail);
     await clock.advance("1h");
-    const { issues } = await dashboardContextOf(kron).execute("overview", {});
+    const { issues } = await kron.health();
     const failingSeconds = seriesValue(await kron.metrics(), 'kron_notification_failing_seconds{rule="1"}');
-    return [failingSeconds, issues.filter(({ kind }) => kind === "notification").length];
+    return [failingSeconds, issues.filter(({ kind }) => kind === "notifications-failing").length];
   };
   equal(await healthAfter("a"), [3_590, 1]);
   isBroken = false;

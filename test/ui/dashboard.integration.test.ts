@@ -238,7 +238,7 @@ test("redacts secrets in every response and returns markup as plain data", async
   const reader = as("reader");
   const timerQueries = ["timer.get", "job.get", "timer.history", "run.explain"];
   const responses = await Promise.all([
-    ...["overview", "timeline", "timer.table", "failure.list", "search"].map((name) => reader.call(name)),
+    ...["overview", "activity", "timeline", "timer.table", "failure.list", "search"].map((name) => reader.call(name)),
     ...["hook", "echo"].flatMap((id) => timerQueries.map((name) => reader.call(name, { id }))),
   ]);
   assert.match(JSON.stringify(responses), "[redacted]");
@@ -288,7 +288,8 @@ test("works in an attached process, and an open page doesn't keep the server fro
   const page = new Page(await portOf(localServer), "/");
   assert.is(await page.rejection("call=overview"), "503 KRON_NOT_STARTED");
   await attached.start({ attach: true });
-  const { timerCount, processes } = await page.call<Overview>("overview");
+  const { timerCount } = await page.call<Overview>("overview");
+  const { processes } = await page.call<ProcessList>("process.list");
   assert.equal([timerCount, processes.map(({ kind }) => kind)], [3, ["runtime", "application"]]);
   const pulses = page.pulses();
   await pulses.next();

@@ -496,9 +496,9 @@ export const operations = {
   },
   overview: {
     ...read,
-    summary: "Get the issues that need attention, the active runs, and start delays over the last hour",
+    summary: "Get the timers that are due next, and the busiest minute of the next 24 hours",
     input: object({ tenant: singleTenant, wait }),
-    output: typed<Overview>("`{ issues, running, processes, lastHour, … }`"),
+    output: typed<Overview>("`{ timerCount, upcoming, peak, zones, … }`"),
   },
   activity: {
     ...read,

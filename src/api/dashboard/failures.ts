@@ -20,15 +20,13 @@ import {
   floorToMultiple,
   getOrCreate,
   IncrementalAggregate,
-  increment,
 } from "./aggregates.ts";
 import { formatGroupKey, isDead, overflowGroup, type TimerGrouping } from "./groups.ts";
-import { median } from "./median.ts";
 import { startsOf } from "./processes.ts";
 import type { DeadRun, FailedTimerGroup, FailureGroup, FailureList, GroupKey, ProcessStart } from "./responses.ts";
 
-const baselineDays = 7;
-const minBaselineDays = 5;
+/** How far before a period to look for timers that are still failing, and for earlier occurrences of an error. */
+const lookbackMs = 7 * dayMs;
 const maxComparedMessages = 8;
 const chartBuckets = 28;
 const maxErrorGroups = 1_000;
@@ -50,8 +48,6 @@ interface GroupFailures {
 interface ErrorGroup {
   readonly key: string;
   readonly errorName: string;
-  /** Hourly counts, which are all we store for the earlier days that form the baseline. */
-  readonly byHour: Map<number, number>;
   readonly byTimerGroup: Map<string, GroupFailures>;
   firstAtMs: number;
   /** Sample messages, used to find the parts that vary. */
@@ -99,13 +95,11 @@ class FailureAggregate implements Aggregate {
       return {
         key,
         errorName,
-        byHour: new Map(),
         byTimerGroup: new Map(),
         firstAtMs: atMs,
         messages: new Set<string>(),
       };
     });
-    increment(group.byHour, floorToMultiple(atMs, hourMs));
     group.firstAtMs = Math.min(group.firstAtMs, atMs);
     const isRecent = atMs >= this.#detailsFromMs;
     // Keep old failures of recurring timers, since a weekly timer is still failing days later.
@@ -169,7 +163,7 @@ export async function listFailures(
   const atMs = engine.clock.nowMs();
   const detailsFromMs = floorToMultiple(period.fromMs, 6 * hourMs);
   const incremental = cached(engine, tenant, ["failures", prefixes, detailsFromMs], () => {
-    const sinceMs = detailsFromMs - baselineDays * dayMs;
+    const sinceMs = detailsFromMs - lookbackMs;
     return new IncrementalAggregate(new FailureAggregate(grouping, detailsFromMs), {
       tenant,
       sinceMs,
@@ -181,14 +175,12 @@ export async function listFailures(
   const unresolved = await findUnresolved(context, incremental.aggregate, period, timeSlice);
   const matches: (readonly [ErrorGroup, FailureGroup])[] = [];
   for (const group of incremental.aggregate.groups.values()) {
-    const view =
-      key === undefined || key === group.key ? toFailureGroup(group, unresolved, period, isComplete) : undefined;
+    const view = key === undefined || key === group.key ? toFailureGroup(group, unresolved, period) : undefined;
     if (view !== undefined) matches.push([group, view]);
     if (timeSlice.isOver) await timeSlice.next();
   }
   matches.sort(
-    ([, a], [, b]) =>
-      Number(b.needsAttention) - Number(a.needsAttention) || b.count - a.count || b.lastAtMs - a.lastAtMs,
+    ([, a], [, b]) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.count - a.count || b.lastAtMs - a.lastAtMs,
   );
   const starts = isComplete ? startsOf(engine.data, tenant) : [];
   const groups: FailureGroup[] = [];
@@ -240,11 +232,9 @@ function toFailureGroup(
   group: ErrorGroup,
   unresolved: Map<GroupFailures, DeadRun[]>,
   period: Period,
-  isComplete: boolean,
 ): FailureGroup | undefined {
   const { fromMs, toMs } = period;
   const counts = Array.from({ length: chartBuckets }, () => 0);
-  let lastDayCount = 0;
   const timerGroups = [...group.byTimerGroup.values()].flatMap((failures): FailedTimerGroup[] => {
     const openRuns = unresolved.get(failures) ?? [];
     const earlier = openRuns.filter(({ atMs }) => atMs < fromMs);
@@ -255,7 +245,6 @@ function toFailureGroup(
       const bucket = Math.floor(((minute - fromMs) / (toMs - fromMs)) * chartBuckets);
       counts[bucket] = (counts[bucket] as number) + counted.count;
       count += counted.count;
-      if (minute >= toMs - dayMs - minuteMs) lastDayCount += counted.count;
       firstAtMs = Math.min(firstAtMs, counted.firstAtMs);
     }
     if (count === 0) return [];
@@ -267,7 +256,6 @@ function toFailureGroup(
   const openIds = [...group.byTimerGroup.values()]
     .flatMap((failures) => unresolved.get(failures) ?? [])
     .map(({ timerId }) => timerId);
-  const isBaseline = isComplete && matchesBaseline(group, lastDayCount, toMs);
   timerGroups.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
   return {
     key: group.key,
@@ -281,25 +269,7 @@ function toFailureGroup(
     timerGroupCount: timerGroups.length,
     openCount: openIds.length,
     openIds: openIds.slice(0, displayLimits.ids),
-    isBaseline,
-    needsAttention: timerGroups.some((timerGroup) => needsAttention(timerGroup, isBaseline)),
   };
-}
-
-/** A steady daily failure rate is normal for a high-volume task, but a timer that fails every night still needs attention. */
-export function needsAttention({ kind, openCount }: FailedTimerGroup, isBaseline: boolean): boolean {
-  return openCount > 0 && (!isBaseline || kind === "timer");
-}
-
-function matchesBaseline({ key, byHour }: ErrorGroup, lastDayCount: number, toMs: number): boolean {
-  const days = Array.from({ length: baselineDays }, () => 0);
-  const lastDayFromMs = floorToMultiple(toMs - dayMs, hourMs);
-  for (const [hour, count] of byHour) {
-    const day = Math.floor((lastDayFromMs - hourMs - hour) / dayMs);
-    if (day >= 0 && day < baselineDays) days[day] = (days[day] as number) + count;
-  }
-  const isDaily = key !== "others" && days.filter((count) => count > 0).length >= minBaselineDays;
-  return isDaily && lastDayCount <= 2 * (median(days) as number);
 }
 
 /** Splits a message's first line into `FailureGroup.parts`. */
@@ -386,7 +356,7 @@ async function findPrecedingStart(
   const filter = first.kind === "task" ? { task: first.id } : { timerId: lookupId(tenant, first.last.timerId) };
   const before = {
     tenant,
-    sinceMs: start.atMs - baselineDays * dayMs,
+    sinceMs: start.atMs - lookbackMs,
     beforeMs: start.atMs,
     outcomes: ["SUCCEEDED"],
   } as const;

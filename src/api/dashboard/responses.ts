@@ -10,7 +10,6 @@ import type { RunOutcome } from "../../core/model/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
-import type { Lateness } from "../contract/results.ts";
 
 /** Properties common to aggregated responses. */
 export interface AggregatedResponse {
@@ -95,13 +94,6 @@ export interface FailureGroup {
   /** The unresolved failures across all timer groups, and the first 1,000 of their IDs, for retrying. */
   readonly openCount: number;
   readonly openIds: readonly string[];
-  /**
-   * Whether this is the baseline failure rate: the error occurred on at least 5 of the previous 7 days, and its count in the last 24 hours
-   * is at most twice their median.
-   */
-  readonly isBaseline: boolean;
-  /** Whether there are unresolved failures that the baseline doesn't excuse. It never excuses an individual timer. */
-  readonly needsAttention: boolean;
   /** A process start within the hour before `firstAtMs`, if the error didn't occur in the previous 7 days. */
   readonly afterStart?: ProcessStart | undefined;
 }
@@ -112,57 +104,8 @@ export interface FailureList extends AggregatedResponse {
   /** The total number of dead runs, including those in omitted groups. */
   readonly count: number;
   readonly groupCount: number;
-  /** Up to 100. Groups that need attention come first, then the largest. */
+  /** Up to 100. Groups with unresolved failures come first, then the largest. */
   readonly groups: readonly FailureGroup[];
-}
-
-/** An issue that needs attention. */
-export type Issue =
-  | {
-      /** A timer group with unresolved failures. `group` has the other affected timers and the causes, but no `openIds`. */
-      readonly kind: "dead";
-      readonly timerGroup: FailedTimerGroup;
-      readonly group: FailureGroup;
-    }
-  | {
-      /** These timers missed their latest occurrence, within the last 24 hours. */
-      readonly kind: "missed";
-      readonly timerGroup: GroupKey;
-      readonly count: number;
-      readonly atMs: number;
-    }
-  | {
-      /** Runs have been overdue for more than a minute. */
-      readonly kind: "waiting";
-      readonly timerGroup: GroupKey;
-      readonly count: number;
-      readonly sinceMs: number;
-      /** Why the oldest run is waiting, as in `TimerView.delayedBy`. `isOrphaned` means that no process has its callback. */
-      readonly delayedBy?: string | undefined;
-      readonly isOrphaned: boolean;
-      /** The processes that handle the task, if all of them are unresponsive. Lists up to 10, most recently seen first. */
-      readonly unresponsive: readonly ProcessRow[];
-      /** The number of such processes, including those that aren't listed. */
-      readonly unresponsiveCount: number;
-    }
-  | {
-      /** Deliveries for the `notify` rule at this 1-based position have been failing for more than a minute. */
-      readonly kind: "notification";
-      readonly rule: number;
-      readonly sinceMs: number;
-    }
-  | { readonly kind: "disk-full" };
-
-/** One timer group's running attempts. */
-export interface RunningTimerGroup extends GroupKey {
-  readonly count: number;
-  /** Identifies the oldest attempt. */
-  readonly timerId: string;
-  readonly runId: string;
-  readonly startedAtMs: number;
-  /** The oldest attempt's progress, from 0 to 1. */
-  readonly fraction?: number | undefined;
-  readonly typicalMs?: number | undefined;
 }
 
 /** A process that executes runs. */
@@ -193,27 +136,12 @@ export interface ProcessList {
 
 /** The `overview` response. */
 export interface Overview extends AggregatedResponse {
-  /** The number of unfinished timers, excluding jobs, and how many of them need attention. */
+  /** Unfinished timers, excluding jobs. */
   readonly timerCount: number;
-  readonly unhealthyCount: number;
-  /** Unfinished jobs. */
-  readonly jobCount: number;
-  /** True if there are no timers, no jobs and no runs in the last 24 hours. */
+  /** True if there are no timers, no jobs, and no history. */
   readonly isEmpty: boolean;
-  /** The first 20 of `issueCount` issues. */
-  readonly issues: readonly Issue[];
-  readonly issueCount: number;
-  /** The keys of the last 24 hours' failure groups that need attention. */
-  readonly failureKeys: readonly string[];
-  /** Up to 10, oldest first. */
-  readonly running: readonly RunningTimerGroup[];
-  readonly runningCount: number;
-  readonly concurrency: number;
-  /** Up to 10. */
-  readonly processes: readonly ProcessRow[];
-  readonly processCount: number;
-  /** The count and start delays of the runs that finished in the last hour. */
-  readonly lastHour: Lateness;
+  /** The five timers or groups that are due soonest. `count` of a group's timers are due at `atMs`. */
+  readonly upcoming: readonly { readonly timerGroup: GroupKey; readonly atMs: number; readonly count: number }[];
   /** The minute in the next 24 hours when the most timers are next due, if there are at least 50. `prefix` is their common ID prefix. */
   readonly peak?: { readonly atMs: number; readonly count: number; readonly prefix?: string | undefined } | undefined;
   /** The time zones that cron timers use, each with sample timers, so the UI can explain upcoming daylight saving changes. */
@@ -230,8 +158,6 @@ export interface CronTimer {
 export interface StepCounts {
   readonly succeeded?: readonly number[];
   readonly dead?: readonly number[];
-  /** Dead runs at the baseline failure rate. These aren't included in `dead`. */
-  readonly usual?: readonly number[];
   readonly missed?: readonly number[];
   /** An estimate for `every` schedules and timers with jitter. */
   readonly due?: readonly number[];
@@ -247,7 +173,6 @@ export interface Mark {
   readonly fromMs: number;
   readonly toMs: number;
   readonly count: number;
-  readonly isBaseline?: boolean | undefined;
 }
 
 /** A timeline row. */
@@ -255,6 +180,7 @@ export interface TimelineRow extends GroupKey {
   /** The row's active timers and jobs, and its finished runs within the window. */
   readonly timerCount: number;
   readonly runCount: number;
+  /** Whether it has unresolved failures, or runs that have been waiting for over a minute. */
   readonly needsAttention: boolean;
   /** The first tag without a colon on one of the row's timers. */
   readonly tag?: string | undefined;
@@ -338,7 +264,7 @@ export interface TableTimer
 /** Timer counts. `dead` means that the latest run is dead. */
 export type TableCounts = Readonly<Record<"all" | "dead" | Extract<TimerState, "running" | "paused">, number>>;
 
-/** Timers or jobs that share a row of `timer.table`. */
+/** Timers that share a row of `timer.table`. */
 export interface TableGroup extends GroupKey {
   readonly counts: TableCounts;
   readonly nextAtMs?: number | undefined;
@@ -350,8 +276,6 @@ export interface TableGroup extends GroupKey {
 export interface TableSummary {
   /** Excludes jobs, and ignores the query's filters. */
   readonly counts: TableCounts;
-  /** Jobs that are unfinished or dead. */
-  readonly jobCount: number;
   /** At most 100, and only on the first page of an unfiltered query. Their timers have no rows of their own. */
   readonly groups: readonly TableGroup[];
 }

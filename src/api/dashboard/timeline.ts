@@ -10,10 +10,12 @@
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import type { FinishedRun } from "../../core/model/history.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { formatRunId } from "../../core/model/run.ts";
+import { formatRunId, type Run } from "../../core/model/run.ts";
+import { jitterOf } from "../../core/plan/recurrence.ts";
+import type { State } from "../../core/state/state.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
-import { dayMs } from "../../core/time/units.ts";
+import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
@@ -28,10 +30,9 @@ import {
   withFirstRequestDeadline,
 } from "./aggregates.ts";
 import { DueCounts, dueTimes, PeakFinder } from "./due-counts.ts";
-import { errorOf, lastPeriod, listFailures, needsAttention } from "./failures.ts";
+import { lastPeriod, listFailures } from "./failures.ts";
 import { formatGroupKey, isAlive, overflowGroup, type Scope, TimerGrouping } from "./groups.ts";
 import { median } from "./median.ts";
-import { isUnexpectedMiss, minOverdueMs, waitingSince } from "./overview.ts";
 import { type DashboardContext, downtimes, isLive, startsOf } from "./processes.ts";
 import type { GroupKey, Mark, StepCounts, TimelineRow, TimelineView } from "./responses.ts";
 
@@ -40,18 +41,18 @@ const maxRows = 199;
 const maxMarks = 200;
 const maxRunningMarks = 10;
 const maxSharedRows = 10_000;
-const maxErrors = 50;
 const maxStarts = 50;
+/** A row whose runs have been waiting for longer than this moves to the top. */
+const minOverdueMs = minuteMs;
 
 /** A row's finished runs, keyed by step number since the epoch. */
 class PastRow {
   readonly group: GroupKey;
   readonly succeeded = new Map<number, number>();
   readonly missed = new Map<number, number>();
-  /** Keyed by error key. */
-  readonly dead = new Map<string, Map<number, number>>();
+  readonly dead = new Map<number, number>();
   /** Undefined if there are too many, or if the row covers several timers. */
-  marks: (Mark & { readonly errorKey: string | undefined })[] | undefined;
+  marks: Mark[] | undefined;
   tag: string | undefined;
 
   constructor(group: GroupKey) {
@@ -105,20 +106,13 @@ class PastAggregate implements Aggregate {
     if (row === undefined || (run.run === 0 && !isUnexpectedMiss(run))) return;
     row.tag ??= headingOf(run.tags);
     const step = Math.floor(fromMs / this.#stepMs);
-    const errorKey = outcome === "DEAD" ? errorOf(run).key : undefined;
     if (outcome === "SUCCEEDED") increment(row.succeeded, step);
     else if (outcome === "MISSED") this.#spread(row.missed, step, Math.floor(toMs / this.#stepMs), count);
-    else if (errorKey !== undefined) {
-      const key = row.dead.size < maxErrors || row.dead.has(errorKey) ? errorKey : "";
-      increment(
-        getOrCreate(row.dead, key, () => new Map()),
-        step,
-      );
-    }
+    else if (outcome === "DEAD") increment(row.dead, step);
     if (row.marks === undefined) return;
     const runId = run.run === 0 ? undefined : formatRunId(run.run);
     const dueAtMs = Math.min(run.isManual ? run.dueAtMs : scheduledAtMs, fromMs);
-    row.marks.push({ outcome, timerId: row.group.id, runId, dueAtMs, fromMs, toMs, count, errorKey });
+    row.marks.push({ outcome, timerId: row.group.id, runId, dueAtMs, fromMs, toMs, count });
     if (row.marks.length > 2 * maxMarks) row.marks = undefined;
   }
 
@@ -130,6 +124,11 @@ class PastAggregate implements Aggregate {
     for (let step = Math.max(first, last - 1_000); step <= last; step++)
       increment(counts, step, upTo(step + 1) - upTo(step));
   }
+}
+
+/** Whether the occurrences were missed unintentionally, because they were too late or orphaned. */
+function isUnexpectedMiss({ outcome, detail }: FinishedRun): boolean {
+  return outcome === "MISSED" && (detail?.reason === "late" || detail?.reason === "orphaned");
 }
 
 /** Picks a tag to file the row under. Tags like `customer:4711` identify a single timer, so they make poor headings. */
@@ -190,13 +189,10 @@ export async function timeline(
   });
   const { aggregate } = incremental;
   const failures = await listFailures(context, grouping, lastPeriod(context, dayMs), deadline.halfway().halfway());
-  const usual = new Set(failures.groups.flatMap((group) => (group.isBaseline ? [group.key] : [])));
   const unhealthyRows = new Set(
-    failures.groups.flatMap(({ timerGroups: failed, isBaseline }) =>
-      failed
-        .filter((timerGroup) => needsAttention(timerGroup, isBaseline))
-        .map(({ kind, id }) => aggregate.rowOf({ kind, id }, true)),
-    ),
+    failures.groups
+      .flatMap(({ timerGroups }) => timerGroups.filter(({ openCount }) => openCount > 0))
+      .map(({ kind, id }) => aggregate.rowOf({ kind, id }, true)),
   );
   const pendingScan = grouping.share(context, [...key, window.fromMs], () =>
     scanPresent(context, grouping, window, (timerIndex, shared) =>
@@ -208,8 +204,7 @@ export async function timeline(
   const timeSlice = new TimeSlice(systemClock());
   const rows: TimelineRow[] = [];
   for (const past of aggregate.rows.values()) {
-    const baselineKeys = past.group.kind === "timer" && unhealthyRows.has(past) ? new Set<string>() : usual;
-    const row = toTimelineRow(past, present?.rows.get(past), window, baselineKeys);
+    const row = toTimelineRow(past, present?.rows.get(past), window);
     const isLate =
       (row.waitingSinceMs ?? atMs) < atMs - minOverdueMs &&
       isLive(context) &&
@@ -245,7 +240,7 @@ async function forecast(
     peaks.add(timerIndex);
     return past;
   });
-  const row = { ...toTimelineRow(past, rows.get(past), window, new Set()), needsAttention: false };
+  const row = { ...toTimelineRow(past, rows.get(past), window), needsAttention: false };
   const timeline = { atMs, isComplete: true, scanMs, ...window, all: row.counts, rows: [row] };
   return { ...timeline, starts: [], downtimes: [], peaks: peaks.finish() };
 }
@@ -299,28 +294,36 @@ async function scanPresent(
   return { rows, scanMs };
 }
 
+/**
+ * Returns the time since which a timer has been due without starting an attempt, if that's before `beforeMs`. A timer that's waiting on its
+ * own running attempt doesn't count, because it's following its overlap policy.
+ */
+function waitingSince(state: State, timerIndex: number, beforeMs: number): number | undefined {
+  const { timers } = state;
+  let sinceMs = timers.nextAtMs.get(timerIndex) || beforeMs;
+  const hasRun = timers.liveRuns.get(timerIndex) > 0;
+  if (!hasRun && sinceMs >= beforeMs) return undefined;
+  if (timers.runningRuns.get(timerIndex) > 0 || timers.status.get(timerIndex) === Status.PAUSED) return undefined;
+  if (hasRun) {
+    const runs = state.runs.ofTimer(timerIndex);
+    const retrying = runs.find((run) => run.state === "retrying");
+    sinceMs = retrying?.retryAtMs ?? (runs[0] as Run).dueAtMs;
+  } else sinceMs += jitterOf(state, timerIndex, sinceMs);
+  return sinceMs < beforeMs ? sinceMs : undefined;
+}
+
 function toTimelineRow(
   past: PastRow,
   present: PresentRow | undefined,
   window: TimelineWindow,
-  baselineKeys: ReadonlySet<string>,
 ): Omit<TimelineRow, "needsAttention"> {
   const { fromMs, stepMs, steps } = window;
-  const toCounts = (...maps: readonly Map<number, number>[]): number[] =>
-    Array.from({ length: steps }, (_, at) => maps.reduce((sum, map) => sum + (map.get(fromMs / stepMs + at) ?? 0), 0));
-  const deadCountsOf = (isBaseline: boolean) =>
-    [...past.dead].flatMap(([key, map]) => (baselineKeys.has(key) === isBaseline ? [map] : []));
-  const ran = {
-    succeeded: toCounts(past.succeeded),
-    dead: toCounts(...deadCountsOf(false)),
-    usual: toCounts(...deadCountsOf(true)),
-  };
+  const toCounts = (counts: Map<number, number>): number[] =>
+    Array.from({ length: steps }, (_, at) => counts.get(fromMs / stepMs + at) ?? 0);
+  const ran = { succeeded: toCounts(past.succeeded), dead: toCounts(past.dead) };
   const finished = past.marks?.filter((mark) => mark.toMs >= fromMs && mark.fromMs < fromMs + steps * stepMs);
   const hasAllMarks = finished !== undefined && finished.length <= maxMarks;
-  const marks = (hasAllMarks ? finished : []).map(({ errorKey, ...mark }) => ({
-    ...mark,
-    isBaseline: baselineKeys.has(errorKey ?? "") || undefined,
-  }));
+  const marks = hasAllMarks ? finished : [];
   const {
     due,
     running = [],
@@ -353,7 +356,7 @@ function toTimelineRow(
 /** Sums the counts, omitting all-zero arrays. */
 function sumCounts(all: readonly StepCounts[]): StepCounts {
   const total: { -readonly [Name in keyof StepCounts]: StepCounts[Name] } = {};
-  for (const name of ["succeeded", "dead", "usual", "missed", "due"] as const) {
+  for (const name of ["succeeded", "dead", "missed", "due"] as const) {
     const lists = all.map((counts) => counts[name] ?? []).filter((list) => list.some((count) => count > 0));
     if (lists.length > 0) total[name] = lists.reduce((sums, list) => sums.map((sum, at) => sum + (list[at] as number)));
   }

@@ -163,31 +163,26 @@ interface Group {
   schedule: TimerDefinition["schedule"] | undefined;
 }
 
-/** Counts the timers that are active or dead. Without a filter, it also collapses each prefix and task into one row. */
+/** Counts the timers that are active or dead, leaving out tasks' jobs. Without a filter, it also collapses each prefix into one row. */
 class SummaryCollector {
   readonly #state: State;
   readonly #isFirstPage: boolean;
-  readonly #listsJobs: boolean;
   readonly #isGrouped: boolean;
   readonly #counts = zeroCounts();
   readonly #groups = new Map<GroupKey, Group>();
-  #jobCount = 0;
 
   constructor(state: State, query: Query) {
     this.#state = state;
     this.#isFirstPage = query.cursor === undefined;
-    this.#listsJobs = query.match !== undefined || query.task !== undefined;
-    this.#isGrouped = !this.#listsJobs && query.show === undefined && query.state === undefined;
+    this.#isGrouped = [query.match, query.task, query.show, query.state].every((filter) => filter === undefined);
   }
 
   /** Returns whether the timer may have a row of its own. */
   add(timerIndex: number, groupKey: GroupKey | undefined): boolean {
     const state = this.#state;
-    if (!isDead(state, timerIndex) && !isAlive(state, timerIndex)) return false;
-    const isJob = groupKey?.kind === "task";
-    if (isJob) this.#jobCount += 1;
-    else this.#count(this.#counts, timerIndex);
-    if (!this.#isGrouped || groupKey === undefined) return !isJob || this.#listsJobs;
+    if (groupKey?.kind === "task" || (!isDead(state, timerIndex) && !isAlive(state, timerIndex))) return false;
+    this.#count(this.#counts, timerIndex);
+    if (!this.#isGrouped || groupKey === undefined) return true;
     const { schedule } = state.definitionOf(timerIndex);
     const group = getOrCreate(
       this.#groups,
@@ -210,7 +205,7 @@ class SummaryCollector {
         ...group,
         nextAtMs: group.nextAtMs === noKey ? undefined : group.nextAtMs,
       }));
-    return { counts: this.#counts, jobCount: this.#jobCount, groups };
+    return { counts: this.#counts, groups };
   }
 
   #count(counts: Counts, timerIndex: number): void {

@@ -33,37 +33,40 @@ function sums(counts: StepCounts): Record<string, number> {
   );
 }
 
-test("the overview starts empty and reports no issues for healthy timers", async () => {
+test("the overview starts empty, then lists the timers that are due next, but not jobs", async () => {
   const shop = new Shop();
   assert.is((await shop.query("overview")).isEmpty, true);
   await shop.add("report", { cron: "*/20 * * * *", timezone: "Europe/Rome" });
-  await shop.rig.clock.advance("125m");
-  const { isEmpty, timerCount, unhealthyCount, issues, lastHour, zones } = await shop.query("overview");
-  assert.equal([isEmpty, timerCount, unhealthyCount, issues], [false, 1, 0, []]);
-  assert.equal(lastHour, { count: 3, p50Ms: 0, p99Ms: 0 });
+  for (const letter of "edcba") await shop.add(letter, { cron: `0 ${letter.charCodeAt(0) - 90} * * *` });
+  for (let n = 0; n < 20; n++) await shop.add(`renew:${n}`, { cron: `0 ${n < 15 ? 4 : 3} * * *` });
+  for (let n = 0; n < 50; n++) await shop.rig.add(`job${n}`, { task: "erp", after: "1m" });
+  const { isEmpty, timerCount, upcoming, peak, zones } = await shop.query("overview");
+  assert.equal([isEmpty, timerCount, peak, zones[0]?.timezone], [false, 26, undefined, "Europe/Rome"]);
   assert.equal(
-    zones.map(({ timezone, timers }) => [timezone, timers[0]?.id]),
-    [["Europe/Rome", "report"]],
+    upcoming.map(({ timerGroup, atMs, count }) => [timerGroup.id, (atMs - startMs) / minute, count]),
+    [
+      ["report", 20, 1],
+      ["renew:", 180, 5],
+      ["a", 420, 1],
+      ["b", 480, 1],
+      ["c", 540, 1],
+    ],
   );
 });
 
-test("a failed timer needs attention until it succeeds, even days later", async () => {
+test("a timer's failure is unresolved until it succeeds, even days later", async () => {
   const shop = new Shop();
   await shop.add("weekly", { cron: "0 2 * * THU" });
   shop.errors.set("weekly", "no space");
   for (const wait of ["3h", "3d"]) {
     await shop.rig.clock.advance(wait);
-    const { issues, unhealthyCount, failureKeys } = await shop.query("overview");
-    assert.equal(
-      [issues.map((issue) => issue.kind === "dead" && issue.timerGroup.id), unhealthyCount, failureKeys.length],
-      [["weekly"], 1, 1],
-    );
+    assert.equal((await shop.group()).openIds, ["weekly"]);
   }
   assert.is((await shop.query("failure.list")).count, 0);
   shop.errors.clear();
   await shop.rig.settle(shop.rig.commands.trigger("weekly", null, 0, undefined));
   await shop.rig.clock.settle();
-  assert.equal((await shop.query("overview")).issues, []);
+  assert.equal((await shop.query("failure.list")).groups, []);
 });
 
 test("groups failures by error and reports when a timer recovered", async () => {
@@ -109,37 +112,25 @@ test("a recovered job doesn't hide other jobs that are still dead", async () => 
   assert.equal([timerGroup?.openCount, timerGroup?.last.timerId, timerGroup?.lastOpen?.timerId], [1, second, first]);
 });
 
-test("an error becomes the baseline after five days, unless its rate more than doubles", async () => {
+test("an error that happens every day still counts as a failure", async () => {
   const shop = new Shop();
-  const usual: boolean[] = [];
-  for (let days = 0; days < 6; days++) {
+  for (let days = 0; days < 8; days++) {
     await shop.rig.clock.advance(day + 2 * hour);
     await shop.mail(`550 <user${days}@example.org> is unknown`);
-    usual.push((await shop.group()).isBaseline);
   }
-  assert.equal(usual, [false, false, false, false, false, true]);
-  await shop.mail("550 <a@example.org> is unknown");
-  assert.equal([(await shop.query("overview")).issues, sums((await shop.query("timeline")).all)], [[], { usual: 2 }]);
-  await shop.mail("550 <b@example.org> is unknown");
-  const { isBaseline, needsAttention, timerGroups } = await shop.group();
-  assert.equal(
-    [isBaseline, needsAttention, timerGroups.map(({ kind, id, openCount }) => [kind, id, openCount])],
-    [false, true, [["task", "mail", 3]]],
-  );
+  const { rows, all } = await shop.query("timeline");
+  assert.equal([rows[0]?.needsAttention, sums(all)], [true, { dead: 1 }]);
 });
 
-test("waiting jobs point to the unresponsive worker until another worker handles the task", async () => {
+test("lists an unresponsive worker until another worker handles its task", async () => {
   const shop = new Shop();
   const work = new EngineWorkApi(shop.rig.engine, 30_000);
   const register = (id: string) => shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"] }));
   await register("worker-2");
   await shop.rig.add("order", { task: "erp", after: "1m" });
   await shop.rig.clock.advance("5m");
-  const [issue] = (await shop.query("overview")).issues;
-  assert.equal(
-    issue?.kind === "waiting" && issue.unresponsive.map(({ name, unresponsiveSinceMs }) => [name, unresponsiveSinceMs]),
-    [["worker-2", startMs]],
-  );
+  const [first] = (await shop.query("process.list")).processes;
+  assert.equal([first?.name, first?.unresponsiveSinceMs], ["worker-2", startMs]);
   await register("worker-3");
   const { processes, starts } = await shop.query("process.list");
   assert.equal(
@@ -160,9 +151,6 @@ test("counts unresponsive processes beyond the ones that are listed", async () =
   await shop.rig.clock.advance("5m");
   const { processes, processCount, unresponsiveCount } = await shop.query("process.list");
   assert.equal([processes.length, processCount, unresponsiveCount], [200, 202, 201]);
-  const [issue] = (await shop.query("overview")).issues;
-  assert.ok(issue?.kind === "waiting");
-  assert.equal([issue.unresponsive.length, issue.unresponsiveCount, issue.unresponsive[0]?.name], [10, 201, "last"]);
   work.close();
 });
 
@@ -214,15 +202,6 @@ test("a request stops waiting for a scan at its deadline", async () => {
   assert.is(await new Deadline(2_000).race(Promise.resolve(1), 0), 1);
 });
 
-test("a timer that fails every night still needs attention", async () => {
-  const shop = new Shop();
-  await shop.add("backup", { cron: "0 2 * * *" });
-  shop.errors.set("backup", "no space");
-  await shop.rig.clock.advance(7 * day + 3 * hour);
-  const { isBaseline, needsAttention } = await shop.group();
-  assert.equal([isBaseline, needsAttention], [true, true]);
-});
-
 test("blames a restart only for a new error that appears soon after it in previously healthy work", async () => {
   const causeAfter = async (before: readonly (string | undefined)[], waitMs: number): Promise<number | undefined> => {
     const shop = new Shop();
@@ -256,40 +235,29 @@ test("shows downtime along with the occurrences it missed", async () => {
       ["MISSED", 2],
     ],
   );
-  assert.equal((await shop.query("overview")).issues, [
-    { kind: "missed", timerGroup: { kind: "timer", id: "feed" }, count: 1, atMs: startMs + 3 * hour },
-  ]);
   assert.equal((await shop.query("run.explain", { id: "feed" })).downtime, downtimes[0]);
 });
 
-test("occurrences missed during a pause don't need attention", async () => {
+test("occurrences missed during a pause aren't on the timeline", async () => {
   const shop = new Shop();
   await shop.add("feed", { cron: "0 * * * *" });
   await shop.rig.settle(shop.rig.commands.pause("feed"));
   await shop.rig.clock.advance("150m");
   await shop.rig.settle(shop.rig.commands.resume("feed"));
-  assert.equal([(await shop.query("overview")).issues, (await shop.query("timeline")).all.missed], [[], undefined]);
+  assert.is((await shop.query("timeline")).all.missed, undefined);
 });
 
-test("reports jobs that have waited over a minute, with the reason", async () => {
+test("the timeline moves a row to the top once its jobs have waited over a minute", async () => {
   const shop = new Shop();
   for (const id of ["a", "b"]) await shop.rig.add(id, { task: "erp", after: 0 });
-  await shop.rig.clock.advance(minute);
-  assert.equal((await shop.query("overview")).issues, []);
-  await shop.rig.clock.advance(1);
-  const { issues, jobCount } = await shop.query("overview");
-  const blocker = {
-    delayedBy: 'no process handles task "erp"',
-    isOrphaned: false,
-    unresponsive: [],
-    unresponsiveCount: 0,
-  };
-  assert.equal(
-    [jobCount, issues],
-    [2, [{ kind: "waiting", timerGroup: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...blocker }]],
-  );
-  const [row] = (await shop.query("timeline")).rows;
-  assert.equal([row?.waitingCount, row?.needsAttention], [2, true]);
+  for (const [waitMs, needsAttention] of [
+    [minute, false],
+    [1, true],
+  ] as const) {
+    await shop.rig.clock.advance(waitMs);
+    const [row] = (await shop.query("timeline")).rows;
+    assert.equal([row?.waitingCount, row?.needsAttention], [2, needsAttention]);
+  }
 });
 
 test("the timeline counts each run and due time once, by row and step", async () => {
@@ -385,13 +353,13 @@ test("the timer table loads recent runs incrementally when it runs out of time",
   await shop.rig.clock.advance("2h");
   const readCount = async () => {
     const { isComplete, summary, rows } = await shop.query("timer.table", { summary: true, lastRuns: true, wait: 0 });
-    return [isComplete, summary?.jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
+    return [isComplete, summary?.counts.all, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
   };
   assert.equal(
     [await readCount(), await readCount()],
     [
-      [false, 1, 10],
-      [true, 1, 15],
+      [false, 15, 10],
+      [true, 15, 15],
     ],
   );
 });
@@ -466,17 +434,16 @@ test("run.explain includes the runs before and after", async () => {
   assert.is(await codeOf(() => shop.query("run.explain", { id: "import", runId: "run_x" })), "KRON_RUN_NOT_FOUND");
 });
 
-test("a running attempt appears in the overview, the timeline and run.explain", async () => {
+test("a running attempt appears in the timeline and run.explain", async () => {
   const shop = new Shop();
   await shop.rig.add("slow", { after: "1m" }, () => new Promise(() => undefined));
   await shop.rig.clock.advance("5m");
-  const { running, issues } = await shop.query("overview");
-  assert.equal([issues, running.map(({ id, startedAtMs }) => [id, startedAtMs])], [[], [["slow", startMs + minute]]]);
+  const marks = (await shop.query("timeline")).rows[0]?.marks;
   assert.equal(
-    (await shop.query("timeline")).rows[0]?.marks.map(({ outcome, toMs }) => [outcome, toMs]),
+    marks?.map(({ outcome, toMs }) => [outcome, toMs]),
     [["RUNNING", startMs + 5 * minute]],
   );
-  assert.is((await shop.query("run.explain", { id: "slow" })).run?.runId, running[0]?.runId);
+  assert.is((await shop.query("run.explain", { id: "slow" })).run?.runId, marks?.[0]?.runId);
 });
 
 test("an aggregate reads a long history incrementally, newest first, visiting each row once", async () => {

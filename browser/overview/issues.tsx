@@ -1,0 +1,230 @@
+/** The Overview's issues, each with its cause and its fix. When there are none, the same space lists the checks. */
+
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import { describeCheck, describeIssue } from "../../src/core/health/describe.ts";
+import { type HealthCheck, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
+import { pluralize, shortId } from "../../src/text/prose.ts";
+import {
+  ActionButton,
+  ActionResult,
+  CancelRunDialog,
+  ConfirmDialog,
+  DialogButton,
+  type TriggeredRun,
+  useTriggeredRun,
+} from "../changes.tsx";
+import { Icon, LoadError, Section, StableList, Time } from "../components.tsx";
+import { callApi, newRequestId } from "../connection.ts";
+import { issueIcon, useHealth } from "../health.tsx";
+import { PageContext, usePageState } from "../live.ts";
+import { JobActionDialog, ResultMessage } from "../queues/job-actions.tsx";
+import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
+import { href, queueHref, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
+
+/** The issues beyond this many are behind a button, so that the chart stays within reach. */
+const maxInitialIssues = 10;
+
+const pendingChecks = healthCheckNames.map((name): HealthCheck => ({ name, status: "pending" }));
+
+/** The Issues or Health checks section. */
+export function HealthSection({ queues }: { readonly queues: readonly QueueView[] }): VNode {
+  const page = usePageState();
+  const { health, isStale, apiError } = useHealth();
+  const [result, setResult] = useState("");
+  const [isExpanded, setExpanded] = useState(false);
+  const { issues = [], issueCount = 0, checks = pendingChecks, asOfMs = page.times.nowMs } = health ?? {};
+  const rows = isExpanded ? issues : issues.slice(0, maxInitialIssues);
+  const note = health && `Updated ${page.times.when(asOfMs, true)}`;
+  const error = apiError !== undefined && !page.isOffline && <LoadError subject="health" apiError={apiError} />;
+  return (
+    // Actions are disabled while the issues may be out of date.
+    <PageContext.Provider value={{ ...page, isOffline: isStale }}>
+      <StableList rows={rows} keyOf={({ key }) => key}>
+        {(shown) =>
+          shown.length === 0 ? (
+            <Section name="Health checks" note={note}>
+              {error || <Checks checks={checks} />}
+            </Section>
+          ) : (
+            <Section name="Issues" note={note}>
+              {error}
+              <ul class="items issues" aria-label="Issues">
+                {shown.map((issue) => (
+                  <IssueRow
+                    key={issue.key}
+                    issue={issue}
+                    asOfMs={asOfMs}
+                    isOpen={issues.includes(issue)}
+                    queue={queues.find(({ name }) => name === issue.queue)}
+                    onResult={setResult}
+                  />
+                ))}
+              </ul>
+            </Section>
+          )
+        }
+      </StableList>
+      {rows.length < issues.length && (
+        <button type="button" class="below" onClick={() => setExpanded(true)}>
+          Show {pluralize(issues.length - rows.length, "more issue")}
+        </button>
+      )}
+      {rows.length === issues.length && issueCount > issues.length && (
+        <p class="soft below">
+          {pluralize(issueCount - issues.length, "less urgent issue isn't", "less urgent issues aren't")} shown.
+        </p>
+      )}
+      <p class={result ? "below" : undefined}>
+        <ResultMessage>{result}</ResultMessage>
+      </p>
+    </PageContext.Provider>
+  );
+}
+
+function Checks({ checks }: { readonly checks: readonly HealthCheck[] }): VNode {
+  return (
+    <ul class="checks" aria-label="Health checks">
+      {checks.map((check) => {
+        const { title, value, rule } = describeCheck(check);
+        return (
+          <li key={check.name}>
+            <span>{title}</span> {check.status === "pending" ? <span class="faint">Checking…</span> : <b>{value}</b>}{" "}
+            <small>{rule}</small>
+          </li>
+        );
+      })}
+    </ul>
+  );
+}
+
+interface IssueProps {
+  readonly issue: HealthIssue;
+  readonly queue: QueueView | undefined;
+  readonly onResult: (message: string) => void;
+}
+
+/** `isOpen` is false for an issue that has cleared, but is being held in place under the pointer. */
+function IssueRow(props: IssueProps & { readonly asOfMs: number; readonly isOpen: boolean }): VNode {
+  const { issue, asOfMs, isOpen } = props;
+  const { times, session } = usePageState();
+  const triggered = useTriggeredRun(issue.timerId ?? "");
+  const { title, cause, error, nextStep } = describeIssue(issue, asOfMs);
+  const link = linkOf(issue);
+  const fixes = session.canChange ? fixesOf(props, triggered) : [];
+  return (
+    <li class={isOpen ? undefined : "quiet"}>
+      <Icon name={isOpen ? issueIcon(issue) : "succeeded"} />
+      <div>
+        <h3>{link === undefined ? title : <a href={link.url}>{title}</a>}</h3>{" "}
+        <span class="since">
+          {isOpen ? <Time atMs={issue.sinceMs}>since {times.brief(issue.sinceMs)}</Time> : "resolved"}
+        </span>
+        <p class="description">
+          <ActionResult message={triggered.message}>
+            {cause} {error !== undefined && <code dir="auto">{error}</code>}{" "}
+            {fixes.length === 0 && error === undefined && withCode(nextStep)}
+          </ActionResult>
+        </p>
+      </div>
+      <div class="actions">
+        {fixes.length > 0 && fixes}
+        {fixes.length === 0 && link !== undefined && (
+          <a class="button" href={link.url}>
+            {link.label}
+          </a>
+        )}
+      </div>
+    </li>
+  );
+}
+
+/** Renders the parts of a sentence that are in backticks as code. */
+function withCode(text: string): readonly (VNode | string)[] {
+  return text.split("`").map((part, at) => (at % 2 === 0 ? part : <code key={part}>{part}</code>));
+}
+
+/** Returns the page that has an issue's details. */
+function linkOf(issue: HealthIssue): { readonly label: string; readonly url: string } | undefined {
+  const { kind, filter, timerId, queue } = issue;
+  if (kind === "hung" && issue.count === 1) return { label: "View run", url: runHref(issue.jobId, issue.runId) };
+  if (kind === "dead-timer" && timerId !== undefined) return { label: "View error", url: runHref(timerId) };
+  if (timerId !== undefined) return { label: "View timer", url: timerHref(timerId) };
+  if (filter !== undefined)
+    return { label: "View jobs", url: queueHref(filter.queue, { state: filter.state, q: queryOf(issue) }) };
+  if (queue !== undefined) return { label: "View queue", url: queueHref(queue) };
+  if (kind === "more-timers") return { label: "View timers", url: href("timers") };
+  if (kind === "notifications-failing") return { label: "View deliveries", url: searchHref("prefix:kron:notify:") };
+  const isAboutProcesses = kind === "node-down" || kind === "no-leader" || kind === "process-unresponsive";
+  return isAboutProcesses ? { label: "View processes", url: href("processes") } : undefined;
+}
+
+function queryOf({ filter }: HealthIssue): string | undefined {
+  return filter?.task && searchTerm("task", filter.task);
+}
+
+/** Returns the buttons that can resolve an issue, with the most useful one last. */
+function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun): readonly VNode[] {
+  const { kind, filter, timerId: id } = issue;
+  if (filter?.state === "dead" && "count" in issue && issue.count > 0) {
+    const selection = { queue: filter.queue, state: filter.state, query: queryOf(issue) };
+    return (["dismiss", "retry"] as const).map((action) => (
+      <DialogButton
+        key={action}
+        variant={action === "dismiss" ? "bare" : undefined}
+        renderDialog={(close) => (
+          <JobActionDialog action={action} selection={selection} onResult={onResult} close={close} />
+        )}
+      >
+        {action === "dismiss" ? "Dismiss…" : "Retry…"}
+      </DialogButton>
+    ));
+  }
+  if (id !== undefined && (kind === "dead-timer" || kind === "missed" || kind === "late")) {
+    const dismiss = <DismissButton key="dismiss" id={id} onResult={onResult} />;
+    const operation = kind === "dead-timer" ? "timer.retry" : "timer.trigger";
+    const start = (): void => triggered.start(() => callApi(operation, { id, requestId: newRequestId() }));
+    const run = (
+      <ActionButton key="run" isBusy={triggered.isBusy || triggered.hasSucceeded} onClick={start}>
+        {triggered.isBusy ? "Running…" : kind === "dead-timer" ? "Retry" : "Run now"}
+      </ActionButton>
+    );
+    // A late run is still on its way, so starting another would do the work twice.
+    return kind === "late" ? [dismiss] : [dismiss, run];
+  }
+  if (kind === "hung" && issue.count === 1) {
+    const { runId } = issue;
+    return [
+      <DialogButton key="cancel" renderDialog={(close) => <CancelRunDialog runId={runId} isRunning close={close} />}>
+        Cancel run…
+      </DialogButton>,
+    ];
+  }
+  if (queue === undefined) return [];
+  if (kind === "backlog") return [<EditLimitsButton key="limits" queue={queue} />];
+  return kind === "paused" ? [<PauseButton key="resume" queue={queue} />] : [];
+}
+
+function DismissButton({ id, onResult }: { readonly id: string } & Pick<IssueProps, "onResult">): VNode {
+  const dismiss = async (): Promise<void> => {
+    await callApi("timer.dismiss", { id });
+    onResult(`Dismissed the issue with ${shortId(id)}.`);
+  };
+  return (
+    <DialogButton
+      variant="bare"
+      renderDialog={(close) => (
+        <ConfirmDialog
+          title={`Dismiss the issue with ${shortId(id)}?`}
+          description="This clears it for everyone. The timer keeps its schedule, and is flagged again if the problem recurs."
+          confirmLabel="Dismiss"
+          close={close}
+          onConfirm={dismiss}
+        />
+      )}
+    >
+      Dismiss…
+    </DialogButton>
+  );
+}

@@ -1,0 +1,187 @@
+/** The Overview screen: a one-line verdict, then the issues or the checks that passed, then activity. */
+
+import type { VNode } from "preact";
+import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { ActivityEvent } from "../../src/api/dashboard/activity-view.ts";
+import type { Overview, ProcessList } from "../../src/api/dashboard/responses.ts";
+import { describeHealth, describeResolved } from "../../src/core/health/describe.ts";
+import { dayMs } from "../../src/core/time/units.ts";
+import { formatRoughDuration } from "../../src/text/prose.ts";
+import { ActivityChart } from "../activity/chart.tsx";
+import { describeEvent } from "../activity/event-text.ts";
+import { Code, type ScreenView, Section, Time } from "../components.tsx";
+import { ApiError, callApi, toApiError } from "../connection.ts";
+import { type HealthState, useHealth } from "../health.tsx";
+import { type PageState, usePageState } from "../live.ts";
+import { href } from "../route.ts";
+import { formatLocalClock } from "../text.ts";
+import { HealthSection } from "./issues.tsx";
+import { findNotices } from "./notices.ts";
+import { ProcessesSection, QueuesSection, UpNextSection } from "./sidebar.tsx";
+
+const maxRecentEvents = 8;
+
+const example = `import { kron } from "kron-scheduler";
+
+await kron.schedule("hello", { every: "10s" }, () => console.log("hello"));
+await kron.start();`;
+
+/** Each request succeeds or fails on its own, so one failure doesn't hide the rest. */
+interface OverviewData {
+  readonly overview: Overview | ApiError;
+  readonly queues: readonly QueueView[] | ApiError;
+  readonly processes: ProcessList | ApiError;
+}
+
+/** Route: `#/overview?range=24h`. */
+export async function overviewScreen(): Promise<ScreenView> {
+  const [overview, queues, processes] = await Promise.all([
+    callApi("overview", {}).catch(toApiError),
+    callApi("queue.list", {}).catch(toApiError),
+    callApi("process.list", {}).catch(toApiError),
+  ]);
+  // If the connection is at fault, fail as a whole, which leaves the previous data on screen.
+  const lost = [overview, queues, processes].find((result) => result instanceof ApiError && result.code === undefined);
+  if (lost !== undefined) throw lost;
+  return {
+    title: "Overview",
+    isComplete: overview instanceof ApiError || overview.isComplete,
+    content: <OverviewPage overview={overview} queues={queues} processes={processes} />,
+  };
+}
+
+function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
+  const page = usePageState();
+  const healthState = useHealth();
+  const hasIssues = healthState.health?.issues.some(({ kind }) => kind !== "stopped");
+  if (!(overview instanceof ApiError) && overview.isEmpty && !hasIssues) return <FirstRun />;
+  const [verdict, detail] = describeStatus(page, healthState);
+  const knownQueues = queues instanceof ApiError ? [] : queues;
+  return (
+    <>
+      <h1 class="lead">
+        {verdict} <span>{detail}</span>
+      </h1>
+      <div class="columns overview">
+        <div>
+          <HealthSection queues={knownQueues} />
+          <ActivityChart />
+          {!(overview instanceof ApiError) && <NextDay overview={overview} />}
+          <LastDay queues={knownQueues} starts={processes instanceof ApiError ? [] : processes.starts} />
+        </div>
+        <div>
+          <QueuesSection queues={queues} />
+          <UpNextSection overview={overview} />
+          <ProcessesSection list={processes} />
+        </div>
+      </div>
+    </>
+  );
+}
+
+/** Returns the headline's two sentences. */
+function describeStatus({ pulse, times, isOffline }: PageState, state: HealthState): readonly [string, string] {
+  const { health, isStale, apiError } = state;
+  if (isOffline) return ["Status unknown.", "The dashboard can't reach Kron."];
+  if (!pulse.isLive) return ["Kron isn't running.", "No timers or jobs will start until it does."];
+  if (health === undefined) return apiError ? ["Status unknown.", "The health checks didn't run."] : ["Checking…", ""];
+  if (isStale) return ["Status unknown.", `Last checked ${formatRoughDuration(times.nowMs - health.asOfMs)} ago.`];
+  const { verdict, detail } = describeHealth(health);
+  if (pulse.pause === undefined) return [verdict, detail];
+  const { untilMs } = pulse.pause;
+  return [untilMs === undefined ? "Everything is paused." : `Paused until ${times.when(untilMs)}.`, verdict];
+}
+
+function NextDay({ overview }: { readonly overview: Overview }): VNode | null {
+  const { times } = usePageState();
+  const notices = findNotices(overview, times);
+  if (notices.length === 0) return null;
+  return (
+    <Section name="Next 24 hours">
+      <ul class="lines timed">
+        {notices.map(({ atMs, text, link, url }) => (
+          <li key={text}>
+            <span class="soft nowrap">
+              {/* A clock change is labeled with the time that the clock shows just before it. */}
+              <Time atMs={atMs}>{formatLocalClock(times.localMs(atMs - 1) + 1)}</Time>
+            </span>
+            <span class="rest">{text}</span>
+            <a class="link soft nowrap" href={url}>
+              {link}
+            </a>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
+
+/** Recoveries, restarts, and operator actions. */
+function LastDay({
+  queues,
+  starts,
+}: { readonly queues: readonly QueueView[] } & Pick<ProcessList, "starts">): VNode | null {
+  const { times } = usePageState();
+  const { resolved = [] } = useHealth().health ?? {};
+  const events: ActivityEvent[] = starts.map(({ atMs, name }) => ({ kind: "restart", atMs, process: name }));
+  for (const { name: queue, pause, override } of queues) {
+    if (pause !== undefined) events.push({ kind: "pause", atMs: pause.sinceMs, queue, by: pause.by });
+    if (override !== undefined) events.push({ kind: "limits", atMs: override.atMs, queue, by: override.by });
+  }
+  const lines = [
+    ...resolved.map((issue) => ({ atMs: issue.resolvedAtMs, text: describeResolved(issue) })),
+    ...events.map((event) => ({ atMs: event.atMs, text: describeEvent(event) })),
+  ]
+    .filter(({ atMs }) => atMs > times.nowMs - dayMs)
+    .sort((a, b) => b.atMs - a.atMs);
+  if (lines.length === 0) return null;
+  return (
+    <Section
+      name="Last 24 hours"
+      note={
+        <a class="link" href={href("timeline")}>
+          Timeline
+        </a>
+      }
+    >
+      <ul class="lines timed">
+        {lines.slice(0, maxRecentEvents).map(({ atMs, text }) => (
+          <li key={`${atMs} ${text}`}>
+            <span class="soft nowrap">
+              <Time atMs={atMs}>{times.brief(atMs)}</Time>
+            </span>
+            <span class="rest">{text}</span>
+          </li>
+        ))}
+      </ul>
+      {lines.length > maxRecentEvents && <p class="faint">and {lines.length - maxRecentEvents} earlier</p>}
+    </Section>
+  );
+}
+
+function FirstRun(): VNode {
+  const { session, pulse } = usePageState();
+  return (
+    <div class="standalone">
+      <h1 class="lead">
+        No jobs or timers yet.{" "}
+        <span>{pulse.isLive ? "Add one, and it'll appear here." : "Start your app, and they'll appear here."}</span>
+      </h1>
+      <Code wraps>{example}</Code>
+      <p class="soft">
+        Or without any code: <code>kron timer add hello --every 10s -- echo hello</code>
+        {!pulse.isLive && (
+          <>
+            , then <code>kron runtime start</code>
+          </>
+        )}
+      </p>
+      {session.source && (
+        <p class="faint">
+          Reading from <code>{session.source}</code>. If you expected data here, check that your app uses the same
+          location.
+        </p>
+      )}
+    </div>
+  );
+}

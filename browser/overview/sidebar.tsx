@@ -1,0 +1,151 @@
+/** The Overview's sidebar: queues, upcoming timers, and processes. A section with nothing to list is omitted. */
+
+import type { VNode } from "preact";
+import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import { queueStatus, sortByUrgency } from "../../src/api/dashboard/queue-text.ts";
+import type { Overview, ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { capitalize, pluralize } from "../../src/text/prose.ts";
+import { formatRate } from "../activity/shapes.ts";
+import { ActivitySparkline } from "../activity/sparkline.tsx";
+import { formatProcessState } from "../causes.ts";
+import { Icon, LoadError, Section, StableList, Time, type WithChildren } from "../components.tsx";
+import { ApiError, callApi } from "../connection.ts";
+import { issueIcon, useHealth } from "../health.tsx";
+import { useLive, usePageState } from "../live.ts";
+import { href, queueHref, timerGroupHref } from "../route.ts";
+import { type TimeFormatter, timerGroupName } from "../text.ts";
+
+const maxRows = 8;
+/** Sparklines change slowly, and each poll also reads every queue's history. */
+const sparklineIntervalMs = 5_000;
+
+/** The queues that have issues, then the busiest of the rest in alphabetical order. */
+export function QueuesSection({ queues }: { readonly queues: readonly QueueView[] | ApiError }): VNode | null {
+  const { health } = useHealth();
+  const all = queues instanceof ApiError ? [] : queues;
+  const key = all.length === 0 ? undefined : "";
+  const activity = useLive(key, () => callApi("activity", { byQueue: true }), sparklineIntervalMs).value;
+  if (queues instanceof ApiError) return <FailedSection name="Queues" apiError={queues} />;
+  if (all.length === 0) return null;
+  const busiest = activity?.queues.map(({ name }) => name) ?? [];
+  const rankOf = ({ name }: QueueView): number => (busiest.includes(name) ? busiest.indexOf(name) : busiest.length);
+  const top = sortByUrgency(
+    all.toSorted((a, b) => rankOf(a) - rankOf(b)),
+    health,
+  ).slice(0, maxRows);
+  const rows = sortByUrgency(
+    all.filter((queue) => top.includes(queue)),
+    health,
+  );
+  const hasIcons = rows.some((queue) => queueStatus(queue, health).severity !== undefined);
+  return (
+    <Section name="Queues" note={<MoreLink screen="queues">{allLabel(all.length)}</MoreLink>}>
+      <StableList rows={rows} keyOf={({ name }) => name}>
+        {(shown) => (
+          <ul class="lines queues">
+            {shown.map((queue) => {
+              const { label, issue } = queueStatus(queue, health);
+              const series = activity?.queues.find(({ name }) => name === queue.name);
+              // A queue without activity has no series, but the total still tells zero from unknown.
+              const rate =
+                series === undefined ? activity?.recent.completedPerMinute && 0 : series.recent.completedPerMinute;
+              return (
+                <li key={queue.name}>
+                  {hasIcons && <Icon name={issue ? issueIcon(issue) : queue.isPaused ? "paused" : "none"} />}
+                  <a class="truncate" href={queueHref(queue.name)} title={`${queue.name}: ${label}`}>
+                    {queue.name}
+                  </a>
+                  <span class="sr-only">{label}</span>
+                  <ActivitySparkline series={series} />
+                  <span class="rate soft">{rate !== undefined && `${formatRate(rate)}/min`}</span>
+                </li>
+              );
+            })}
+          </ul>
+        )}
+      </StableList>
+    </Section>
+  );
+}
+
+/** The timers that are due next. */
+export function UpNextSection({ overview }: { readonly overview: Overview | ApiError }): VNode | null {
+  const { times, pulse } = usePageState();
+  if (overview instanceof ApiError) return <FailedSection name="Up next" subject="timers" apiError={overview} />;
+  const { upcoming, timerCount } = overview;
+  if (timerCount === 0) return null;
+  const describeStart = (atMs: number): string => {
+    if (!pulse.isLive) return "";
+    if (pulse.pause !== undefined && atMs < (pulse.pause.untilMs ?? Number.POSITIVE_INFINITY)) return "paused";
+    return atMs <= times.nowMs ? "now" : times.relative(atMs);
+  };
+  return (
+    <Section name="Up next" note={<MoreLink screen="timers">{pluralize(timerCount, "timer")}</MoreLink>}>
+      {upcoming.length === 0 && <p class="soft">No upcoming runs.</p>}
+      <ul class="lines timed">
+        {upcoming.map(({ timerGroup, atMs, count }) => (
+          <li key={`${timerGroup.kind} ${timerGroup.id}`}>
+            <span class="soft nowrap">
+              <Time atMs={atMs}>{times.brief(atMs)}</Time>
+            </span>
+            <a class="truncate" href={timerGroupHref(timerGroup)}>
+              {timerGroupName(timerGroup)} {count > 1 && <span class="faint">× {formatCount(count)}</span>}
+            </a>
+            <span class="end soft">{describeStart(atMs)}</span>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
+
+/** The processes, with unresponsive ones first. */
+export function ProcessesSection({ list }: { readonly list: ProcessList | ApiError }): VNode | null {
+  const { times } = usePageState();
+  if (list instanceof ApiError) return <FailedSection name="Processes" apiError={list} />;
+  if (list.processCount === 0) return null;
+  return (
+    <Section name="Processes" note={<MoreLink screen="processes">{allLabel(list.processCount)}</MoreLink>}>
+      <ul class="lines">
+        {list.processes.slice(0, maxRows).map((process) => (
+          <li key={`${process.kind} ${process.name} ${process.pid}`}>
+            <span class="truncate">{process.name}</span>
+            <span class={process.state === "unresponsive" ? "end warn" : "end soft"}>
+              {describeProcess(process, times)}
+            </span>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
+
+function describeProcess(process: ProcessRow, times: TimeFormatter): string {
+  if (process.state !== "ready") return capitalize(formatProcessState(process, times));
+  return process.runningCount === 0 ? "Idle" : `${formatCount(process.runningCount)} running`;
+}
+
+function allLabel(count: number): string {
+  return count > maxRows ? `View all ${formatCount(count)}` : "View all";
+}
+
+function MoreLink({ screen, children }: WithChildren & { readonly screen: string }): VNode {
+  return (
+    <a class="link" href={href(screen)}>
+      {children}
+    </a>
+  );
+}
+
+function FailedSection(props: {
+  readonly name: string;
+  readonly subject?: string;
+  readonly apiError: ApiError;
+}): VNode {
+  return (
+    <Section name={props.name}>
+      <LoadError subject={props.subject ?? props.name.toLowerCase()} apiError={props.apiError} />
+    </Section>
+  );
+}
