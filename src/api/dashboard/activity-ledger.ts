@@ -84,6 +84,12 @@ export class Ledger {
     this.open[phase] += 1;
   }
 
+  /** Adds a job that finished after `nowMs`, while the timers were being scanned. Its history row is left for the next scan. */
+  addJustFinished({ timers }: State, timerIndex: number, nowMs: number): void {
+    const dueMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
+    if (dueMs <= nowMs) this.#addWait(dueMs, nowMs);
+  }
+
   /** `untilMs` is when the run stopped waiting to retry, in case its last failure wasn't followed by another attempt. */
   #addAttempts(
     run: Run | FinishedRun,

@@ -129,15 +129,19 @@ function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promis
   const { data, clock } = engine;
   return cachedScan(engine, tenant ?? null, ["activity", tenant === undefined], async () => {
     const atMs = clock.nowMs();
+    const historyCount = history.count;
     const ledgers = new TaskLedgers(tenant, minuteMs, windowOf("7d", atMs).fromMs);
     await scanAllTimers(context, (timerIndex) => {
-      if (!isAlive(data, timerIndex)) return;
+      const isUnfinished = isAlive(data, timerIndex);
+      if (!isUnfinished && data.timers.lastRow.get(timerIndex) <= historyCount) return;
       const owner = data.timers.tenantOf(timerIndex);
       if (tenant !== undefined && owner !== tenant) return;
       const { target } = data.definitionOf(timerIndex);
-      ledgers.of(owner, target.kind === "task" ? target.task : undefined).addUnfinished(data, timerIndex, atMs);
+      const ledger = ledgers.of(owner, target.kind === "task" ? target.task : undefined);
+      if (isUnfinished) ledger.addUnfinished(data, timerIndex, atMs);
+      else ledger.addJustFinished(data, timerIndex, atMs);
     });
-    return { atMs, historyCount: history.count, ledgers };
+    return { atMs, historyCount, ledgers };
   });
 }
 
@@ -167,7 +171,7 @@ async function loadRange(
   const incremental = cached(engine, tenant ?? null, key, () => {
     return new IncrementalAggregate(new TaskLedgers(tenant, stepMs, fromMs), { tenant, sinceMs: fromMs });
   });
-  // Runs that finished after the scan are already in it, and would be counted twice.
+  // Runs that finished after the scan began are already in it, and would be counted twice.
   const isComplete = await incremental.catchUp(context, deadline, present.historyCount);
   const { aggregate } = incremental;
   const { prunedUntilMs = 0 } = await history.gaps({ sinceMs: fromMs });

@@ -61,7 +61,8 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskProcesses
     process: processName(),
     tasks: taskProcesses?.()[0]?.tasks ?? [],
     state: state === "running" ? "ready" : state,
-    running: engine.localRunCount,
+    // Prefetched jobs are running as far as the log knows, but are still waiting for a slot.
+    running: engine.localRunCount - engine.dispatcher.prefetch.size,
     startedAtMs: startedAtMs ?? null,
   };
   return [
