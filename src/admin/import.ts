@@ -192,13 +192,14 @@ function parseQueue(line: RawOptions): ImportedQueue {
     update: undefined,
   };
   if (line.pause !== undefined) {
-    const { untilMs, ...notes } = validateOptions(line.pause, "pause", "pause.", pauseFields);
+    const { untilMs, reason, by } = validateOptions(line.pause, "pause", "pause.", pauseFields);
+    const notes = { reason: reason ?? undefined, by: by ?? undefined };
     imported.pause = parseInput("queue.pause", { ...queue, ...notes, until: parseTime(untilMs, "pause.untilMs", 1) });
   }
   if (line.override !== undefined) {
-    const override = validateOptions(line.override, "override", "override.", overrideFields);
-    parseQueueChanges(override.limits);
-    imported.update = parseInput("queue.update", { ...queue, ...override });
+    const { limits, by } = validateOptions(line.override, "override", "override.", overrideFields);
+    parseQueueChanges(limits);
+    imported.update = parseInput("queue.update", { ...queue, limits, by: by ?? undefined });
   }
   for (const note of [imported.pause?.reason, imported.pause?.by, imported.update?.by]) parseNote(note ?? "", "a note");
   return imported;

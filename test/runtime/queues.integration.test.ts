@@ -37,9 +37,10 @@ async function checkQueue(kron: Pick<Kron, "queue" | "queues" | "enqueue">, star
 async function checkBatch(
   kron: Pick<Kron, "queue" | "enqueue" | "promote" | "finished">,
   length = 1_200,
+  totalBytes = 1_200_000,
 ): Promise<void> {
   const longestId = `/photos/${"写".repeat(338)}/1`;
-  const payload = "x".repeat(2_400_000 / length);
+  const payload = "x".repeat(totalBytes / length);
   const jobs = Array.from({ length }, (_, n) => ({
     task: "thumbnail",
     id: n === 0 ? longestId : `/${n}`,
@@ -73,7 +74,7 @@ test("Client and Worker", async () => {
   try {
     await until(async () => (await client.queues()).length > 0, "the worker has registered");
     await checkQueue(client, started);
-    await checkBatch(client);
+    await checkBatch(client, 1_200, 2_400_000);
   } finally {
     await worker.shutdown();
     await running;

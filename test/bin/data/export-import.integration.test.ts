@@ -483,11 +483,11 @@ test("export redacts secrets with a note, and import rejects the placeholders", 
 
 test("queue pauses, overridden limits, and a timer's run count survive a round trip", () => {
   const queues = [
-    { kind: "queue", name: "acme\u241fown", override: { limits: { groupConcurrency: 2 } } },
+    { kind: "queue", name: "acme\u241fown", override: { limits: { groupConcurrency: 2 }, by: null } },
     {
       kind: "queue",
       name: "media",
-      pause: { reason: "outage", by: "ada" },
+      pause: { untilMs: null, reason: "outage", by: "ada" },
       override: { limits: { rate: "5/1m" }, by: "bob" },
     },
   ];
