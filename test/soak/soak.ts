@@ -1,0 +1,132 @@
+/**
+ * `npm run soak -- [--store] [--minutes N] [--seed N]`: runs three apps under a light load for an hour, with deploys and kills, on a shared
+ * data directory or on PostgreSQL. Nothing may be lost or repeated, and memory, disk use, and latency must stay level.
+ *
+ * A restart would hide a leak, so after the first third, the leader and one follower are spared until the end. The last line is the verdict.
+ */
+
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { parseArgs } from "node:util";
+import { median } from "../../bench/stats.ts";
+import { defaultStateLimits } from "../../src/core/state/state.ts";
+import { freshSeed, Seeded } from "../support/seeded.ts";
+import { Kron, type KronOptions } from "../support/shipped.ts";
+import { checkWithDoctor } from "../torture/doctor-check.ts";
+import { type App, Fleet } from "./fleet.ts";
+
+const { values: flags } = parseArgs({
+  options: {
+    store: { type: "boolean", default: false },
+    minutes: { type: "string", default: "60" },
+    seed: { type: "string", default: String(freshSeed()) },
+  },
+});
+const [minutes, seed] = [Number(flags.minutes), Number(flags.seed)];
+if (!(minutes > 0) || !Number.isInteger(seed)) throw new Error("--minutes must be positive, and --seed an integer");
+const stepMs = 20_000;
+/** With the default limits, this load would take weeks to level off. */
+const limits = {
+  segmentSize: "256KiB",
+  checkpoint: { size: "256KiB" },
+  history: { size: "512KiB" },
+};
+/** How much each level may rise from one half of the spared period to the other: by a factor, plus a constant. */
+const tolerances = {
+  "leader heap MB": [1.05, 0.5],
+  "follower heap MB": [1.05, 0.5],
+  "leader RSS MB": [1.1, 5],
+  "follower RSS MB": [1.1, 5],
+  "disk MB": [1.1, 0.25],
+  "start delay p50 ms": [1.5, 5],
+} as const;
+type Levels = Record<keyof typeof tolerances, number>;
+
+console.log(`Soaking ${flags.store ? "PostgreSQL" : "a data directory"} for ${minutes} minutes, with --seed ${seed}`);
+const problems = await Fleet.run(flags.store ? "postgres" : "files", seed, limits, soak).catch((error) => [
+  error.stack,
+]);
+for (const problem of problems.slice(0, 50)) console.log(problem);
+console.log(problems.length === 0 ? "PASSED" : `FAILED: ${problems.length} problems`);
+process.exitCode = problems.length === 0 ? 0 : 1;
+
+async function soak(fleet: Fleet): Promise<readonly string[]> {
+  const { ledger, apps } = fleet;
+  const random = new Seeded(seed);
+  await fillRetention((apps[0] as App).options);
+  await fleet.start();
+  const startMs = performance.now();
+  const elapsedMinutes = (): number => (performance.now() - startMs) / 60_000;
+  const samples: Levels[] = [];
+  const faultCounts = { SIGTERM: 0, SIGKILL: 0 };
+  let spared: readonly [leader: App, follower: App] | undefined;
+  while (elapsedMinutes() < minutes && ledger.problems.length === 0) {
+    const stepEnded = sleep(stepMs);
+    const leader = await fleet.leader();
+    const [follower, other] = apps.filter((app) => app !== leader) as [App, App];
+    if (elapsedMinutes() > minutes / 3) spared ??= [leader, follower];
+    const candidates =
+      spared === undefined ? [leader, leader, follower, other] : apps.filter((app) => !spared?.includes(app));
+    const signal = random.pick(["SIGTERM", "SIGKILL"] as const);
+    // A deploy restarts every process in turn.
+    for (const victim of signal === "SIGTERM" ? new Set(candidates) : [random.pick(candidates)]) {
+      await victim.stop(signal);
+      await victim.start();
+      faultCounts[signal] += 1;
+    }
+    await fleet.waitForProgress();
+    await stepEnded;
+    await fleet.audit();
+    const current = await fleet.leader();
+    const levels = await measure(fleet, spared ?? [current, current === follower ? other : follower]);
+    if (spared !== undefined) samples.push(levels);
+    const summary = Object.entries(levels).map(([name, value]) => `${name} ${value.toFixed(1)}`);
+    console.log(`${elapsedMinutes().toFixed(1)} min: ${ledger.acknowledgedCount} jobs, ${summary.join(", ")}`);
+  }
+  const problems = await fleet.finish();
+  const expected = { mayBeEmpty: false, mayHaveFailedSync: false, isSettled: true };
+  for (const location of fleet.locations) problems.push(...(await checkWithDoctor(location, expected, false)));
+  console.log(
+    `${ledger.acknowledgedCount} jobs, ${ledger.startCount} attempts, ${faultCounts.SIGTERM} graceful restarts, ${faultCounts.SIGKILL} kills. ` +
+      `The ledger and kron doctor found ${problems.length} problems`,
+  );
+  return [...problems, ...findGrowth(samples)];
+}
+
+/** Finishes more jobs than the state and the history retain, so that the soak starts with both at their limits. */
+async function fillRetention(options: KronOptions): Promise<void> {
+  const kron = new Kron(options);
+  kron.task("filler", () => undefined);
+  await kron.start();
+  for (let count = 0; count <= defaultStateLimits.maxEvictable; count += 1_000) {
+    const createJobs = (after?: string) =>
+      Array.from({ length: 1_000 }, () => ({ task: "filler", payload: randomUUID(), after }));
+    await (await kron.enqueue(createJobs())).at(-1)?.finished();
+    await kron.enqueue(createJobs("1d"));
+  }
+  await kron.queue("filler").clear();
+  await kron.shutdown();
+}
+
+async function measure(fleet: Fleet, [leader, follower]: readonly [App, App]): Promise<Levels> {
+  const [ofLeader, ofFollower] = [await leader.call("memory"), await follower.call("memory")];
+  return {
+    "leader heap MB": ofLeader.heapBytes / 2 ** 20,
+    "follower heap MB": ofFollower.heapBytes / 2 ** 20,
+    "leader RSS MB": ofLeader.rssBytes / 2 ** 20,
+    "follower RSS MB": ofFollower.rssBytes / 2 ** 20,
+    "disk MB": (await fleet.diskBytes()) / 2 ** 20,
+    "start delay p50 ms": median(fleet.delaysMs.splice(0)),
+  };
+}
+
+/** Compares the medians of the earlier and later samples. */
+function findGrowth(samples: readonly Levels[]): string[] {
+  const halves = [samples.slice(0, samples.length >> 1), samples.slice(samples.length >> 1)];
+  return Object.entries(tolerances).flatMap(([name, [factor, constant]]) => {
+    const [before = 0, after = 0] = halves.map((half) => median(half.map((levels) => levels[name as keyof Levels])));
+    const limit = before * factor + constant;
+    console.log(`${name}: ${before.toFixed(1)}, then ${after.toFixed(1)} (limit: ${limit.toFixed(1)})`);
+    return after <= limit ? [] : `${name} didn't stay level`;
+  });
+}
