@@ -1,0 +1,47 @@
+/** Derives a second build from the shipped bundle, by patching in the steps that CONTRIBUTING.md lists for a new record and format. */
+
+import assert from "node:assert/strict";
+import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { maxFormat } from "../../src/core/model/format.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+
+/** The next build's leader writes this record once a second, as soon as the format allows it. */
+export const newRecord = "RUNTIME_NOTED";
+
+/** Replaces the usual minute that a new leader waits before upgrading the format. */
+export const upgradeDelayMs = 15_000;
+
+const nextFormat = maxFormat + 1;
+const writeRecord = `
+  if (this.data.format >= ${nextFormat} && this.isInService && !(this.notedAtMs > monotonicMs - 1000)) {
+    this.notedAtMs = monotonicMs;
+    this.logWriter.propose([Kind.${newRecord}]);
+  }`;
+const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
+  [/var maxFormat = \d+;/, `var maxFormat = ${nextFormat};`],
+  [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
+  [
+    /var shapesByFormat = .*;/,
+    `$& shapesByFormat[${maxFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
+  ],
+  [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
+  [/if \(this\.data\.format < maxFormat/, `${writeRecord} $&`],
+  [/var formatUpgradeDelayMs = .*;/, `var formatUpgradeDelayMs = ${upgradeDelayMs};`],
+];
+
+/** Installs the next build in a temporary directory, and returns the directory that has its `index.js` and `kron.js`. */
+export function createNextBuild(): string {
+  const root = freshDirectory();
+  for (const path of ["dist/lib", "package.json"]) cpSync(repositoryPath(path), join(root, path), { recursive: true });
+  symlinkSync(repositoryPath("node_modules"), join(root, "node_modules"));
+  const directory = join(root, "dist/lib");
+  const paths = readdirSync(directory).flatMap((name) => (name.endsWith(".js") ? join(directory, name) : []));
+  for (const [find, replacement] of patches) {
+    const [path, ...others] = paths.filter((path) => find.test(readFileSync(path, "utf8")));
+    assert.ok(path !== undefined && others.length === 0, `${find} must match exactly one file in the bundle`);
+    writeFileSync(path, readFileSync(path, "utf8").replace(find, replacement));
+  }
+  return directory;
+}

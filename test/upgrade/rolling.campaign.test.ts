@@ -1,0 +1,83 @@
+/** Upgrades three apps under load, one process at a time, to a build that has a newer format and a new kind of record. */
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { kronAsync } from "../bin/kron-process.ts";
+import { type App, Fleet, type FleetMode } from "../soak/fleet.ts";
+import { until } from "../support/deadline.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { seedFromEnvironment } from "../support/seeded.ts";
+import { suite } from "../support/suite.ts";
+import { createNextBuild, newRecord, upgradeDelayMs } from "./next-build.ts";
+
+const test = suite("rolling upgrades", 400_000);
+const nextBuild = createNextBuild();
+const nextLibrary = join(nextBuild, "index.js");
+
+/** Runs the next build's CLI, and rejects unless it exits with 0. */
+async function nextKron(...args: readonly string[]): Promise<string> {
+  return (await promisify(execFile)(process.execPath, [join(nextBuild, "kron.js"), ...args], { maxBuffer: 1 << 28 }))
+    .stdout;
+}
+
+async function upgrade(fleet: Fleet, mode: FleetMode): Promise<void> {
+  const { apps } = fleet;
+  const [first, second] = apps as [App, App];
+  const oldApps = new Set(apps);
+  const isUpgraded = (): boolean => apps.some(({ stderr }) => stderr.includes("Upgraded the data format"));
+  const restart = async (app: App, build: "old" | "next"): Promise<void> => {
+    await app.stop("SIGTERM");
+    await app.start(build === "next" ? nextLibrary : undefined);
+    oldApps[build === "next" ? "delete" : "add"](app);
+    await fleet.waitForProgress();
+  };
+
+  await fleet.start();
+  // Rolling back works until the format changes.
+  for (const build of ["next", "old", "next"] as const) await restart(first, build);
+  // Only a cluster waits for a process that's down. Elsewhere, one old process must stay up while another restarts.
+  if (mode === "cluster") await restart(second, "next");
+  for (let leader = await fleet.leader(); oldApps.has(leader); leader = await fleet.leader())
+    await restart(leader, "old");
+  const delayEndsAtMs = performance.now() + upgradeDelayMs;
+  while (performance.now() < delayEndsAtMs) await fleet.waitForProgress();
+  await fleet.waitForProgress();
+  for (const app of [...oldApps]) {
+    assert.ok(!isUpgraded(), "the format stays the same while an old process is running");
+    await restart(app, "next");
+  }
+  await until(isUpgraded, "the format is upgraded");
+  await fleet.waitForProgress();
+
+  // A successor has to replay the new records.
+  const leader = await fleet.leader();
+  await leader.stop("SIGKILL");
+  await leader.start(nextLibrary);
+  await fleet.waitForProgress();
+  if (mode === "cluster") {
+    await leader.stop("SIGTERM");
+    await assert.rejects(leader.start(), /KRON_DATA_VERSION/, "the old build can't rejoin");
+    await leader.start(nextLibrary);
+    await fleet.waitForProgress();
+  }
+
+  // `journal dump` only reads directories.
+  const [location = []] = fleet.locations;
+  if (mode !== "postgres") assert.ok((await nextKron("journal", "dump", ...location)).includes(newRecord));
+  assert.deepEqual(await fleet.finish(), []);
+  await assert.rejects(first.start(), /KRON_DATA_VERSION/, "the old build can't open the data");
+  for (const location of fleet.locations) {
+    assert.match((await kronAsync(["doctor", "--json", ...location])).stderr, /KRON_DATA_VERSION/);
+    await nextKron("doctor", ...location);
+  }
+}
+
+for (const mode of ["files", "cluster", "postgres"] satisfies FleetMode[]) {
+  if (mode === "postgres") test.skipRest(postgresMissing);
+  test(`${mode}: loses nothing, and then rejects the old build`, () =>
+    Fleet.run(mode, seedFromEnvironment(), {}, (fleet) => upgrade(fleet, mode)));
+}
+
+test.run();
