@@ -1,0 +1,157 @@
+/**
+ * What each release's frozen data contains: how to write it, and what any later version must find in it.
+ *
+ * The data has two generations with the same contents. The first is in a snapshot, and the second only in the log. Nothing in it comes due
+ * for decades, so it reads the same whenever it's opened.
+ */
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { kronAsync } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { type Kron, type KronOptions, SnoozeError } from "../support/shipped.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+
+/** Has a subdirectory for each release. */
+export const releasesPath = repositoryPath("test/golden/releases");
+
+/** For both writing and opening the data. */
+export const frozenOptions = { logger: quiet, history: { age: "36500d" }, segmentSize: "64KiB" } satisfies KronOptions;
+
+const generations = ["snapshot", "log"];
+const payload = { text: "ü🙂", big: 2n ** 60n, bytes: new Uint8Array([0, 255]), nested: [null, true, -1.5] };
+const cron = { cron: "30 2 29 2 *", timezone: "Europe/Rome" };
+const farFuture = "2100-01-01T00:00:00Z";
+
+/** Fills a started instance, and leaves it with attempts in progress. A data directory also gets access tokens. */
+export async function writeFrozenData(kron: Kron, dataDir?: string): Promise<void> {
+  kron.queue("mail", { concurrency: 4, groupConcurrency: 2, rate: "100/1s" });
+  kron.task("succeed", { queue: "mail" }, ({ log }) => {
+    log.info("Sent");
+    return { sent: 1 };
+  });
+  kron.task("fail", { retry: { maxAttempts: 2, base: 1 } }, () => {
+    throw Object.assign(new Error("Mailbox is full"), { code: "FULL" });
+  });
+  kron.task("snooze", () => {
+    throw new SnoozeError("36500d");
+  });
+  kron.task("hang", ({ signal }) => once(signal, "abort"));
+  for (const generation of generations) {
+    await writeGeneration(kron, generation);
+    if (dataDir !== undefined) await runCli("token", "create", generation, "--role", "reader", "--data-dir", dataDir);
+    if (generation === "snapshot") await kron.checkpoint();
+  }
+}
+
+async function writeGeneration(kron: Kron, generation: string): Promise<void> {
+  const id = (name: string): string => `${generation}:${name}`;
+  const waitForRun = (name: string, state: string) =>
+    until(async () => (await kron.runs()).some((run) => run.timerId === id(name) && run.state === state), id(name));
+  await kron.schedule(id("cron"), {
+    ...cron,
+    task: "succeed",
+    payload,
+    tags: ["nightly"],
+    misfire: "all",
+    timeout: "5m",
+  });
+  await (await kron.trigger(id("cron"))).finished();
+  await kron.pause(id("cron"));
+  await kron.schedule(id("http"), { every: "36500d", http: "https://example.org/ping" });
+  await kron.schedule(id("command"), { at: farFuture, command: ["echo", "hello"], cwd: "/" });
+  await kron.tenant("acme").enqueue("succeed", generation, { id: id("cron"), at: farFuture });
+
+  await kron.enqueue("succeed", 1, { id: id("edited"), at: farFuture, group: "ada" });
+  await kron.update(id("edited"), { payload: 2, priority: -3 });
+  await kron.enqueue("succeed", null, { id: id("cancelled"), at: farFuture });
+  await kron.cancel(id("cancelled"));
+  await kron.enqueue("succeed", null, { id: id("promoted"), at: farFuture });
+  await kron.promote(id("promoted"));
+  await kron.enqueue(["dead", "dismissed"].map((name) => ({ task: "fail", id: id(name) })));
+  for (const name of ["promoted", "dead", "dismissed"]) await kron.finished(id(name));
+  await kron.dismiss(id("dismissed"));
+  await kron.enqueue("snooze", null, { id: id("snoozed") });
+  await waitForRun("snoozed", "scheduled");
+  await kron.enqueue("hang", null, { id: id("interrupted") });
+  await waitForRun("interrupted", "running");
+
+  const queue = kron.queue(id("queue"), { concurrency: 2 });
+  await queue.update({ concurrency: 7 });
+  await queue.pause({ reason: "Outage" });
+  kron.task(id("task"), { queue: id("queue") }, () => undefined);
+  await kron.enqueue(id("task"), payload, { id: id("waiting") });
+}
+
+/** Asserts that a started instance has the frozen data, and that its unfinished jobs can still run. */
+export async function checkFrozenData(kron: Kron, dataDir?: string): Promise<void> {
+  kron.task("hang", ({ attempt }) => attempt);
+  for (const generation of generations) {
+    const id = (name: string): string => `${generation}:${name}`;
+    const check = async (name: string, timer: object, ...history: readonly object[]): Promise<void> => {
+      assertContains(await kron.status(id(name)), timer, id(name));
+      assertContains(await kron.history(id(name)), history, `the history of ${id(name)}`);
+    };
+    const succeeded = { outcome: "SUCCEEDED", result: { sent: 1 } };
+    const failure = { error: { message: "Mailbox is full", code: "FULL" } };
+    const dead = { outcome: "DEAD", attempts: 2, failures: [failure, failure] };
+    const nextRunAtMs = Date.parse(farFuture);
+    await check(
+      "cron",
+      { state: "paused", options: cron, payload, tags: ["nightly"] },
+      { ...succeeded, isManual: true },
+    );
+    await check("http", { state: "scheduled", options: { http: { url: "https://example.org/ping" } } });
+    await check("command", { state: "scheduled", nextRunAtMs, options: { command: ["echo", "hello"] } });
+    await check("edited", { nextRunAtMs, payload: 2, priority: -3, group: "ada" });
+    await check("cancelled", { state: "cancelled" }, { outcome: "CANCELLED" });
+    await check("promoted", { state: "completed" }, succeeded);
+    await check("dead", { state: "dead" }, dead);
+    await check("dismissed", { state: "dismissed" }, dead);
+    assertContains(
+      await kron.tenant("acme").status(id("cron")),
+      { payload: generation, nextRunAtMs },
+      "a tenant's job",
+    );
+    const snoozed = (await kron.runs()).find(({ timerId }) => timerId === id("snoozed"));
+    assertContains(snoozed, { state: "scheduled" }, id("snoozed"));
+    assertContains(await kron.finished(id("interrupted")), { outcome: "SUCCEEDED", result: 2 }, id("interrupted"));
+    assert.equal((await kron.enqueue("succeed", null, { id: id("promoted") })).action, "unchanged");
+
+    const queue = kron.queue(id("queue"), { concurrency: 2 });
+    let received: unknown;
+    kron.task(id("task"), { queue: id("queue") }, (run) => void (received = run.payload));
+    assertContains(
+      await queue.status(),
+      { override: { limits: { concurrency: 7 } }, pause: { reason: "Outage" } },
+      id("queue"),
+    );
+    await queue.resume();
+    await kron.finished(id("waiting"));
+    assertContains(received, payload, id("waiting"));
+  }
+  if (dataDir === undefined) return;
+  const { tokens } = JSON.parse(await runCli("token", "list", "--json", "--data-dir", dataDir));
+  assertContains(
+    tokens,
+    generations.map((name) => ({ name, role: "reader" })),
+    "tokens",
+  );
+}
+
+/** Runs `kron`, asserts that it succeeds, and returns its output. */
+export async function runCli(...args: readonly string[]): Promise<string> {
+  const { exitCode, stdout, stderr } = await kronAsync(args);
+  assert.equal(exitCode, 0, stdout + stderr);
+  return stdout;
+}
+
+/** Like `deepEqual`, but ignores extra properties, which later versions may add. */
+function assertContains(actual: unknown, expected: unknown, path: string): void {
+  if (typeof expected !== "object" || expected === null) return assert.equal(actual, expected, `${path} is ${actual}`);
+  assert.ok(typeof actual === "object" && actual !== null, `${path} is missing`);
+  if ("length" in expected) assertContains(Reflect.get(actual, "length"), expected.length, `${path}.length`);
+  for (const [key, value] of Object.entries(expected))
+    assertContains(Reflect.get(actual, key), value, `${path}.${key}`);
+}

@@ -1,0 +1,57 @@
+/** Opens the data that each release wrote. If this fails after a release, fix the code: users have data like this. */
+
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { copyDirectory } from "../support/copy-directory.ts";
+import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { freshDirectory } from "../support/runtimes.ts";
+import { Kron } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+import { checkFrozenData, frozenOptions, releasesPath, runCli } from "./frozen-data.ts";
+
+const test = suite("data from earlier releases");
+const versions = readdirSync(releasesPath);
+
+async function check(flag: "--data-dir" | "--store", location: string): Promise<void> {
+  await runCli("doctor", flag, location);
+  const kron = new Kron({ ...frozenOptions, [flag === "--store" ? "store" : "dataDir"]: location });
+  await kron.start();
+  try {
+    await checkFrozenData(kron, flag === "--store" ? undefined : location);
+  } finally {
+    await kron.shutdown();
+  }
+  await runCli("doctor", flag, location);
+}
+
+for (const version of versions) {
+  for (const name of ["directory-file", "directory-lmdb"]) {
+    test(`opens ${name} from ${version}`, async () => {
+      const dataDir = freshDirectory();
+      copyDirectory(join(releasesPath, version, name), dataDir);
+      await check("--data-dir", dataDir);
+    });
+  }
+
+  test(`restores a backup from ${version}`, async () => {
+    const dataDir = freshDirectory();
+    await runCli("restore", join(releasesPath, version, "backup.kron"), "--data-dir", dataDir);
+    await check("--data-dir", dataDir);
+  });
+}
+
+test.skipRest(postgresMissing);
+
+for (const version of versions) {
+  test(`opens a PostgreSQL dump from ${version}`, async () => {
+    const server = await PostgresServer.start("fsync=off");
+    try {
+      await server.restore("kron", readFileSync(join(releasesPath, version, "postgres.sql"), "utf8"));
+      await check("--store", server.url);
+    } finally {
+      await server.remove();
+    }
+  });
+}
+
+test.run();
