@@ -37,7 +37,7 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   kron.task<Order>("invoice", { queue: "billing" }, async ({ payload, log, signal }) => {
     log.info(`Rendering the invoice for ${payload.email}`);
     await work(1_000, signal);
-    if (payload.company === undefined) throw new NonRetriableError(`Order ${payload.number} has no VAT ID`);
+    if (payload.company === undefined) throw new NonRetriableError("Customer has no VAT ID");
     return { file: `invoice-${payload.number}.pdf` };
   });
 
