@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import type { JobDetails, JobRow, JobState } from "../../src/api/contract/job-views.ts";
 import {
   actionsFor,
+  confirmCopy,
   describeCondition,
   describeJobResult,
   errorFragment,
@@ -225,15 +226,7 @@ function CopyDialog({ job: { id, task }, onResult, close }: ActionProps & Dialog
       </>,
     );
   };
-  return (
-    <ConfirmDialog
-      title={`Enqueue a copy of ${shortId(id)}?`}
-      description="The copy has the same payload but a new ID and idempotency key, so any side effects will happen again."
-      confirmLabel="Enqueue copy"
-      close={close}
-      onConfirm={copy}
-    />
-  );
+  return <ConfirmDialog {...confirmCopy(id)} close={close} onConfirm={copy} />;
 }
 
 /** Lists every start condition, and puts the fix next to the first one that the dashboard can lift. */

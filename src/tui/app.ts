@@ -135,7 +135,7 @@ export class Tui {
   #onPaste(text: string): void {
     for (const key of text.replace(/[\r\n].*/s, "")) {
       const { kind } = this.#model.overlay;
-      if (kind === "filter" || kind === "search" || kind === "palette")
+      if (kind === "filter" || kind === "search" || kind === "jobFilter" || kind === "palette")
         this.dispatch({ kind: "key", key }, inputFrameMs);
     }
   }

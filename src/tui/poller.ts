@@ -21,7 +21,13 @@ const maxRetryMs = 1_000;
 const intervalMs: Readonly<Record<QueryName, number>> = {
   timers: 1_000,
   outcomes: 2_000,
-  failures: 1_000,
+  health: 2_000,
+  activity: 3_000,
+  upcoming: 2_000,
+  queues: 1_000,
+  queueDetails: 3_000,
+  jobs: 1_000,
+  job: 1_000,
   timeline: 5_000,
   runs: 1_000,
   tasks: 1_000,
@@ -29,6 +35,9 @@ const intervalMs: Readonly<Record<QueryName, number>> = {
   // Effectively never, so search results hold still while they're being read.
   search: 86_400_000,
 };
+
+/** These only change when the user opens something, so a change needn't wait for the previous request's cooldown. */
+const navigationQueries: ReadonlySet<QueryName> = new Set(["jobs", "job", "queueDetails"]);
 
 /** Owns the connection, and turns responses into `TuiEvent`s. */
 export class Poller {
@@ -47,7 +56,12 @@ export class Poller {
     this.#options = options;
     const { clock } = options;
     const poll = (name: QueryName): Poll =>
-      new Poll({ clock, intervalMs: intervalMs[name], runQuery: (query, signal) => this.#fetch(name, query, signal) });
+      new Poll({
+        clock,
+        intervalMs: intervalMs[name],
+        isNavigation: navigationQueries.has(name),
+        runQuery: (query, signal) => this.#fetch(name, query, signal),
+      });
     this.#polls = new Map((Object.keys(intervalMs) as QueryName[]).map((name) => [name, poll(name)]));
   }
 
@@ -75,7 +89,8 @@ export class Poller {
     } catch (error) {
       dispatch({ kind: "failed", text: messageOf(error) });
     }
-    for (const name of ["timers", "runs", "detail"] as const) this.#polls.get(name)?.refresh();
+    for (const name of ["timers", "runs", "detail", "health", "queues", "jobs", "job"] as const)
+      this.#polls.get(name)?.refresh();
   }
 
   /** Stops polling and closes the connection. */
@@ -167,7 +182,9 @@ export class Poller {
       if (this.#source === source && codeOf(error) !== "KRON_CANCELLED") {
         const reason = messageOf(error);
         dispatch(
-          name === "detail" ? { kind: "noDetail", id: query as string, reason } : { kind: "failed", text: reason },
+          name === "detail" || name === "job"
+            ? { kind: "noDetail", id: query as string, reason }
+            : { kind: "failed", text: reason },
         );
       }
       return 0;
@@ -255,6 +272,8 @@ class EventReader {
 interface PollOptions {
   readonly clock: Clock;
   readonly intervalMs: number;
+  /** Whether a new query or a refresh skips the cooldown. */
+  readonly isNavigation: boolean;
   readonly runQuery: (query: unknown, signal: AbortSignal) => Promise<number>;
 }
 
@@ -288,12 +307,16 @@ class Poll {
       this.stop();
       return;
     }
-    this.#scheduleFetch(this.#cooldownUntilMs);
+    this.refresh();
   }
 
   /** Polls again as soon as the cooldown allows, because something may have changed. */
   refresh(): void {
-    if (this.#query !== undefined) this.#scheduleFetch(this.#cooldownUntilMs);
+    if (this.#query !== undefined) this.#scheduleFetch(this.#earliestChangeMs);
+  }
+
+  get #earliestChangeMs(): number {
+    return this.#options.isNavigation ? Number.NEGATIVE_INFINITY : this.#cooldownUntilMs;
   }
 
   /** Stops polling and aborts any request in flight. */
@@ -328,7 +351,7 @@ class Poll {
     const endMs = clock.monotonicMs();
     this.#cooldownUntilMs = endMs + Math.max(minCooldownMs, this.#costMs * cooldownFactor);
     this.#scheduleFetch(
-      this.#key === this.#sentKey ? Math.max(this.#cooldownUntilMs, startMs + intervalMs) : this.#cooldownUntilMs,
+      this.#key === this.#sentKey ? Math.max(this.#cooldownUntilMs, startMs + intervalMs) : this.#earliestChangeMs,
     );
   }
 }

@@ -1,22 +1,44 @@
 /** The interface through which the terminal UI reads data and runs actions. Types only. */
 
+import type { JobDetails, JobPage, JobState, QueueDetails } from "../api/contract/job-views.ts";
 import type { InputOf, TimerOperationName } from "../api/contract/operations.ts";
+import type { QueueView } from "../api/contract/queue-schemas.ts";
 import type { RuntimeStats, TaskView } from "../api/contract/results.ts";
+import type { Activity, ActivityRange } from "../api/dashboard/activity-view.ts";
+import type { JobAction } from "../api/dashboard/job-text.ts";
 import type { Peak, TimerTable } from "../api/dashboard/responses.ts";
+import type { Health } from "../core/health/health.ts";
 import type { RunOutcome } from "../core/model/outcome.ts";
 import type { RunView, TimerState, TimerView } from "../core/views/views.ts";
 
-/** A user action. `kind` is the name of the API operation. */
+/** A user action. `kind` is the name of the API operation, except for the two that change jobs. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "selection.change"; readonly input: InputOf<"selection.change"> }
   | { readonly kind: "all.pause" | "all.resume"; readonly input: InputOf<"all.pause"> }
   | { readonly kind: "run.cancel"; readonly timerId: string; readonly runId: string }
+  | { readonly kind: "queue.pause"; readonly input: InputOf<"queue.pause"> }
+  | { readonly kind: "queue.update"; readonly input: InputOf<"queue.update"> }
+  | { readonly kind: "queue.resume"; readonly queue: string }
+  | { readonly kind: "job.change"; readonly action: JobAction; readonly state: JobState; readonly id: string }
+  | { readonly kind: "job.copy"; readonly id: string; readonly task: string }
+  /** Without `confirmedCount`, this only counts the jobs. */
+  | {
+      readonly kind: "jobs.change";
+      readonly action: JobAction;
+      readonly state: JobState;
+      readonly jobs: Omit<JobsQuery, "state" | "cursor"> & { readonly asOfMs: number };
+      readonly confirmedCount?: number;
+    }
   | { readonly kind: "journal.compact" | "supervisor.reload" };
 
 /** An action awaiting confirmation, and its prompt. */
 export interface Confirmation {
   readonly prompt: string;
+  /** Paragraphs to show below the prompt. */
+  readonly details?: readonly string[];
+  /** If set, the user confirms by typing this instead of pressing `y`. */
+  readonly textToType?: string;
   readonly action: Action;
 }
 
@@ -32,13 +54,20 @@ export interface EventsQuery {
 
 /** The polled queries. Each method's parameter is the query, and its return type is the response. */
 export interface Queries {
+  health(all: true): Health;
+  activity(range: ActivityRange): Activity;
+  queues(all: true): { readonly queues: readonly QueueView[] };
+  queueDetails(queue: string): { readonly details: QueueDetails; readonly scanMs: number };
+  /** Has `error` instead of `page` if the filter is invalid. */
+  jobs(query: JobsQuery): { readonly page?: JobPage; readonly error?: string; readonly scanMs: number };
+  job(id: string): JobInfo;
+  /** The timers that are due next. */
+  upcoming(count: number): { readonly timers: readonly TimerInfo[]; readonly scanMs: number };
   timers(query: TimersQuery): TimersWindow;
   /**
    * The outcomes of each timer's latest runs, oldest first. Reading history is slow, so this is polled separately, for visible rows only.
    */
   outcomes(timerIds: readonly string[]): ReadonlyMap<string, readonly RunOutcome[]>;
-  /** The timers that failed most recently, newest first. */
-  failures(count: number): { readonly failures: readonly FailureInfo[]; readonly scanMs: number };
   timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
   /** The first page of unfinished runs, and whether there are more. */
   runs(all: true): { readonly runs: readonly RunInfo[]; readonly isPartial: boolean };
@@ -96,13 +125,24 @@ export interface Forecast {
   readonly scanMs: number;
 }
 
-/** A timer whose last run failed or needed more than one attempt. */
-export interface FailureInfo {
-  readonly timer: TimerInfo;
-  readonly atMs: number;
-  /** A one-line summary of the error. `lines` has the full text and stack trace. */
-  readonly error: string;
-  readonly lines: readonly string[];
+/** Selects a page of a queue's jobs. */
+export interface JobsQuery {
+  readonly queue: string;
+  readonly state: JobState;
+  /** Search terms, or an empty string. */
+  readonly query: string;
+  /** Undefined matches every tenant, and an empty string only jobs without one. */
+  readonly tenant: string | undefined;
+  readonly cursor: string | undefined;
+}
+
+/** The data for the job view. */
+export interface JobInfo extends JobDetails {
+  /** Its task, payload, result, and so on, as label and value pairs. */
+  readonly facts: readonly (readonly [name: string, value: string])[];
+  /** Its latest error with the stack trace, or empty if there is none. */
+  readonly errorLines: readonly string[];
+  readonly scanMs: number;
 }
 
 /** A sort order for the timer list. */

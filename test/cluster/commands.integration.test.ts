@@ -145,7 +145,7 @@ if (!hasTmux()) test.skip(liveViewTitle, "tmux is not installed");
 else
   test(liveViewTitle, async () => {
     const terminal = new Terminal(["cluster", "--data-dir", follower.dataDir], { columns: 100 });
-    const screen = await terminal.shows(/\[7 Cluster\][\s\S]*led by node 1[\s\S]* 3 .*voter +ok/);
+    const screen = await terminal.shows(/\[8 Cluster\][\s\S]*led by node 1[\s\S]* 3 .*voter +ok/);
     match(screen, /\(here\) voter +ok/);
     terminal.press("q");
     await terminal.shows(/ended with 0/);

@@ -28,18 +28,18 @@ test("shows, searches and updates every tenant's timers, including for a new ten
     terminal.type(text);
     terminal.press("Enter");
   };
-  match(await terminal.shows(/● live[\s\S]*scheduled +2 /), /kron .*\?schema=/);
+  match(await terminal.shows(/● live[\s\S]*Next up[\s\S]*acme.digest/), /kron .*\?schema=/);
   await first.tenant("globex").schedule("digest", { task: "fail", every: "1h" });
-  await terminal.shows(/● live[\s\S]*scheduled +3 /);
+  await terminal.shows(/● live[\s\S]*globex.digest/);
   await second.start();
   await first.shutdown();
   const [acme, globex] = [second.tenant("acme"), second.tenant("globex")];
   await acme.trigger("digest");
   await globex.list();
-  await terminal.shows(/● live[\s\S]*acme.digest.*no route/);
+  await terminal.shows(/● live[\s\S]*digest failed.*acme.*\n.*no route/);
   command("/dead");
   await terminal.shows(/acme.digest +DEAD/);
-  terminal.press("2");
+  terminal.press("3");
   match(await terminal.shows(/1 of 3/), /› acme.digest[^\n]*\n +globex.digest[^\n]*\n +own/);
   command(":pause many task:fail");
   await terminal.shows(/Pause 3 timers/);
@@ -48,7 +48,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   terminal.press("p");
   await until(async () => (await acme.status("digest"))?.state === "scheduled", "the timer is resumed");
   for (const tenant of [acme, globex]) await tenant.enqueue("wait", null, { id: "job" });
-  terminal.press("4");
+  terminal.press("5");
   await terminal.shows(/acme.job[\s\S]*globex.job|globex.job[\s\S]*acme.job/);
   terminal.press("End", "x", "y");
   await until(async () => (await acme.runs()).length + (await globex.runs()).length === 1, "one run is cancelled");
@@ -62,7 +62,9 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   terminal.close();
   await second.shutdown({ drain: 0 });
   const offline = new Terminal(["top", "--store", storeUrl()]);
-  await offline.shows(/✗ not running[\s\S]*paused +2 /);
+  await offline.shows(/✗ not running/);
+  offline.press("3");
+  await offline.shows(/globex.digest .* paused/);
   offline.close();
 });
 

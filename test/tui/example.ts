@@ -41,15 +41,20 @@ export function keys(...names: readonly string[]): TuiEvent[] {
   return names.map((key) => ({ kind: "key", key }));
 }
 
-/** Returns the stats at `second`. The load rises and falls in waves. */
+/** Presses the keys and returns the resulting effects. */
+export function effectsOf(model: Model, ...names: readonly string[]): unknown[] {
+  const effects: unknown[] = [];
+  let current = model;
+  for (const event of keys(...names)) {
+    const step = update(current, event);
+    current = step.model;
+    effects.push(...step.effects);
+  }
+  return effects;
+}
+
+/** Returns the stats at `second`. */
 export function statsAt(second: number): RuntimeStats {
-  const sum = (count: (second: number) => number): number => {
-    let total = 0;
-    for (let at = 1; at <= second; at++) total += count(at);
-    return total;
-  };
-  const started = sum((at) => 40 + Math.round(30 * Math.sin(at / 9)));
-  const failed = sum((at) => (at % 23 < 4 ? 3 : 0));
   return {
     atMs: nowMs - (120 - second) * 1_000,
     monotonicMs: second * 1_000,
@@ -114,7 +119,7 @@ export function statsAt(second: number): RuntimeStats {
       dismissed: 0,
       cancelled: 0,
     },
-    totals: { started, succeeded: started - failed - 5, failed, dead: 4, cancelled: 1, missed: 6, skipped: 31 },
+    totals: { started: 4_882, succeeded: 4_817, failed: 60, dead: 4, cancelled: 1, missed: 6, skipped: 31 },
     lateness: { count: 2_417, p50Ms: 1, p99Ms: 19 },
     clock: { count: 1, lastAtMs: nowMs - 12 * minute, lastDeltaMs: -1_500 },
     sizes: { segments: 3, journalBytes: 143_655_321, snapshotBytes: 21_404_888 },
@@ -122,11 +127,8 @@ export function statsAt(second: number): RuntimeStats {
   };
 }
 
-/** Two minutes of stats events. */
-export const twoMinutes: readonly TuiEvent[] = [
-  { kind: "connected" },
-  ...Array.from({ length: 120 }, (_, at): TuiEvent => ({ kind: "stats", stats: statsAt(at + 1) })),
-];
+/** The events of a successful connection. */
+export const connected: readonly TuiEvent[] = [{ kind: "connected" }, { kind: "stats", stats: statsAt(120) }];
 
 const named: readonly (readonly [
   id: string,
@@ -299,22 +301,6 @@ function stackOf(error: string): string[] {
     "code: EBANK",
   ];
 }
-
-/** The most recent failures. */
-export const failures = {
-  kind: "failures" as const,
-  query: 3,
-  response: {
-    failures: [
-      [4, 18_000, boom] as const,
-      [7, 4 * minute, "TypeError: Cannot read properties of undefined (reading 'token')"] as const,
-      [1, 35 * minute, "KronError: Timed out after 30s"] as const,
-    ].map(([at, agoMs, error]) => {
-      return { timer: timers[at] as TimerInfo, atMs: nowMs - agoMs, error, lines: stackOf(error) };
-    }),
-    scanMs: 0,
-  },
-};
 
 /** The detail view of a failing timer. */
 export const detail: TimerDetail = {

@@ -42,7 +42,7 @@ test("every screen exactly fills a terminal of any size", () => {
 });
 
 test("the timer list's title isn't truncated when the filter has wide characters", () => {
-  const model = after(modelOf(80, 24), ...keys("2", "/", ..."日本"));
+  const model = after(modelOf(80, 24), ...keys("3", "/", ..."日本"));
   assert.match(layout(model, 80, 24).map(rowText)[2] ?? "", /\/日本 +$/);
 });
 

@@ -2,16 +2,17 @@ import { equal, is, match, ok } from "uvu/assert";
 import { layout } from "../../src/tui/layout/layout.ts";
 import { rowText } from "../../src/tui/layout/row.ts";
 import type { Model } from "../../src/tui/model/model.ts";
-import { timersQuery } from "../../src/tui/model/timers-pane.ts";
-import { subscriptionsFor, update } from "../../src/tui/model/update.ts";
-import type { FailureInfo, TimersWindow } from "../../src/tui/source.ts";
+import { filterStates, timersQuery } from "../../src/tui/model/timers-pane.ts";
+import { subscriptionsFor } from "../../src/tui/model/update.ts";
+import type { TimersWindow } from "../../src/tui/source.ts";
 import { suite } from "../support/suite.ts";
 import {
   after,
   clusteredStats,
+  connected,
   detail,
+  effectsOf,
   events,
-  failures,
   keys,
   modelOf,
   nowMs,
@@ -19,27 +20,14 @@ import {
   statsAt,
   timerResponses,
   timers,
-  twoMinutes,
 } from "./example.ts";
 
 const test = suite("terminal UI model");
 
 /** Returns a connected model that's showing a loaded timer list. */
 function timerListModel(columns = 80, rows = 24): Model {
-  const model = after(modelOf(columns, rows, ...twoMinutes), ...keys("2"));
+  const model = after(modelOf(columns, rows, ...connected), ...keys("3"));
   return after(model, ...timerResponses(model));
-}
-
-/** Presses the keys and returns the resulting effects. */
-function effectsOf(model: Model, ...names: readonly string[]): unknown[] {
-  const effects: unknown[] = [];
-  let current = model;
-  for (const event of keys(...names)) {
-    const step = update(current, event);
-    current = step.model;
-    effects.push(...step.effects);
-  }
-  return effects;
 }
 
 /** Responds to the list's current query as if there were `total` timers. */
@@ -59,39 +47,18 @@ function withTimersResponse(model: Model, total: number): Model {
 }
 
 test("requests only the data that's visible", () => {
-  const model = modelOf(80, 24, ...twoMinutes);
-  equal(subscriptionsFor(model), { failures: 10 });
-  equal(Object.keys(subscriptionsFor(after(model, ...keys("2")))), ["timers"]);
+  const model = modelOf(80, 24, ...connected);
+  equal(subscriptionsFor(model), { health: true, queues: true, activity: "1h", upcoming: 5 });
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("3")))), ["timers"]);
   equal(subscriptionsFor(timerListModel()).outcomes?.length, 18);
-  equal(Object.keys(subscriptionsFor(after(model, ...keys("3")))), ["timeline"]);
-  equal(subscriptionsFor(after(model, ...keys("4"))), {
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("4")))), ["timeline"]);
+  equal(subscriptionsFor(after(model, ...keys("5"))), {
     runs: true,
     events: { timerId: undefined, types: ["PROGRESS"] },
   });
-  equal(Object.keys(subscriptionsFor(after(model, ...keys("6")))), ["events"]);
-  equal(subscriptionsFor(after(model, ...keys("6", " "))), {});
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("7")))), ["events"]);
+  equal(subscriptionsFor(after(model, ...keys("7", " "))), {});
   is(subscriptionsFor(after(timerListModel(), ...keys("enter"))).detail, "backup-database");
-});
-
-test("the overview lists failed timers, and Enter shows the full error", () => {
-  const model = after(modelOf(80, 24, ...twoMinutes), failures);
-  const render = (shown: Model): string => layout(shown, 80, 24).map(rowText).join("\n");
-  ok(/› rates-ecb +18s ago {2}Error: 503 from the bank/.test(render(model)));
-  const error = after(model, ...keys("down", "enter"));
-  ok(/┌ sync-crm ─[\s\S]*TypeError: .*[\s\S]*jobs\.js:31:18/.test(render(error)));
-  // Long lines wrap.
-  equal(
-    render(error)
-      .replace(/[\s│]/g, "")
-      .match(/authorized-request\.js:\d+:\d+/)?.[0],
-    "authorized-request.js:118:13",
-  );
-  is(after(error, ...keys("escape")).overlay.kind, "none");
-  is(after(error, ...keys("enter")).detail?.id, "sync-crm");
-  // The selection follows its timer when the list is reordered.
-  const [newest, ...others] = failures.response.failures;
-  const later = after(error, { ...failures, response: { failures: [...others, newest as FailureInfo], scanMs: 0 } });
-  is(later.failures?.cursor, 0);
 });
 
 test("Enter in the detail view shows the full last error", () => {
@@ -114,7 +81,7 @@ test("marks the sort column with an arrow", () => {
 });
 
 test("scrolls through 100,000 timers while holding at most three screens of rows", () => {
-  let model = withTimersResponse(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
+  let model = withTimersResponse(after(modelOf(80, 24, ...connected), ...keys("3")), 100_000);
   const seen: string[] = [];
   for (let at = 0; at < 300; at++) {
     const { rows, cursor } = model.timers;
@@ -131,7 +98,7 @@ test("scrolls through 100,000 timers while holding at most three screens of rows
 });
 
 test("G and g jump to the end and start of the list", () => {
-  const start = withTimersResponse(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
+  const start = withTimersResponse(after(modelOf(80, 24, ...connected), ...keys("3")), 100_000);
   const end = withTimersResponse(after(start, ...keys("G")), 100_000);
   is(end.timers.selectedId, "099999");
   is(end.timers.top + 18, end.timers.rows.length);
@@ -140,7 +107,7 @@ test("G and g jump to the end and start of the list", () => {
 
 test("a tall terminal can reach the end of the list by jumping or scrolling", () => {
   for (const rows of [80, 150, 250]) {
-    let model = withTimersResponse(after(modelOf(80, rows, ...twoMinutes), ...keys("2")), 1_000);
+    let model = withTimersResponse(after(modelOf(80, rows, ...connected), ...keys("3")), 1_000);
     is(withTimersResponse(after(model, ...keys("G")), 1_000).timers.selectedId, "000999", `${rows} rows`);
     for (let row = 1; row < 1_000; row++) model = withTimersResponse(after(model, ...keys("down")), 1_000);
     is(model.timers.selectedId, "000999", `${rows} rows`);
@@ -166,7 +133,7 @@ test("ignores a response to an outdated query", () => {
 });
 
 test("search runs on Enter, ignores stale responses, and opens an item's details", () => {
-  const typing = after(timerListModel(), ...keys("4", "/", ..."dead"));
+  const typing = after(timerListModel(), ...keys("5", "/", ..."dead"));
   is(typing.view, "runs");
   const submitted = after(typing, ...keys("enter"));
   const item = { timerId: "a", state: "DEAD", atMs: 0, detail: "", payload: "", lines: ["all about a"] };
@@ -191,7 +158,7 @@ test("cycles through sort orders and state filters", () => {
   equal([model.timers.sort, model.timers.descending], ["last", true]);
   is(after(model, ...keys("S")).timers.descending, false);
   is(after(timerListModel(), ...keys("f")).timers.state, "running");
-  is(after(timerListModel(), ...keys(..."fffffffffff")).timers.state, undefined);
+  is(after(timerListModel(), ...keys(...filterStates.map(() => "f"))).timers.state, undefined);
 });
 
 test("risky actions need confirmation, and only y confirms", () => {
@@ -221,7 +188,7 @@ test("p toggles a timer's pause without confirmation", () => {
 test("cancel applies to the selected run, even after it moves", () => {
   let model = after(
     timerListModel(),
-    ...keys("4"),
+    ...keys("5"),
     { kind: "runs", query: true, response: { runs, isPartial: false } },
     ...keys("down"),
   );
@@ -265,20 +232,6 @@ test("the palette changes a selection after a dry run and a confirmation", () =>
   equal(effectsOf(after(timerListModel(), ...keys("/"), prompt), "y"), []);
 });
 
-test("computes rates from totals, even if some samples are missing", () => {
-  const model = modelOf(80, 24, { kind: "stats", stats: statsAt(1) }, { kind: "stats", stats: statsAt(3) });
-  const [runsPerSecond] = model.runsPerSecond;
-  is(runsPerSecond, (statsAt(3).totals.started - statsAt(1).totals.started) / 2);
-});
-
-test("computes no rate across a restart or a long gap", () => {
-  const first = statsAt(10);
-  const next = statsAt(11);
-  const restarted = { ...next, status: { ...next.status, pid: 1 } };
-  is(modelOf(80, 24, { kind: "stats", stats: first }, { kind: "stats", stats: restarted }).runsPerSecond.length, 0);
-  is(modelOf(80, 24, { kind: "stats", stats: first }, { kind: "stats", stats: statsAt(20) }).runsPerSecond.length, 0);
-});
-
 test("keeps the original disconnect time, and reconnects when stats arrive", () => {
   const lost = after(timerListModel(), { kind: "lost", reason: "gone" }, { kind: "tick", nowMs: nowMs + 5_000 });
   equal(after(lost, { kind: "lost", reason: "still gone" }).connection, {
@@ -304,7 +257,7 @@ test("distinguishes an unresponsive scheduler from a live or stopped one", () =>
 });
 
 test("pausing the event feed freezes it and counts new events", () => {
-  const shown = after(timerListModel(), ...keys("6"), { kind: "events", timerId: undefined, items: events });
+  const shown = after(timerListModel(), ...keys("7"), { kind: "events", timerId: undefined, items: events });
   const paused = after(shown, ...keys(" "), { kind: "events", timerId: undefined, items: events.slice(0, 2) });
   equal([paused.events.items.length, paused.events.unseen], [events.length, 2]);
   const many = Array.from({ length: 1_000 }, () => events[0] as (typeof events)[0]);
@@ -326,13 +279,13 @@ test("one click selects a row and a second opens it", () => {
 });
 
 test("shows the cluster tab only for a cluster", () => {
-  const standalone = modelOf(80, 24, ...twoMinutes);
-  is(after(standalone, ...keys("7")).view, "overview");
+  const standalone = modelOf(80, 24, ...connected);
+  is(after(standalone, ...keys("8")).view, "overview");
   is(after(standalone, ...keys("left")).view, "events");
   const submitted = after(standalone, ...keys(":", ..."cluster", "enter"));
   ok(layout(submitted, 80, 24).some((line) => rowText(line).includes("Not part of a cluster")));
   const clustered = after(standalone, { kind: "stats", stats: clusteredStats() });
-  is(after(clustered, ...keys("7")).view, "cluster");
+  is(after(clustered, ...keys("8")).view, "cluster");
   is(after(clustered, ...keys("left")).view, "cluster");
 });
 

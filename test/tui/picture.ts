@@ -15,7 +15,7 @@ export const screenshots: readonly {
   readonly path: string;
 }[] = [
   { screen: "overview", columns: 80, rows: 24, path: "docs/images/top-overview.svg" },
-  { screen: "timers", columns: 80, rows: 24, path: "docs/images/top-timers.svg" },
+  { screen: "queue", columns: 80, rows: 24, path: "docs/images/top-queue.svg" },
 ];
 
 const cellWidth = 8.4;

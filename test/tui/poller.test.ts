@@ -114,6 +114,19 @@ test("backs off when a query is expensive", async () => {
   await poller.stop();
 });
 
+test("opening a list of jobs doesn't wait for the previous list's cooldown", async () => {
+  const clock = new VirtualClock();
+  const source = Object.assign(new FakeSource(), { scanMs: 1_000 });
+  const poller = new Poller({ clock, connect: () => Promise.resolve(source), dispatch: () => undefined });
+  poller.start(source);
+  for (const state of ["waiting", "dead"] as const) {
+    poller.subscribe({ jobs: { queue: "mail", state, query: "", tenant: undefined, cursor: undefined } });
+    await clock.advance("5s");
+  }
+  equal(source.requested, ["jobs", "jobs"]);
+  await poller.stop();
+});
+
 test("sends one request at a time, and skips superseded queries", async () => {
   const { clock, poller, source } = rig();
   source.isHeld = true;
@@ -200,9 +213,9 @@ test("shows offline data and the lock holder until it connects, then closes the 
   };
   const poller = new Poller({ clock, connect, holder: () => (attempts === 0 ? undefined : 4711), dispatch });
   poller.start(files, false);
-  poller.subscribe({ failures: 3 });
+  poller.subscribe({ upcoming: 3 });
   await clock.advance("2s");
-  ok(files.requested.includes("failures") && live.requested.includes("failures"));
+  ok(files.requested.includes("upcoming") && live.requested.includes("upcoming"));
   is(files.isClosed, true);
   equal(dispatched, [undefined, 4711, 4711, "connected"]);
   await poller.stop();

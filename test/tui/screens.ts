@@ -8,9 +8,9 @@ import { repositoryPath } from "../tooling/source-files.ts";
 import {
   after,
   clusteredStats,
+  connected,
   detail,
   events,
-  failures,
   keys,
   modelOf,
   nowMs,
@@ -19,8 +19,16 @@ import {
   tasks,
   timelineOf,
   timerResponses,
-  twoMinutes,
 } from "./example.ts";
+import {
+  healthy,
+  jobAt,
+  jobResponse,
+  jobsResponse,
+  mediaDetails,
+  overviewResponses,
+  queues,
+} from "./example-queues.ts";
 
 /** Each screen has a golden file at each of these sizes. */
 export const sizes: readonly (readonly [columns: number, rows: number])[] = [
@@ -30,14 +38,26 @@ export const sizes: readonly (readonly [columns: number, rows: number])[] = [
 
 type ModelFactory = (columns: number, rows: number) => Model;
 
-const live: ModelFactory = (columns, rows) => modelOf(columns, rows, ...twoMinutes, failures);
+const live: ModelFactory = (columns, rows) => modelOf(columns, rows, ...connected, ...overviewResponses);
 const withEvents =
   (...more: readonly TuiEvent[]): ModelFactory =>
   (columns, rows) =>
     after(live(columns, rows), ...more);
 const timersLive: ModelFactory = (columns, rows) => {
-  const model = after(live(columns, rows), ...keys("2"));
+  const model = after(live(columns, rows), ...keys("3"));
   return after(model, ...timerResponses(model));
+};
+const waitingJobs: ModelFactory = (columns, rows) => {
+  const model = after(live(columns, rows), ...keys("down", "enter"));
+  return after(model, jobsResponse(model, 4_578), {
+    kind: "queueDetails",
+    query: "media",
+    response: { details: mediaDetails, scanMs: 0 },
+  });
+};
+const deadJobs: ModelFactory = (columns, rows) => {
+  const model = after(live(columns, rows), ...keys("enter"));
+  return after(model, jobsResponse(model, 23));
 };
 const detailLive: ModelFactory = (columns, rows) =>
   after(
@@ -50,15 +70,26 @@ const detailLive: ModelFactory = (columns, rows) =>
 /** The model for each screen, by name. */
 export const screens: Readonly<Record<string, ModelFactory>> = {
   overview: live,
-  "overview-error": withEvents(...keys("enter")),
+  "overview-healthy": withEvents(
+    { kind: "health", query: true, response: healthy },
+    { kind: "queues", query: true, response: { queues: queues.filter(({ name }) => name === "mail") } },
+  ),
+  "overview-empty": withEvents({ kind: "health", query: true, response: { ...healthy, queueCount: 0, timerCount: 0 } }),
   "overview-connecting": (columns, rows) => modelOf(columns, rows),
   "overview-lost": withEvents(
     { kind: "lost", reason: "The connection was closed" },
     { kind: "tick", nowMs: nowMs + 65_000 },
   ),
+  queues: withEvents(...keys("2")),
+  queue: waitingJobs,
+  "queue-dead": deadJobs,
+  "queue-limits": (columns, rows) => after(waitingJobs(columns, rows), ...keys("e", "8", "enter")),
+  "job-waiting": (columns, rows) =>
+    after(waitingJobs(columns, rows), ...keys("down", "enter"), jobResponse(jobAt(1, "waiting"))),
+  "job-dead": (columns, rows) => after(deadJobs(columns, rows), ...keys("enter"), jobResponse(jobAt(0, "dead"))),
   timers: timersLive,
   "timers-filter": (columns, rows) => {
-    const model = after(live(columns, rows), ...keys("2", "/", ..."tenant-00"));
+    const model = after(live(columns, rows), ...keys("3", "/", ..."tenant-00"));
     const responses = timerResponses(model);
     return after(model, ...responses);
   },
@@ -76,20 +107,21 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
   timeline: (columns, rows) => {
     const buckets = timelineBuckets(columns);
     const query = { horizonMs: 3_600_000, buckets };
-    return after(live(columns, rows), ...keys("3"), { kind: "timeline", query, response: timelineOf(buckets) });
+    return after(live(columns, rows), ...keys("4"), { kind: "timeline", query, response: timelineOf(buckets) });
   },
   runs: (columns, rows) =>
     after(
       live(columns, rows),
-      ...keys("4"),
+      ...keys("5"),
       { kind: "runs", query: true, response: { runs, isPartial: false } },
       progress,
     ),
-  apps: withEvents(...keys("5"), { kind: "tasks", query: true, response: { tasks, scanMs: 0 } }),
-  events: withEvents(...keys("6"), { kind: "events", timerId: undefined, items: events }),
-  cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("7")),
-  "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("7")),
+  apps: withEvents(...keys("6"), { kind: "tasks", query: true, response: { tasks, scanMs: 0 } }),
+  events: withEvents(...keys("7"), { kind: "events", timerId: undefined, items: events }),
+  cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("8")),
+  "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("8")),
   detail: detailLive,
+  "detail-error": (columns, rows) => after(detailLive(columns, rows), ...keys("enter")),
   help: withEvents(...keys("?")),
   palette: withEvents(...keys(":", "c", "a")),
 };

@@ -3,6 +3,9 @@ import { is, match, ok } from "uvu/assert";
 import { kron, scratchDirectory } from "../bin/command-line.ts";
 import { type LiveProcess, startRuntime } from "../bin/live-process.ts";
 import { Supervised } from "../supervisor/supervised.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "./tmux.ts";
 
@@ -43,17 +46,17 @@ test("suggests other commands when there's no terminal", () => {
 
 terminalTest("shows the overview, timer list and timer details, then restores the terminal", async () => {
   terminal = new Terminal(tui);
-  const overview = await terminal.shows(/● live[\s\S]*scheduled +30\d/);
+  const overview = await terminal.shows(/● live[\s\S]*Next up[\s\S]*ticker/);
   match(overview, /\[1 Overview\]/);
   is(terminal.isAlternateScreen, true);
-  terminal.press("2");
+  terminal.press("3");
   await terminal.shows(/1 of 304[\s\S]*› endless/);
   terminal.type("/flak");
-  await terminal.shows(/1 of 1 \(304 total\)[\s\S]*› flaky/);
+  await terminal.shows(/1 of 1 [\s\S]*› flaky/);
   terminal.press("Enter", "Enter");
   await terminal.shows(/\[flaky\][\s\S]*every 1h[\s\S]*No runs yet/);
   terminal.press("Escape");
-  await terminal.shows(/\[2 Timers\]/);
+  await terminal.shows(/\[3 Timers\]/);
   terminal.press("q");
   await terminal.shows(/ended with 0/);
   assertRestored();
@@ -64,8 +67,8 @@ terminalTest("shows data from disk while Kron is stopped, and connects when it s
   const before = await startRuntime(stopped, 3);
   await before.kill();
   terminal = new Terminal(["top", "--data-dir", stopped]);
-  await terminal.shows(/✗ not running[\s\S]*scheduled +\d[\s\S]*Showing saved data/);
-  terminal.press("2");
+  await terminal.shows(/✗ not running[\s\S]*Kron isn't running[\s\S]*Showing saved data/);
+  terminal.press("3");
   await terminal.shows(/› endless +every 1h/);
   terminal.press("Enter");
   await terminal.shows(/\[endless\][\s\S]*No runs yet/);
@@ -87,7 +90,7 @@ terminalTest("kron cluster reports when Kron isn't part of a cluster", async () 
 terminalTest("triggers, pauses and resumes a timer, and shows the results", async () => {
   terminal = new Terminal(["top", "--data-dir", dataDir]);
   await terminal.shows(/● live/);
-  terminal.type("2/quick");
+  terminal.type("3/quick");
   terminal.press("Enter");
   await terminal.shows(/› quick +every 1h +scheduled/);
   terminal.press("p");
@@ -107,21 +110,21 @@ terminalTest("triggers, pauses and resumes a timer, and shows the results", asyn
 terminalTest("cancels a run and retries a timer's last run", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
-  terminal.type("2/endless");
+  terminal.type("3/endless");
   terminal.press("Enter");
   await terminal.shows(/› endless .*scheduled/);
   terminal.press("t");
   await terminal.shows(/Run endless now\?/);
   terminal.press("y");
   await terminal.shows(/› endless .* running/);
-  terminal.press("4");
+  terminal.press("5");
   await terminal.shows(/endless +running/);
   terminal.press("Enter");
   await terminal.shows(/\[endless\][\s\S]*run_\w+ attempt 1 of 3/);
   terminal.press("x", "y");
   await terminal.shows(/History[\s\S]*CANCELLED/);
   // `flaky` fails its first attempt and would wait an hour for the second.
-  terminal.type("2/");
+  terminal.type("3/");
   terminal.press("C-u");
   terminal.type("flaky");
   terminal.press("Enter");
@@ -138,16 +141,86 @@ terminalTest("cancels a run and retries a timer's last run", async () => {
   await terminal.shows(/SUCCEEDED .*manual +2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
 });
 
+terminalTest("follows an issue to its jobs, and changes them singly and by filter", async () => {
+  const directory = scratchDirectory();
+  const app = new Kron({ dataDir: directory, logger: quiet });
+  const mail = app.queue("mail", { concurrency: 2 });
+  let isBroken = true;
+  app.task("send", { queue: "mail", retry: false }, () => (isBroken ? Promise.reject(new Error("no route")) : "sent"));
+  app.task("digest", () => undefined);
+  await app.start();
+  const digests = app.queue("digest");
+  await app.enqueue(["a", "b", "b", "b"].map((group, at) => ({ task: "send", id: `m${at}`, group })));
+  await until(async () => (await mail.counts()).dead === 4, "the jobs are dead");
+  isBroken = false;
+  terminal = new Terminal(["tui", "--data-dir", directory]);
+  const submit = (text: string): void => {
+    terminal.type(text);
+    terminal.press("Enter");
+  };
+  const confirm = async (prompt: RegExp): Promise<void> => {
+    await terminal.shows(prompt);
+    terminal.press("y");
+  };
+  await terminal.shows(/› ✗ .*send.*\n.*no route[\s\S]* mail /);
+  terminal.press("Enter");
+  await terminal.shows(/\[dead 4\]/);
+  submit("/ group:b");
+  await terminal.shows(/\[dead 3\]/);
+  terminal.press("R");
+  await confirm(/Retry 3 jobs\?/);
+  await until(async () => (await app.status("m3"))?.state === "completed", "the filtered jobs have run");
+  terminal.press("/", "C-u", "Enter");
+  await terminal.shows(/\[dead 1\][\s\S]*› m0/);
+  terminal.press("Enter");
+  await terminal.shows(/─ m0 ─.* dead[\s\S]*Error: no route/);
+  terminal.press("x");
+  await terminal.shows(/─ m0 ─.* dismissed/);
+  terminal.press("3");
+  await terminal.shows(/No timers yet/);
+
+  submit(":digest");
+  await terminal.shows(/─ digest ─/);
+  submit("p");
+  await confirm(/Pause digest for 1h\?/);
+  await until(async () => (await digests.counts()).isPaused, "the queue is paused");
+  submit("e5");
+  await confirm(/Change the limits of digest\?/);
+  await until(async () => (await digests.status()).limits.concurrency === 5, "the limit has changed");
+  await app.enqueue(Array.from({ length: 1_000 }, () => ({ task: "digest" })));
+  terminal.press("Right");
+  await terminal.shows(/\[waiting 1,000\]/);
+  terminal.press("Enter");
+  await terminal.shows(/Why it hasn't started[\s\S]*! Queue +Paused/);
+  terminal.press("BSpace");
+  await terminal.shows(/1 of 1,000/);
+  terminal.press("X");
+  await terminal.shows(/Cancel 1,000 jobs\?/);
+  // A job that arrives after the count isn't part of the selection.
+  await app.enqueue("digest", null, { id: "late" });
+  submit("digest");
+  await terminal.shows(/\[waiting 1\][\s\S]*› late/);
+  terminal.press("p");
+  await confirm(/Resume digest\?/);
+  is((await app.finished("late")).outcome, "SUCCEEDED");
+  terminal.press("Left", "Left");
+  await terminal.shows(/\[completed 1\][\s\S]*› late/);
+  terminal.press("c");
+  await confirm(/Enqueue a copy of late\?/);
+  await terminal.shows(/\[completed 2\]/);
+  await app.shutdown();
+});
+
 terminalTest("handles a resize and renders every view", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.resize(140, 40);
-  await terminal.shows(/p50 .* runs\/min/);
+  await terminal.shows(/^─ Activity ─{100}/m);
   for (const [key, pattern] of [
-    ["3", /Due in the next 1h 00m .* runs/],
-    ["4", /unfinished/],
-    ["5", /Scheduler .* embedded[\s\S]*None attached/],
-    ["6", /Live[\s\S]*RUN_SUCCEEDED +ticker/],
+    ["4", /Due in the next 1h 00m .* runs/],
+    ["5", /unfinished/],
+    ["6", /Scheduler .* embedded[\s\S]*None attached/],
+    ["7", /Live[\s\S]*RUN_SUCCEEDED +ticker/],
     ["?", /Keys[\s\S]*compact journal/],
   ] as const) {
     terminal.press(key);
@@ -163,13 +236,13 @@ terminalTest("handles a resize and renders every view", async () => {
 
 terminalTest("keeps the last data on screen when Kron exits, and reconnects", async () => {
   terminal = new Terminal(tui);
-  await terminal.shows(/● live[\s\S]*scheduled +30\d/);
+  await terminal.shows(/● live[\s\S]*Next up[\s\S]*ticker/);
   await runtime.kill();
   const lost = await terminal.shows(/Disconnected since/);
   match(lost, /✗ not running/);
-  match(lost, /scheduled +30\d/);
-  terminal.press("2");
-  await terminal.shows(/\[2 Timers\]/);
+  match(lost, /Status unknown[\s\S]*Next up/);
+  terminal.press("3");
+  await terminal.shows(/\[3 Timers\]/);
   runtime = await startRuntime(dataDir, 300);
   const reconnected = await terminal.shows(/● live[\s\S]*› endless/);
   ok(!/Disconnected|Kron isn't running/.test(reconnected));
@@ -179,7 +252,7 @@ terminalTest("shows a supervised app's restarts and memory, and reloads it", asy
   const supervised = await Supervised.ready();
   terminal = new Terminal(["tui", "--data-dir", supervised.dataDir]);
   await terminal.shows(/supervised .*● live/);
-  terminal.press("5");
+  terminal.press("6");
   await terminal.shows(new RegExp(`app-0 +${supervised.appPid} +ready +0 .* MiB`));
   const before = supervised.appPid;
   terminal.press("L");

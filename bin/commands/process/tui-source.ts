@@ -1,4 +1,4 @@
-/** The terminal dashboard's data source. Every string that it returns is safe to print. */
+/** The terminal dashboard's data source. */
 
 import type { OperationClient } from "../../../src/admin/offline-client.ts";
 import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
@@ -6,6 +6,7 @@ import { type InputOf, type OutputOf, operations } from "../../../src/api/contra
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../../src/api/contract/results.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
 import { formatSelectionResult, formatTimerCount } from "../../../src/api/contract/selection-text.ts";
+import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
 import type { TableTimer } from "../../../src/api/dashboard/responses.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
@@ -13,18 +14,16 @@ import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../../src/core/views/views.ts";
 import type { EventType } from "../../../src/engine/events/event-types.ts";
-import { listRunLogs, readLastLines } from "../../../src/logs/run-log-reader.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
-import { systemClock } from "../../../src/system/system.ts";
+import { randomId, systemClock, systemRandom } from "../../../src/system/system.ts";
 import { formatBytes, pluralize } from "../../../src/text/format.ts";
 import type {
   Action,
   Confirmation,
   EventInfo,
   EventsQuery,
-  FailureInfo,
   HistoryInfo,
   OutputTail,
   Query,
@@ -51,6 +50,7 @@ import {
   scopedIdOf,
 } from "../../format/timer-text.ts";
 import { type DisplayZone, formatLocalTime } from "../../format/times.ts";
+import { changeJob, changeJobs, fetchJobs, jobFacts } from "./tui-queues.ts";
 
 const nextRunCount = 10;
 const historyLimit = 50;
@@ -62,13 +62,15 @@ const eventWindow = 64;
 export class LiveSource implements Source {
   readonly #client: OperationClient;
   readonly #fetchers: Fetchers;
+  readonly #zone: DisplayZone;
   /** The redacted store URL, shown instead of the leader's temporary directory. */
   readonly #store: string | undefined;
 
-  constructor(client: OperationClient, { dataDir, store }: CommandContext, zone: DisplayZone) {
+  constructor(client: OperationClient, { store }: CommandContext, zone: DisplayZone) {
     this.#store = store && String(redactValue(store));
     this.#client = client;
-    this.#fetchers = createFetchers(client, store === undefined ? dataDir : undefined, zone);
+    this.#zone = zone;
+    this.#fetchers = createFetchers(client, zone);
   }
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
@@ -107,6 +109,25 @@ export class LiveSource implements Source {
       case "all.pause":
       case "all.resume":
         return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: longCallTimeoutMs }));
+      case "job.change":
+        return changeJob(client, action);
+      case "jobs.change":
+        return changeJobs(client, action, this.#zone);
+      case "job.copy": {
+        const copyId = `${action.task.slice(0, 100)}:copy:${randomId(systemRandom(), 6)}`;
+        await client.call(action.kind, { id: action.id, copyId });
+        return `Enqueued ${copyId}.`;
+      }
+      case "queue.pause":
+        await client.call(action.kind, { ...action.input, by: userName() });
+        return `Paused ${action.input.queue}.`;
+      case "queue.resume":
+        await client.call(action.kind, { queue: action.queue });
+        return `Resumed ${action.queue}.`;
+      case "queue.update": {
+        const { queue } = await client.call(action.kind, { ...action.input, by: userName() });
+        return `Limits of ${queue.name}: ${formatLimits(queue.limits) || "none"}.`;
+      }
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
         return `${action.runId}: ${state}`;
@@ -137,10 +158,10 @@ type Fetchers = {
   readonly [Name in QueryName]: (query: Query<Name>, signal: AbortSignal) => Promise<QueryResult<Name>>;
 };
 
-function createFetchers(client: OperationClient, dataDir: string | undefined, zone: DisplayZone): Fetchers {
+function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
   return {
     async timers({ match, state, ...rest }, signal) {
-      const query = { ...rest, match: match || undefined, state: state && [state] };
+      const query = { ...rest, match: match || undefined, state: state && [state], omitJobs: true };
       const { rows, offset, total, scanMs } = await client.call("timer.table", query, { signal });
       return { rows: rows.map((row) => ({ ...toTimerInfo(row, zone), cursor: row.cursor })), offset, total, scanMs };
     },
@@ -148,13 +169,25 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
       const { rows } = await client.call("timer.table", { ids, limit: ids.length, lastRuns: true }, { signal });
       return new Map(rows.map(({ id, lastRuns }) => [id, lastRuns.map(({ outcome }) => outcome)]));
     },
-    async failures(limit, signal) {
-      const { rows, scanMs } = await client.call(
-        "timer.table",
-        { sort: "failed", descending: true, limit },
-        { signal },
-      );
-      return { failures: rows.map((row) => toFailureInfo(row, zone)), scanMs };
+    health: (_all, signal) => client.call("health", {}, { signal }),
+    activity: (range, signal) => client.call("activity", { range, byQueue: true }, { signal }),
+    queues: async (_all, signal) => ({ queues: await client.call("queue.list", {}, { signal }) }),
+    queueDetails: (queue, signal) =>
+      timed(async () => ({ details: await client.call("queue.details", { queue }, { signal }) })),
+    jobs: (query, signal) => timed(() => fetchJobs(client, query, zone, signal)),
+    job: (id, signal) =>
+      timed(async () => {
+        const details = await client.call("job.get", { id }, { signal });
+        const error = details.job.error && (details.timer.lastError ?? details.job.error);
+        return { ...details, facts: jobFacts(details, zone), errorLines: errorLines(error) };
+      }),
+    async upcoming(limit, signal) {
+      const query = { sort: "next", state: ["scheduled", "running"], omitJobs: true, limit } as const;
+      const { rows, scanMs } = await client.call("timer.table", query, { signal });
+      return {
+        timers: rows.filter((row) => row.nextRunAtMs !== undefined).map((row) => toTimerInfo(row, zone)),
+        scanMs,
+      };
     },
     async timeline({ horizonMs, buckets }, signal) {
       const query = { since: "0s", span: horizonMs, steps: buckets };
@@ -176,6 +209,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
         callOperation(client, "run.list", { timerId: id, limit: maxRuns }, { signal }),
       ]);
       const { delayedBy } = row.timer;
+      const hasOutput = ["command", "module"].includes(row.definition.target.kind);
       return {
         timer: toTimerInfo(
           { ...row.timer, id: row.id, schedule: row.definition.schedule, anchorMs: row.anchorMs },
@@ -186,7 +220,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
         history: history.map(toHistoryInfo),
         runs: runs.map(withTenant),
-        output: dataDir === undefined ? undefined : lastOutput(dataDir, id),
+        output: hasOutput ? await lastOutput(client, id, signal) : undefined,
         errorLines: errorLines(row.timer.lastError),
       };
     },
@@ -206,18 +240,24 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
       const runs = await callOperation(client, "run.list", { limit: maxRuns }, { signal });
       return { runs: runs.map(withTenant), isPartial: runs.length === maxRuns };
     },
-    async tasks(_all, signal) {
-      const clock = systemClock();
-      const startMs = clock.monotonicMs();
-      const views = await client.call("task.list", undefined, { signal });
-      const tasks = views.map(({ pids, workers, ...task }) => ({
-        ...task,
-        task: printable(task.task),
-        handledBy: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
-      }));
-      return { tasks, scanMs: clock.monotonicMs() - startMs };
-    },
+    tasks: (_all, signal) =>
+      timed(async () => {
+        const views = await client.call("task.list", undefined, { signal });
+        const tasks = views.map(({ pids, workers, ...task }) => ({
+          ...task,
+          task: printable(task.task),
+          handledBy: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
+        }));
+        return { tasks };
+      }),
   };
+}
+
+/** Adds `scanMs` to the response of an operation that doesn't report its cost. The response time is an upper bound on it. */
+async function timed<Response>(fetch: () => Promise<Response>): Promise<Response & { readonly scanMs: number }> {
+  const clock = systemClock();
+  const startMs = clock.monotonicMs();
+  return { ...(await fetch()), scanMs: clock.monotonicMs() - startMs };
 }
 
 /** There can be very many unfinished runs, so we only show the oldest. */
@@ -274,15 +314,15 @@ function formatCompaction({ before, after }: OutputOf<"journal.compact">): strin
 
 const maxOutputLines = 40;
 
-/** Returns the tail of the timer's latest output, or undefined if there is none or it's unreadable. */
-function lastOutput(dataDir: string, timerId: string): OutputTail | undefined {
+/** Returns the tail of the output of the timer's current or latest run, or undefined if there is none or it's unreadable. */
+async function lastOutput(client: OperationClient, id: string, signal: AbortSignal): Promise<OutputTail | undefined> {
   try {
-    const [newest] = listRunLogs(dataDir, timerId);
-    if (newest === undefined) return undefined;
-    const lines = readLastLines(newest.path, maxOutputLines).filter((line) => line !== "");
-    return { runId: newest.runId, lines: lines.map((line) => printable(line.replaceAll("\t", "  "))) };
+    const { run, entry, output } = await client.call("run.explain", { id, wait: 0 }, { signal });
+    const runId = (run ?? entry)?.runId ?? "";
+    const lines = output.filter((line) => line !== "").slice(-maxOutputLines);
+    return { runId, lines: lines.map((line) => printable(line.replaceAll("\t", "  "))) };
   } catch {
-    // The directory may belong to another user. We can still show everything else.
+    // It may not have run yet, or its node may be down. We can still show everything else.
     return undefined;
   }
 }
@@ -293,8 +333,8 @@ const maxNoteLength = 200;
 async function enrichStats(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
   const { status } = stats;
   const printableFields = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
-  // With a store, the processes may be on other machines, so their PIDs can't be looked up here.
-  if (store !== undefined) return { ...stats, status: { ...status, ...printableFields } };
+  // With a store or in a cluster, the processes may be on other machines, so their PIDs can't be looked up here.
+  if (store !== undefined || status.cluster !== null) return { ...stats, status: { ...status, ...printableFields } };
   const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
   return { ...stats, status: { ...status, ...printableFields, apps: apps ?? [], hosts: hosts ?? [] } };
 }
@@ -306,12 +346,6 @@ async function withMemory(view: ProcessView): Promise<ProcessView> {
 
 function toTimerInfo(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone: DisplayZone): TimerInfo {
   return { ...timer, schedule: formatSchedule(timer, timer.anchorMs, zone) };
-}
-
-function toFailureInfo(row: TableTimer, zone: DisplayZone): FailureInfo {
-  const { lastError, failedAtMs = 0 } = row;
-  const error = lastError === undefined ? "" : errorSummary(lastError, maxNoteLength);
-  return { timer: toTimerInfo(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
 }
 
 /** Formats an error's stack (or its name and message, if it has none), then its code and details. */

@@ -174,7 +174,7 @@ const jobFilter = {
   query: optional(string("Match jobs by search terms, such as `group:acme error:timeout`", { max: 1_000 })),
   timezone: optional(string("The time zone for dates in `query`. Default UTC", { max: 100 })),
 };
-const timerSorts = ["id", "next", "last", "duration", "state", "failed", "attention"] as const;
+const timerSorts = ["id", "next", "last", "duration", "state", "attention"] as const;
 const startedRunState = oneOf(["running", "waiting"]);
 
 const changed = object({ timerId, changed: boolean("False if the request was a no-op") });
@@ -534,12 +534,7 @@ export const operations = {
     summary: "Get a page of the sorted, filtered timer list",
     input: object({
       tenant,
-      sort: optional(
-        oneOf(
-          timerSorts,
-          "Default `id`. `failed` lists only timers with an error; `attention` is dead, running, then by due time",
-        ),
-      ),
+      sort: optional(oneOf(timerSorts, "Default `id`. `attention` is dead, running, then by due time")),
       descending: optional(boolean()),
       ids: optional(array(string(), "Only these timers, which skips the scan", 500)),
       match: optional(idSubstring),
@@ -551,6 +546,7 @@ export const operations = {
       cursor: optional(string("Where the page starts: `next`, a row's `cursor`, `end`, or `0,<id>` when sorted by ID")),
       before: optional(integer("Start up to this many rows before the cursor", 0, 500)),
       limit: optional(integer("Default 50", 1, 500)),
+      omitJobs: optional(boolean("Omit the jobs of tasks and, without `state`, finished timers unless they're dead")),
       lastRuns: optional(boolean("Include each timer's last 20 runs")),
       summary: optional(
         boolean("Add totals, group a tenant's timers by prefix and task, and omit finished timers unless they're dead"),

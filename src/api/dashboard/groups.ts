@@ -172,7 +172,7 @@ function stampOf({ timers }: State, timerIndex: number): number {
 }
 
 /** Returns a job's task, or undefined for any other timer. */
-function taskOfJob(state: State, timerIndex: number): string | undefined {
+export function taskOfJob(state: State, timerIndex: number): string | undefined {
   const definition = state.definitionOf(timerIndex);
   return definition.target.kind === "task" && isOneShot(definition) ? definition.target.task : undefined;
 }

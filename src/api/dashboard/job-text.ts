@@ -135,6 +135,16 @@ export function confirmJobAction(action: JobAction, state: JobState, jobs: strin
   };
 }
 
+/** Returns the confirmation for `job.copy`. */
+export function confirmCopy(id: string): Omit<Confirmation, "closeLabel"> {
+  return {
+    title: `Enqueue a copy of ${shortId(id)}?`,
+    description:
+      "The copy has the same payload but a new ID and idempotency key, so any side effects will happen again.",
+    confirmLabel: "Enqueue copy",
+  };
+}
+
 /** Reports what an action did. `jobs` is the ID or count that was confirmed, which is more than `changedCount` if some had moved on. */
 export function describeJobResult(
   action: JobAction,

@@ -9,7 +9,7 @@ import type { TimerDefinition } from "../../core/model/definition.ts";
 import type { RunOutcome } from "../../core/model/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
-import type { ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
+import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
 
 /** Properties common to aggregated responses. */
 export interface AggregatedResponse {
@@ -251,9 +251,6 @@ export interface TableTimer
   readonly schedule: TimerDefinition["schedule"];
   /** The instant that the schedule is anchored to. */
   readonly anchorMs: number;
-  /** Only when sorted by `failed`. */
-  readonly failedAtMs?: number;
-  readonly lastError?: ErrorInfo | undefined;
   readonly isDead: boolean;
   /** At most 20, oldest first. Empty unless the query sets `lastRuns`. */
   readonly lastRuns: readonly LastRun[];

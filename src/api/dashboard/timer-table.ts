@@ -15,7 +15,7 @@ import type { InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { type Deadline, getOrCreate } from "./aggregates.ts";
 import { jitteredDueMs } from "./due-counts.ts";
-import { isAlive, isDead, type Scope } from "./groups.ts";
+import { isAlive, isDead, type Scope, taskOfJob } from "./groups.ts";
 import { lastRunsOf, peekLastRuns, typicalDurationMs } from "./last-runs.ts";
 import type { GroupKey, LastRun, TableCounts, TableSummary, TableTimer, TimerTable } from "./responses.ts";
 import { formatCursor, PageCollector, type TablePage } from "./table-page.ts";
@@ -65,7 +65,6 @@ export async function timerTable(
       isDead: isDead(data, timerIndex),
       lastRuns,
       typicalMs: typicalDurationMs(lastRuns),
-      ...(query.sort === "failed" && { failedAtMs: Math.abs(position.key), lastError: timer.lastError }),
     };
   });
   const { offset, total, next } = page;
@@ -83,13 +82,13 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
   const nameOf = (timerIndex: number): string => scope.nameOf(engine.data.timers.idOf(timerIndex) ?? "");
   const visit = (timerIndex: number, group?: GroupKey): void => {
     if (summary?.add(timerIndex, group) === false) return;
+    if (query.omitJobs === true && isOmitted(engine.data, timerIndex, state !== undefined)) return;
     if (show !== undefined && !conditions[show](engine.data, timerIndex)) return;
     if (task !== undefined && engine.scheduler.tasks.taskOf(timerIndex) !== task) return;
     if (match !== undefined && !nameOf(timerIndex).toLowerCase().includes(match)) return;
     if (state?.includes(timerStateOf(engine, timerIndex)) === false) return;
     const key = keyOf(engine, timerIndex);
-    if (key !== undefined) collector.add(descending ? -key : key, timerIndex, nameOf);
-    else if (sort !== "failed") collector.add(noKey, timerIndex, nameOf);
+    collector.add(key === undefined ? noKey : descending ? -key : key, timerIndex, nameOf);
   };
   for (const name of new Set(query.ids)) {
     const timerIndex = engine.data.timers.indexOf(scope.idOf(name));
@@ -97,6 +96,11 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
   }
   const scanMs = query.ids === undefined ? await scope.forEachTimer(context, visit) : 0;
   return { atMs, scanMs, page: collector.finish(), summary: summary?.finish() };
+}
+
+function isOmitted(state: State, timerIndex: number, hasStateFilter: boolean): boolean {
+  if (taskOfJob(state, timerIndex) !== undefined) return true;
+  return !hasStateFilter && !isDead(state, timerIndex) && !isAlive(state, timerIndex);
 }
 
 /** Past the deadline, this falls back on cached runs, so that rows already on screen don't hold up the others. */
@@ -134,7 +138,6 @@ const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: 
   duration: ({ data: { timers } }, timerIndex) =>
     timers.lastFinishedAtMs.get(timerIndex) === 0 ? undefined : timers.lastTookUs.get(timerIndex),
   state: (engine, timerIndex) => stateOrder.indexOf(timerStateOf(engine, timerIndex)),
-  failed: ({ data }, timerIndex) => lastErrorAtMs(data, timerIndex),
   attention({ data }, timerIndex) {
     if (conditions.dead(data, timerIndex)) return -2;
     return conditions.running(data, timerIndex) ? -1 : jitteredDueMs(data, timerIndex);
@@ -143,15 +146,6 @@ const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: 
 
 function timerStateOf({ data, scheduler }: Engine, timerIndex: number): TimerState {
   return stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex));
-}
-
-/** When the timer's latest attempt failed. For a finished run, that's when the run finished. */
-function lastErrorAtMs({ timers, runs }: State, timerIndex: number): number | undefined {
-  if (timers.liveRuns.get(timerIndex) > 0) {
-    const failedAtMs = Math.max(0, ...runs.ofTimer(timerIndex).map(({ failures }) => failures?.at(-1)?.endedAtMs ?? 0));
-    if (failedAtMs > 0) return failedAtMs;
-  }
-  return timers.lastErrors.has(timerIndex) ? timers.lastFinishedAtMs.get(timerIndex) : undefined;
 }
 
 type Counts = { -readonly [Name in keyof TableCounts]: number };

@@ -1,15 +1,21 @@
 /** Renders the model as rows of styled text. Pure: the output depends only on the model and the terminal size. */
 
+import { jobStateText } from "../../api/dashboard/job-text.ts";
+import { formatLimits } from "../../api/dashboard/queue-text.ts";
+import { describeIssue } from "../../core/health/describe.ts";
 import { formatPause } from "../../core/state/pauses.ts";
 import { unreachable } from "../../primitives/assert.ts";
-import { displayWidth } from "../../text/format.ts";
-import { type ClickTarget, frameRows, type Model, visibleTabs } from "../model/model.ts";
+import { displayWidth, formatCount, truncateToWidth } from "../../text/format.ts";
+import { type ClickTarget, frameRows, type Model, type QueuePane, visibleTabs } from "../model/model.ts";
+import { selectedItem } from "../model/queues.ts";
 import { detailRows, eventsRows } from "./detail.ts";
+import { jobRows } from "./job.ts";
 import { runsRows, searchRows, timersRows } from "./lists.ts";
 import { keyHints, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
-import { clockTime, fitRow, type Row, row, rowText, type Span, span } from "./row.ts";
+import { formatTotal, queueRows, queuesRows } from "./queues.ts";
+import { clockTime, fitRow, type Row, row, rowText, type Span, span, type TabLabel, tabsRow } from "./row.ts";
 import { timelineRows } from "./timeline.ts";
 
 /** Renders a frame of exactly `rows` by `columns` cells. */
@@ -19,7 +25,7 @@ export function layout(model: Model, columns: number, rows: number): Row[] {
   while (body.length < height) body.push(row());
   const screen = [
     header(model, columns),
-    tabRow(model),
+    viewTabs(model, columns),
     ...overlayRows(model, body, columns),
     messageRow(model),
     footer(model, columns),
@@ -31,6 +37,12 @@ function renderBody(model: Model, columns: number, height: number): Row[] {
   switch (model.view) {
     case "overview":
       return overviewRows(model, columns, height);
+    case "queues":
+      return queuesRows(model, columns, height);
+    case "queue":
+      return queueRows(model, columns, height);
+    case "job":
+      return jobRows(model, columns, height);
     case "timers":
       return timersRows(model, columns, height);
     case "timeline":
@@ -93,33 +105,34 @@ function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   return state === "running" ? ["● live", "good"] : [`● ${state}`, "warn"];
 }
 
-function tabRow(model: Model): Row {
-  const spans: Span[] = [];
-  const hits: (readonly [number, number, ClickTarget])[] = [];
-  let at = 0;
-  const add = (text: string, tone: Span[1], hit?: ClickTarget): void => {
-    if (hit !== undefined) hits.push([at, at + displayWidth(text), hit]);
-    spans.push([text, tone]);
-    at += displayWidth(text);
-  };
-  for (const [number, [view, title]] of visibleTabs(model).entries()) {
-    const isActive = model.view === view;
-    add(isActive ? `[${number + 1} ${title}]` : ` ${number + 1} ${title} `, isActive ? "title" : "dim", {
-      kind: "view",
-      view,
+/** A view without a tab of its own adds one at the end. A queue and its jobs stay under Queues. */
+function viewTabs(model: Model, columns: number): Row {
+  const current = model.view === "queue" || model.view === "job" ? "queues" : model.view;
+  const tabs = visibleTabs(model).map(
+    ([view, title], at): TabLabel => ({
+      text: `${at + 1} ${title}`,
+      tone: "dim",
+      isActive: view === current,
+      hit: { kind: "view", view },
+    }),
+  );
+  if (current === "search") tabs.push({ text: "Search", tone: "dim", isActive: true });
+  if (current === "detail")
+    tabs.push({
+      text: truncateToWidth(model.detail?.id ?? "", Math.max(14, columns - 85)),
+      tone: "dim",
+      isActive: true,
     });
-  }
-  if (model.view === "detail") add(`[${model.detail?.id ?? ""}]`, "title");
-  if (model.view === "search") add("[Search]", "title");
-  return { spans, hits };
+  return tabsRow(tabs, columns);
 }
 
-/** The status line: a text prompt, a connection problem, an action's result, or the selected timer. */
+/** The status line: a text prompt, a connection problem, an action's result, or more about the selection. */
 function messageRow(model: Model): Row {
   const { overlay, connection, notice, zone, nowMs, timers } = model;
   if (overlay.kind === "filter") return row(["/", "accent"], [`${timers.filter}▏`, "strong"]);
-  if (overlay.kind === "search") {
-    const example = overlay.text === "" ? " e.g. dead mail since:yesterday" : "";
+  if (overlay.kind === "search" || overlay.kind === "jobFilter") {
+    const terms = overlay.kind === "search" ? "dead mail since:yesterday" : "task:resize group:acme error:timeout";
+    const example = overlay.text === "" ? ` e.g. ${terms}` : "";
     return row(["/", "accent"], [`${overlay.text}▏`, "strong"], [example, "dim"]);
   }
   if (connection.kind === "lost") {
@@ -137,10 +150,34 @@ function messageRow(model: Model): Row {
   const [pause] = model.stats?.status.pauses ?? [];
   if (pause !== undefined)
     return row([` ${formatPause(pause, (ms) => `${clockTime(ms, zone)} (in ${span(ms - nowMs)})`)}`, "warn"]);
+  const item = selectedItem(model);
+  if (item?.kind === "issue") return row([` ${describeIssue(item.issue, nowMs).nextStep}`, "dim"]);
+  if (item?.kind === "queue") {
+    const { name, tasks, limits } = item.queue;
+    return row([` ${name}  limits: ${formatLimits(limits) || "none"}  tasks: ${tasks.join(", ")}`, "dim"]);
+  }
+  if (model.view === "queue" && model.queue !== undefined) return positionRow(model, model.queue);
   const timer = model.view === "timers" ? timers.rows[timers.cursor] : undefined;
   // The list may truncate these, so show them in full.
   if (timer !== undefined) return row([` ${timer.id}  ${timer.schedule}`, "dim"]);
   return row();
+}
+
+/** Where the cursor is in a queue's jobs, and how they're filtered. */
+function positionRow({ health }: Model, pane: QueuePane): Row {
+  const { page, pages, cursor, state, query, tenant } = pane;
+  const position = formatCount((pages.at(-1)?.offset ?? 0) + cursor + 1);
+  const { order, primary, secondary } = jobStateText[state];
+  const bulkKeys = [primary && "R", secondary && "X"].filter(Boolean).join("/");
+  // "No tenant" would only puzzle someone who doesn't use tenants.
+  const hasTenants = health?.data.issues.some((issue) => issue.tenant !== null);
+  const scope = tenant ? `tenant ${tenant}` : tenant === "" && hasTenants && "no tenant";
+  const hasJobs = page !== undefined && page.rows.length > 0;
+  return row(
+    [hasJobs ? ` ${position} of ${formatTotal(pane, state)}.` : "", "dim"],
+    [`${query && ` /${query}`}${scope ? ` (${scope})` : ""}`, "accent"],
+    [hasJobs ? ` ${order}.${bulkKeys && ` Use ${bulkKeys} to act on all.`}` : "", "dim"],
+  );
 }
 
 /** Renders the key hints. If they don't all fit, view-specific hints are dropped, last first. */
@@ -164,4 +201,5 @@ const keyNames: ReadonlyMap<string, string> = new Map([
   ["↵", "enter"],
   ["Esc", "escape"],
   ["Space", " "],
+  ["←→", "right"],
 ]);

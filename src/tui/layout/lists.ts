@@ -43,12 +43,10 @@ function emptyMessage({ timers }: Model): string {
   return isFiltered ? "  No matching timers (press Esc to clear the filter)" : "  No timers yet";
 }
 
-function titleRow({ timers, stats }: Model, columns: number): Row {
+function titleRow({ timers }: Model, columns: number): Row {
   const { filter, state, sort, descending, offset, top, cursor, total, rows } = timers;
-  const all = stats?.status.timers ?? total;
   const at = rows.length === 0 ? 0 : offset + cursor + 1;
   const left: Span[] = [[` ${formatCount(at)} of ${formatCount(total)}`, "strong"]];
-  if (total !== all) left.push([` (${formatCount(all)} total)`, "dim"]);
   left.push([`  ${sortTitles[sort]} ${sortArrow(descending)}`, "dim"]);
   if (filter !== "") left.push(["  /", "dim"], [filter, "accent"]);
   if (state !== undefined) left.push(["  only ", "dim"], [state, toneOf(state)]);

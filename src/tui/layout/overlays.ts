@@ -1,8 +1,11 @@
 /** Key hints for the footer, and the overlays: help, command palette, confirmation, and error details. */
 
+import { jobActions } from "../../api/dashboard/job-text.ts";
 import { displayWidth, wrapText } from "../../text/format.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
-import type { Model } from "../model/model.ts";
+import type { Model, Overlay } from "../model/model.ts";
+import { canCopyJob, selectedJobActions } from "../model/queue-commands.ts";
+import { selectedItem, selectedQueue } from "../model/queues.ts";
 import { cell, fitRow, type Row, row, rowText, type Span } from "./row.ts";
 
 type KeyHint = readonly [key: string, label: string];
@@ -15,14 +18,21 @@ const globalHints: readonly KeyHint[] = [
 ];
 
 /** Returns the footer's key hints, most useful first. */
-export function keyHints({ view, overlay, events }: Model): readonly KeyHint[] {
+export function keyHints(model: Model): readonly KeyHint[] {
+  const { view, overlay } = model;
   switch (overlay.kind) {
     case "confirm":
+      if (overlay.textToType !== undefined)
+        return [
+          ["↵", "confirm"],
+          ["Esc", "close"],
+        ];
       return [
         ["y", "yes"],
         ["n", "no"],
       ];
     case "filter":
+    case "jobFilter":
       return [
         ["↵", "apply"],
         ["Esc", "cancel"],
@@ -42,12 +52,52 @@ export function keyHints({ view, overlay, events }: Model): readonly KeyHint[] {
     case "error":
       return [...(view === "detail" ? [] : [["↵", "timer"] as const]), ["Esc", "close"]];
     default:
-      return [...viewKeys(view, events.isPaused), ...globalHints];
+      return [...viewKeys(model), ...globalHints];
   }
 }
 
-function viewKeys(view: Model["view"], isPaused: boolean): readonly KeyHint[] {
-  switch (view) {
+function jobHints(model: Model): KeyHint[] {
+  if (canCopyJob(model)) return [["c", "enqueue a copy"]];
+  return Object.entries(selectedJobActions(model)).flatMap(([key, action]) =>
+    action === undefined ? [] : [[key, jobActions[action].label.toLowerCase()] as const],
+  );
+}
+
+function queueHints(model: Model): KeyHint[] {
+  const queue = selectedQueue(model);
+  return queue === undefined
+    ? []
+    : [
+        ["p", queue.pause === undefined ? "pause" : "resume"],
+        ["e", "limits"],
+      ];
+}
+
+function viewKeys(model: Model): readonly KeyHint[] {
+  const open: KeyHint[] = selectedItem(model) === undefined ? [] : [["↵", "open"]];
+  switch (model.view) {
+    case "overview":
+      return [...open, ...queueHints(model), ["-", "zoom out"], ["/", "search"]];
+    case "queues":
+      return [...open, ...queueHints(model), ["/", "search"]];
+    case "queue": {
+      const hints = jobHints(model);
+      const bulk = (canCopyJob(model) ? [] : hints).map(
+        ([key, label]): KeyHint => [key.toUpperCase(), `${label.split(" ")[0]} all`],
+      );
+      return [
+        ["←→", "state"],
+        ...hints,
+        ["/", "filter"],
+        ...bulk,
+        ...queueHints(model),
+        ["i", "details"],
+        ["↵", "open"],
+        ["Esc", "back"],
+      ];
+    }
+    case "job":
+      return [["Esc", "back"], ...jobHints(model)];
     case "timers":
       return [
         ["↵", "open"] as const,
@@ -77,18 +127,9 @@ function viewKeys(view: Model["view"], isPaused: boolean): readonly KeyHint[] {
     case "apps":
       return [["L", "reload app"]];
     case "events":
-      return [["Space", isPaused ? "resume" : "pause"]];
-    case "overview":
-      return [
-        ["↵", "full error"],
-        ["2", "timers"],
-        ["/", "search"],
-      ];
+      return [["Space", model.events.isPaused ? "resume" : "pause"]];
     default:
-      return [
-        ["2", "timers"],
-        ["/", "search"],
-      ];
+      return [["/", "search"]];
   }
 }
 
@@ -97,11 +138,13 @@ const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[
   [
     "Global",
     [
-      ["1-7  Tab  ← →", "views"],
+      ["1-8  Tab  ← →", "views"],
       ["↑ ↓  j k", "move"],
       ["PgUp PgDn", "page up, down"],
       ["g G  Home End", "first, last"],
+      ["↵  Esc", "open, go back"],
       ["/", "search runs and jobs"],
+      ["+ -", "zoom a chart"],
       [":", "commands"],
       ["C", "compact journal"],
       ["L", "reload app"],
@@ -109,9 +152,18 @@ const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[
     ],
   ],
   [
+    "Queues and jobs",
+    [
+      ["p  e", "pause, edit limits"],
+      ["← →  /", "state, filter"],
+      ["r  R", "run or retry one, all"],
+      ["x  X", "cancel or dismiss one, all"],
+      ["c  i", "copy job, queue details"],
+    ],
+  ],
+  [
     "Timers",
     [
-      ["↵", "open"],
       ["s S", "sort, reverse sort"],
       ["/  f", "filter by ID, state"],
       ["Esc", "clear filters"],
@@ -131,15 +183,22 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
     case "palette":
       return drawBox(body, paletteRows(model, body.length), columns, "Commands");
     case "confirm":
-      return drawBox(
-        body,
-        [row([model.overlay.prompt, "strong"]), row(), row(["y", "accent"], " yes   ", ["n", "accent"], " no")],
-        columns,
-        "Confirm",
-      );
+      return drawBox(body, confirmRows(model.overlay, Math.min(72, columns - 4)), columns, "Confirm");
     default:
       return [...body];
   }
+}
+
+function confirmRows(overlay: Extract<Overlay, { readonly kind: "confirm" }>, width: number): Row[] {
+  const { prompt, details = [], textToType, text } = overlay;
+  return [
+    ...wrapText(prompt, width, true).map((line) => row([line, "strong"])),
+    ...details.flatMap((paragraph) => wrapText(paragraph, width, true)).map((line) => row(line)),
+    row(),
+    textToType === undefined
+      ? row(["y", "accent"], " yes   ", ["n", "accent"], " no")
+      : row("Type ", [textToType, "accent"], " to confirm: ", [`${text}▏`, "strong"]),
+  ];
 }
 
 /** Returns the lines of an error that fit, starting at the scroll position. */
@@ -154,10 +213,11 @@ function errorRows({ overlay, view }: Model, maxRows: number, width: number): Ro
 
 function helpRows(columns: number): Row[] {
   const columnWidth = Math.max(20, Math.min(38, Math.floor((columns - 6) / 2)));
-  const [left = [], right = []] = helpSections.map(([section, keys]) => [
+  const [left = [], ...others] = helpSections.map(([section, keys], at) => [
     row([section, "title"]),
-    ...keys.map(([key, label]) => row([cell(key, 15), "accent"], [label, "plain"])),
+    ...keys.map(([key, label]) => row([cell(key, at === 0 ? 15 : 9), "accent"], [label, "plain"])),
   ]);
+  const right = others.flatMap((section, at) => (at === 0 ? section : [row(), ...section]));
   return Array.from({ length: Math.max(left.length, right.length) }, (_, at) => ({
     spans: [...fitRow(left[at] ?? row(), columnWidth).spans, ...fitRow(right[at] ?? row(), columnWidth).spans],
   }));

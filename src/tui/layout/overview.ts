@@ -1,152 +1,144 @@
-/** The Overview view: timer counts, run stats, recent errors, and throughput charts. */
+/** The Overview view: the health checks' verdict and issues, the queues, recent activity, and upcoming timers. */
 
-import type { RuntimeStats } from "../../api/contract/results.ts";
-import { timerStates } from "../../core/views/views.ts";
-import { displayWidth, formatBytes, formatCount, formatElapsed } from "../../text/format.ts";
-import { toneOf } from "../../text/palette.ts";
+import { describeCheck, describeHealth, describeIssue, describeResolved } from "../../core/health/describe.ts";
+import type { Health, HealthCheck, HealthIssue } from "../../core/health/health.ts";
+import { displayWidth, formatCount } from "../../text/format.ts";
+import { formatRoughDuration } from "../../text/prose.ts";
 import type { Model } from "../model/model.ts";
-import {
-  bar,
-  cell,
-  chartLines,
-  clockTime,
-  downsample,
-  formatRate,
-  formatRoughDuration,
-  heading,
-  listRow,
-  type Row,
-  row,
-  type Span,
-  sideBySide,
-  span,
-} from "./row.ts";
+import { currentHealth, listedItems, selectedIndex } from "../model/queues.ts";
+import { activityRows } from "./activity.ts";
+import { queueTable, severityTone } from "./queues.ts";
+import { cell, countdown, heading, listRow, type Row, row, type Span, timesOf, wrapRows } from "./row.ts";
 
-const labelWidth = 12;
+/** A heading and three one-line lanes. */
+const minActivityRows = 4;
+const maxLaneRows = 4;
 
-/** Renders the Overview view. */
+/** Renders the Overview view. Sections get space in order of importance, and the chart grows into what's left. */
 export function overviewRows(model: Model, columns: number, height: number): Row[] {
-  const { stats } = model;
-  if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
-  const left = Math.floor(columns * 0.34);
-  const right = columns - left - 2;
-  const upper = sideBySide(statesSection(stats, left), left, statsSection(model, stats, right));
-  // Each chart gets at least one line, and they split whatever space is left.
-  const failures = failuresSection(model, columns, Math.max(1, height - upper.length - 6));
-  const chartRows = Math.max(1, Math.min(14, Math.floor((height - upper.length - failures.length - 3) / 2)));
-  return [
-    ...upper,
+  const items = listedItems(model);
+  const cursor = selectedIndex(model, items);
+  const issues = items.flatMap((item) => (item.kind === "issue" ? [item.issue] : []));
+  const queues = items.flatMap((item) => (item.kind === "queue" ? [item.queue] : []));
+  const health = currentHealth(model);
+  if (health?.issueCount === 0 && health.queueCount + health.timerCount === 0) return firstRunRows(columns);
+
+  const reserved = minActivityRows + (queues.length === 0 ? 0 : 3 + Math.min(3, queues.length)) + 3;
+  const top = [
+    verdictRow(model, health),
     row(),
-    ...failures,
-    ...chart("runs/s", model.runsPerSecond, columns, chartRows, "good"),
-    ...chart("failed attempts/s", model.failuresPerSecond, columns, chartRows, "bad"),
+    ...(issues.length > 0
+      ? issueRows(model, issues, cursor, columns, height - reserved)
+      : checkRows(health?.checks ?? [], columns, height)),
+    row(),
   ];
+  let spare = height - top.length - minActivityRows;
+  /** Takes a heading, as many of `lines` as fit, and a blank line. */
+  const section = (title: Row, lines: readonly Row[]): Row[] => {
+    const rows = lines.length === 0 || spare < 3 ? [] : [title, ...lines.slice(0, spare - 2), row()];
+    spare -= rows.length;
+    return rows;
+  };
+  const viewport = {
+    columns,
+    maxRows: Math.max(1, spare - 3),
+    cursor: cursor - issues.length,
+    firstIndex: issues.length,
+  };
+  const queueCount = model.queues?.length ?? 0;
+  const shownCount = Math.min(queues.length, viewport.maxRows);
+  const queueRows = section(
+    heading("Queues", columns, shownCount < queueCount ? `${shownCount} of ${formatCount(queueCount)}` : ""),
+    queues.length === 0 ? [] : queueTable(model, queues, viewport),
+  );
+  const bottom = [
+    ...section(heading("Next up", columns), upcomingRows(model, columns)),
+    ...section(heading("Resolved", columns, "last 24 hours"), resolvedRows(model, health)),
+  ];
+  const laneRows = Math.max(1, Math.min(maxLaneRows, 1 + Math.floor(spare / 3)));
+  // Each section ends with a blank line, which the last one passes on to the chart.
+  return [...top, ...queueRows, ...activityRows(model, model.activity, columns, laneRows), row(), ...bottom];
 }
 
-/** The timers that failed most recently, with their errors. */
-function failuresSection({ failures, nowMs }: Model, columns: number, maxRows: number): Row[] {
-  const title = "Recent errors";
-  if (failures === undefined) return [heading(title, columns), row()];
-  const { items, cursor } = failures;
-  if (items.length === 0) return [heading(title, columns), row(["  No errors", "good"])];
-  const top = Math.max(0, Math.min(cursor, items.length - 1) - maxRows + 1);
-  const idWidth = Math.min(Math.floor(columns * 0.4), Math.max(...items.map(({ timer }) => displayWidth(timer.id))));
-  const lines = items.slice(top, top + maxRows).map(({ timer, atMs, error }, at): Row => {
-    const tone = timer.lastOutcome === "SUCCEEDED" && timer.state !== "retrying" ? "warn" : "bad";
-    const ago = cell(`${formatRoughDuration(nowMs - atMs)} ago`, 8, "right");
-    return listRow(top + at, top + at === cursor, cell(timer.id, idWidth), [` ${ago}  `, "dim"], [error, tone]);
-  });
-  return [heading(title, columns), ...lines];
+function verdictRow({ health: last, connection, nowMs }: Model, health: Health | undefined): Row {
+  if (health !== undefined) {
+    const { verdict, detail } = describeHealth(health);
+    const tone = health.status === "ok" ? "good" : health.status === "unknown" ? "info" : severityTone(health.status);
+    return row([` ${verdict}`, tone], [` ${detail}`, "dim"]);
+  }
+  if (last === undefined && connection.kind !== "lost") return row([" Checking…", "info"]);
+  const age = last === undefined ? "" : ` Last checked ${formatRoughDuration(nowMs - last.receivedAtMs)} ago.`;
+  return row([" Status unknown.", "warn"], [age, "dim"]);
 }
 
-function statesSection({ states, status, isComplete }: RuntimeStats, width: number): Row[] {
-  const total = Math.max(1, status.timers);
-  const lines = timerStates.map((name): Row => {
-    const count = states[name];
-    const barWidth = Math.max(0, width - labelWidth - 11);
-    const shown = count === 0 ? "" : bar(count / total, barWidth).replaceAll("░", " ");
-    return row(
-      [cell(name, labelWidth), count === 0 ? "dim" : toneOf(name)],
-      cell(formatCount(count), 9, "right"),
-      "  ",
-      [shown, toneOf(name)],
+/** Two lines per issue, scrolled to keep the selected one in view. */
+function issueRows(
+  model: Model,
+  issues: readonly HealthIssue[],
+  cursor: number,
+  columns: number,
+  maxRows: number,
+): Row[] {
+  const { asOfMs = model.nowMs, issueCount = 0 } = model.health?.data ?? {};
+  const count = Math.max(1, Math.floor((issueCount * 2 <= maxRows ? maxRows : maxRows - 1) / 2));
+  const top = Math.max(0, Math.min(cursor - count + 1, issues.length - count));
+  const shown = issues.slice(top, top + count);
+  const lines = shown.flatMap((issue, at) => {
+    const { title, cause, error } = describeIssue(issue, asOfMs);
+    const { severity, tenant, sinceMs } = issue;
+    const since = `${tenant === null ? "" : `${tenant}, `}since ${timesOf(model).when(sinceMs)} `;
+    const first = listRow(
+      top + at,
+      top + at === cursor,
+      [severity === "critical" ? "✗ " : "! ", severityTone(severity)],
+      [cell(title, columns - displayWidth(since) - 5), "strong"],
+      [` ${since}`, "dim"],
     );
+    // The error is the part that helps, so the cause gives way to it.
+    const room = Math.max(Math.floor(columns / 2), columns - 5 - displayWidth(error ?? ""));
+    const lead = error === undefined ? cause : cell(cause, room).trimEnd();
+    return [first, { ...row([`    ${lead} `, "dim"], error ?? ""), hits: first.hits ?? [] }];
   });
-  return [heading(isComplete ? "Timers" : "Timers (counting…)", width, formatCount(status.timers)), ...lines];
+  const range = `${top + 1}${shown.length > 1 ? `-${top + shown.length}` : ""} of ${formatCount(issueCount)}`;
+  return shown.length < issueCount ? [...lines, row([`    ${range} (↑ ↓ for more)`, "dim"])] : lines;
 }
 
-function statsSection(model: Model, stats: RuntimeStats, width: number): Row[] {
-  const { status, lateness, sizes, freeBytes, clock, totals } = stats;
-  const line = (label: string, ...spans: readonly (Span | string)[]): Row =>
-    row([cell(label, labelWidth), "dim"], ...spans);
-  const perSecond = model.runsPerSecond.at(-1);
-  const inFlight = bar(status.running / Math.max(1, status.concurrency), Math.min(20, Math.max(4, width - 44)));
+/** With room to spare, each check gets a line with its rule. Otherwise they're in three columns. */
+function checkRows(checks: readonly HealthCheck[], columns: number, height: number): Row[] {
+  const spansOf = (check: HealthCheck, valueWidth: number): Span[] => {
+    const { title, value } = describeCheck(check);
+    const mark: Span = check.status === "passed" ? ["● ", "good"] : ["◌ ", "dim"];
+    return [mark, [cell(title, 14), "dim"], [cell(check.status === "pending" ? "-" : value, valueWidth), "plain"]];
+  };
+  if (height >= 40) return checks.map((check) => row("  ", ...spansOf(check, 14), [describeCheck(check).rule, "dim"]));
+  const valueWidth = Math.min(20, Math.floor((columns - 2) / 3) - 16);
+  return checks.slice(0, 3).map((_, line) => {
+    return row("  ", ...checks.filter((_check, at) => at % 3 === line).flatMap((check) => spansOf(check, valueWidth)));
+  });
+}
+
+function upcomingRows(model: Model, columns: number): Row[] {
+  const { upcoming, nowMs } = model;
+  const idWidth = Math.min(Math.floor(columns * 0.4), Math.max(0, ...upcoming.map(({ id }) => displayWidth(id))));
+  return upcoming.map(({ id, schedule, nextRunAtMs = nowMs }) =>
+    row(`  ${cell(id, idWidth)}  ${cell(countdown(nextRunAtMs, nowMs), 13)}`, [schedule, "dim"]),
+  );
+}
+
+function resolvedRows(model: Model, health: Health | undefined): Row[] {
+  return (health?.resolved ?? [])
+    .slice(0, 3)
+    .map((issue) => row([`  ${timesOf(model).when(issue.resolvedAtMs)}  `, "dim"], describeResolved(issue)));
+}
+
+function firstRunRows(columns: number): Row[] {
   return [
-    heading("Runs", width, `${status.mode} ${status.version}`),
-    line("running", `${formatCount(status.running)} of ${formatCount(status.concurrency)}  `, [inFlight, "good"]),
-    line(
-      "queued",
-      `${formatCount(status.waiting)} waiting, ${formatCount(status.due)} due`,
-      ...abandonedSpans(status.abandoned),
-    ),
-    line(
-      "rate",
-      perSecond === undefined ? "-" : `${formatRate(perSecond)}/s`,
-      [`   ${formatCount(totals.succeeded)} succeeded, `, "dim"],
-      [`${formatCount(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
-    ),
-    line("start delay", ...latenessSpans(lateness)),
-    line("missed", `${formatCount(totals.missed)} missed, ${formatCount(totals.skipped)} skipped`),
-    line("journal", `${formatBytes(sizes.journalBytes)}, entry ${formatCount(status.lastIndex)}`),
-    line("snapshot", formatBytes(sizes.snapshotBytes), ...freeSpans(freeBytes)),
-    line(
-      "memory",
-      model.connection.kind === "files" ? "-" : formatBytes(status.rssBytes),
-      ...(status.isWritable ? [] : [["   disk full", "bad"] as const]),
-    ),
-    line("clock", ...clockSpans(model, clock)),
+    row([" No jobs or timers yet.", "strong"]),
+    row(),
+    ...wrapRows("Add some in your app, and they'll show up here:", columns, "dim"),
+    row(),
+    row(['    kron.task("greet", ({ payload }) => console.log(payload));', "accent"]),
+    row(["    await kron.start();", "accent"]),
+    row(['    await kron.enqueue("greet", "Hello");', "accent"]),
   ];
-}
-
-function abandonedSpans(count: number): Span[] {
-  return count === 0 ? [] : [[`, ${formatCount(count)} abandoned`, "warn"]];
-}
-
-function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[] {
-  if (p50Ms === null || p99Ms === null) return [["no runs in the last minute", "dim"]];
-  const tone = p99Ms >= 1_000 ? "bad" : p99Ms >= 100 ? "warn" : "good";
-  return [
-    [`p50 ${formatMs(p50Ms)}  p99 `, "plain"],
-    [formatMs(p99Ms), tone],
-    [`  ${formatCount(count)} runs/min`, "dim"],
-  ];
-}
-
-function formatMs(value: number): string {
-  return value < 1_000 ? `${value}ms` : formatElapsed(value);
-}
-
-function freeSpans(freeBytes: number | null): Span[] {
-  if (freeBytes === null) return [];
-  return [[`, ${formatBytes(freeBytes)} free on disk`, freeBytes < 256 * 1024 * 1024 ? "bad" : "dim"]];
-}
-
-function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeStats["clock"]): Span[] {
-  if (count === 0 || lastAtMs === null || lastDeltaMs === null) return [["steady", "dim"]];
-  const by = `${lastDeltaMs < 0 ? "-" : "+"}${formatMs(Math.abs(lastDeltaMs))}`;
-  return [
-    [`stepped ${by} at ${clockTime(lastAtMs, zone)}`, "warn"],
-    [`, ${formatCount(count)} total`, "dim"],
-  ];
-}
-
-/** A full-width chart, `rows` lines tall. If there are more seconds than columns, each column averages several. */
-function chart(title: string, values: readonly number[], columns: number, rows: number, tone: Span[1]): Row[] {
-  const width = columns - 2;
-  const secondsPerColumn = Math.max(1, Math.ceil(values.length / width));
-  const points = downsample(values, secondsPerColumn);
-  const max = Math.max(0, ...points);
-  const caption = `last ${span(values.length * 1_000)}, peak ${formatRate(max)}`;
-  const lines = chartLines(points, width, rows, max).map((bars) => row(" ", [bars, tone]));
-  return [heading(title, columns, caption), ...lines];
 }

@@ -1,37 +1,64 @@
 /** Renders the Apps view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
-import type { ProcessView } from "../../api/contract/results.ts";
-import { formatBytes, formatCount } from "../../text/format.ts";
+import type { ProcessView, RuntimeStats } from "../../api/contract/results.ts";
+import { formatBytes, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import type { NodeInfo, TaskInfo } from "../source.ts";
-import { cell, heading, type Row, row, type Span, span } from "./row.ts";
+import { cell, clockTime, heading, type Row, row, type Span, span } from "./row.ts";
 
 /** Renders the Apps view. */
 export function appsRows(model: Model, columns: number): Row[] {
-  const status = model.stats?.status;
-  if (status === undefined) return [row(), row(["  No data yet.", "dim"])];
-  const { nowMs } = model;
+  const { stats, nowMs } = model;
+  if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
+  const { status } = stats;
   return [
     heading("Scheduler", columns, `${status.mode}, Kron ${status.version}`),
-    row(
-      ["  pid ", "dim"],
-      String(status.pid),
-      ["  state ", "dim"],
-      [status.state, toneOf(status.state)],
-      ["  memory ", "dim"],
-      formatBytes(status.rssBytes),
-      ["  up ", "dim"],
-      span(nowMs - status.startedAtMs),
-      ["  runs ", "dim"],
-      `${formatCount(status.running)} of ${formatCount(status.concurrency)}`,
-    ),
+    ...schedulerRows(model, stats),
     row(),
     ...processTable("Apps", status.apps, columns, nowMs, "None attached; handlers run in the scheduler process"),
     row(),
     ...taskRows(model.tasks, columns),
     ...processTable("Module hosts", status.hosts, columns, nowMs, "None running; hosts start on demand"),
   ];
+}
+
+function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBytes, clock }: RuntimeStats): Row[] {
+  const line = (facts: Readonly<Record<string, Span | string | false>>): Row =>
+    row(
+      ...Object.entries(facts).flatMap(([label, value]): (Span | string)[] =>
+        value ? [[`  ${label} `, "dim"], value] : [],
+      ),
+    );
+  const { p50Ms, p99Ms } = lateness;
+  const { lastAtMs, lastDeltaMs } = clock;
+  return [
+    line({
+      pid: String(status.pid),
+      state: [status.state, toneOf(status.state)],
+      memory: formatBytes(status.rssBytes),
+      up: span(nowMs - status.startedAtMs),
+      runs: `${formatCount(status.running)} of ${formatCount(status.concurrency)}`,
+      abandoned: status.abandoned > 0 && [formatCount(status.abandoned), "warn"],
+    }),
+    line({
+      journal: formatBytes(sizes.journalBytes),
+      snapshot: formatBytes(sizes.snapshotBytes),
+      "free on disk": freeBytes !== null && formatBytes(freeBytes),
+    }),
+    line({
+      "start delay":
+        p50Ms === null || p99Ms === null
+          ? "no runs in the last minute"
+          : `p50 ${formatMs(p50Ms)}, p99 ${formatMs(p99Ms)}`,
+      "clock stepped": lastAtMs !== null &&
+        lastDeltaMs !== null && [`${formatClockSkew(lastDeltaMs)} at ${clockTime(lastAtMs, zone)}`, "warn"],
+    }),
+  ];
+}
+
+function formatMs(ms: number): string {
+  return ms < 1_000 ? `${ms}ms` : formatElapsed(ms);
 }
 
 /** The task table: job counts, and which processes have registered each task. */

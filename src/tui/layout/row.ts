@@ -3,17 +3,18 @@
  * maps to a color.
  */
 
+import type { Times } from "../../api/dashboard/job-text.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import { unsafeOnTerminal } from "../../primitives/describe.ts";
-import { displayWidth, formatCount, formatShortDuration, truncateToWidth } from "../../text/format.ts";
+import { displayWidth, formatCount, formatShortDuration, truncateToWidth, wrapText } from "../../text/format.ts";
 import type { RowStyle, Tone } from "../../text/palette.ts";
-import type { ClickTarget } from "../model/model.ts";
+import type { ClickTarget, Model } from "../model/model.ts";
 
 /** A run of text with a single tone. */
 export type Span = readonly [text: string, tone: Tone];
 
-/** One line of the screen. `look` highlights the whole row, as a header (`bar`) or as the current selection (`selected`). */
+/** One line of the screen. `style` highlights the whole row, as a header (`bar`) or as the current selection (`selected`). */
 export interface Row {
   readonly spans: readonly Span[];
   readonly style?: RowStyle;
@@ -29,7 +30,7 @@ export function row(...spans: readonly (Span | string)[]): Row {
 /** Pads or truncates `text` to exactly `width` columns. Truncated text ends in an ellipsis. */
 export function cell(text: string, width: number, align: "left" | "right" = "left"): string {
   if (width <= 0) return "";
-  const clean = text.replace(unsafeOnTerminal, "·");
+  const clean = sanitize(text);
   const short = truncateToWidth(clean, width);
   const padding = " ".repeat(Math.max(0, width - displayWidth(short)));
   return align === "right" ? padding + short : short + padding;
@@ -41,13 +42,23 @@ export function fitRow(line: Row, width: number, isCovered = false): Row {
   let remaining = width;
   for (const [text, tone] of line.spans) {
     if (remaining === 0) break;
-    const clean = text.replace(unsafeOnTerminal, "·");
+    const clean = sanitize(text);
     const part = displayWidth(clean) <= remaining ? clean : isCovered ? clip(clean, remaining) : cell(clean, remaining);
     if (part !== "") spans.push([part, tone]);
     remaining -= displayWidth(part);
   }
   if (remaining > 0) spans.push([" ".repeat(remaining), "plain"]);
   return { ...line, spans };
+}
+
+/** Replaces control characters. The bidi isolates in shared sentences are meant for browsers, so they're dropped. */
+function sanitize(text: string): string {
+  return text.replace(/[\u2068\u2069]/g, "").replace(unsafeOnTerminal, "·");
+}
+
+/** Wraps a paragraph into indented rows. */
+export function wrapRows(text: string, columns: number, tone: Tone): Row[] {
+  return wrapText(sanitize(text), columns - 2, true).map((line) => row([`  ${line}`, tone]));
 }
 
 /** Truncates without an ellipsis. */
@@ -62,13 +73,45 @@ export function rowText({ spans }: Row): string {
 }
 
 /** A section heading with a rule that extends to the right edge. The optional `caption` is right-aligned. */
-export function heading(title: string, width: number, caption = ""): Row {
-  const rest = width - displayWidth(title) - displayWidth(caption) - (caption === "" ? 4 : 6);
+export function heading(title: string, width: number, caption: Span | string = ""): Row {
+  const [text, tone]: Span = typeof caption === "string" ? [caption, "dim"] : caption;
+  const rest = width - displayWidth(title) - displayWidth(text) - (text === "" ? 4 : 6);
   const line = "─".repeat(Math.max(0, rest));
-  return row(["─ ", "dim"], [title, "title"], [` ${line}`, "dim"], caption === "" ? "" : [` ${caption} `, "dim"], [
+  return row(["─ ", "dim"], [title, "title"], [` ${line}`, "dim"], text === "" ? "" : [` ${text} `, tone], [
     "─",
     "dim",
   ]);
+}
+
+/** One tab in a `tabsRow`. */
+export interface TabLabel {
+  readonly text: string;
+  /** Its tone unless it's active. */
+  readonly tone: Tone;
+  readonly isActive: boolean;
+  readonly hit?: ClickTarget;
+}
+
+/** A row of clickable tabs. If they don't fit, they move closer together, and then scroll to keep the active one in view. */
+export function tabsRow(tabs: readonly TabLabel[], columns: number): Row {
+  const isTight = tabs.reduce((sum, { text }) => sum + displayWidth(text) + 2, 0) > columns;
+  const labels = tabs.map(({ text, isActive }) => {
+    if (isTight) return isActive ? ` [${text}]` : ` ${text}`;
+    return isActive ? `[${text}]` : ` ${text} `;
+  });
+  const active = tabs.findIndex(({ isActive }) => isActive);
+  let first = 0;
+  while (first < active && displayWidth(labels.slice(first, active + 1).join("")) > columns) first += 1;
+  const spans: Span[] = [];
+  const hits: (readonly [number, number, ClickTarget])[] = [];
+  let left = 0;
+  for (const [at, { tone, isActive, hit }] of tabs.entries()) {
+    const label = at < first ? "" : (labels[at] ?? "");
+    if (hit !== undefined) hits.push([left, left + displayWidth(label), hit]);
+    spans.push([label, isActive ? "title" : tone]);
+    left += displayWidth(label);
+  }
+  return { spans, hits };
 }
 
 /** Places two blocks side by side. The left one is `width` columns wide. */
@@ -97,6 +140,15 @@ export function dayTime(ms: number, zone: Zone): string {
   return local(ms, zone).slice(5, 19).replace("T", " ");
 }
 
+/** Formats times for the sentences shared with the web dashboard. Dates are only included for other days. */
+export function timesOf({ nowMs, zone }: Pick<Model, "nowMs" | "zone">): Times {
+  const format = (ms: number, today: string, separator: string, prefix = ""): string => {
+    const [date = "", time = ""] = local(ms, zone).slice(0, 16).split("T");
+    return local(nowMs, zone).startsWith(date) ? `${today}${time}` : `${prefix}${date.slice(5)}${separator}${time}`;
+  };
+  return { nowMs, when: (ms) => format(ms, "", " "), at: (ms) => format(ms, "at ", " at ", "on ") };
+}
+
 function local(ms: number, zone: Zone): string {
   const roundedMs = Math.round(ms);
   return formatInstant(roundedMs + zone.offsetMs(roundedMs));
@@ -107,11 +159,6 @@ export function span(ms: number): string {
   return formatShortDuration(ms, true);
 }
 
-/** Formats a duration using only its largest unit: `2d`, `3m`. */
-export function formatRoughDuration(ms: number): string {
-  return span(ms).split(" ")[0] ?? "";
-}
-
 /** Formats the time until an instant: `in 3m 02s`, `now`, `4s late`. */
 export function countdown(ms: number, nowMs: number): string {
   const remainingMs = ms - nowMs;
@@ -120,8 +167,8 @@ export function countdown(ms: number, nowMs: number): string {
 }
 
 /** Formats a rate compactly: `0`, `0.4`, `12.3`, `9,876`. */
-export function formatRate(perSecond: number): string {
-  return perSecond === 0 || perSecond >= 100 ? formatCount(perSecond) : perSecond.toFixed(1);
+export function formatRate(rate: number): string {
+  return rate === 0 || rate >= 100 ? formatCount(rate) : rate.toFixed(1);
 }
 
 const bars = "▁▂▃▄▅▆▇█";
@@ -141,14 +188,4 @@ export function chartLines(values: readonly number[], width: number, rows: numbe
 export function bar(fraction: number, width: number): string {
   const done = Math.round(Math.max(0, Math.min(1, fraction)) * width);
   return "█".repeat(done) + "░".repeat(width - done);
-}
-
-/** Averages `values` in groups of `size`, counting from the end, so only the first group can be short. */
-export function downsample(values: readonly number[], size: number): number[] {
-  const means: number[] = [];
-  for (let end = values.length; end > 0; end -= size) {
-    const part = values.slice(Math.max(0, end - size), end);
-    means.unshift(part.reduce((sum, value) => sum + value, 0) / part.length);
-  }
-  return means;
 }

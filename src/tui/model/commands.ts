@@ -1,8 +1,10 @@
 /** Key handling and the command palette. Destructive actions require confirmation. */
 
 import { selectionActions, timerChanges } from "../../api/contract/operations.ts";
+import { defaultJobState } from "../../api/dashboard/queue-text.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
+import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
 import {
   bodyRows,
   type Effect,
@@ -17,12 +19,27 @@ import {
   type ViewName,
   visibleTabs,
 } from "./model.ts";
+import {
+  confirmLimits,
+  confirmPause,
+  editLimits,
+  handleItemsKey,
+  handleJobKey,
+  handleQueueKey,
+  handleQueueOverrideKey,
+  togglePause,
+  withQueue,
+} from "./queue-commands.ts";
+import { filterJobs, openQueue } from "./queues.ts";
 import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
 
-const maxInputLength = 100;
+const maxInputLength = 200;
 
 /** Actions with a fixed confirmation prompt. Bulk actions get theirs from a dry run. */
-type SingleAction = Exclude<Action, { readonly input: object }>;
+type SingleAction = Extract<
+  Action,
+  { readonly kind: TimerAction | "run.cancel" | "journal.compact" | "supervisor.reload" }
+>;
 
 /** Handles a key press. */
 export function handleKey(model: Model, key: string): UpdateResult {
@@ -39,15 +56,13 @@ export function handleKey(model: Model, key: string): UpdateResult {
       return withoutEffects(handleFilterKey(model, key));
     case "search":
       return withoutEffects(handleSearchInputKey(model, model.overlay.text, key));
+    case "jobFilter":
+      return withoutEffects(handleJobFilterKey(model, model.overlay.text, key));
     case "palette":
       return handlePaletteKey(model, key);
     default:
-      return handleGlobalKey(model, key) ?? handleViewKey(model, key);
+      return handleQueueOverrideKey(model, key) ?? handleGlobalKey(model, key) ?? handleViewKey(model, key);
   }
-}
-
-function withoutEffects(model: Model): UpdateResult {
-  return { model, effects: [] };
 }
 
 /** Handles keys in the error overlay: movement keys scroll, Enter opens the timer, and anything else closes it. */
@@ -65,7 +80,11 @@ function handleErrorKey(model: Model, key: string): Model {
 function handleConfirmKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
   if (overlay.kind !== "confirm") return withoutEffects(model);
-  if (key === "y" || key === "Y") return runAction(model, overlay.action);
+  const { textToType, text, action } = overlay;
+  if (textToType === undefined ? key === "y" || key === "Y" : key === "enter" && text === textToType)
+    return runAction(model, action);
+  if (textToType !== undefined && key !== "escape")
+    return withoutEffects({ ...model, overlay: { ...overlay, text: editText(text, key) } });
   // Any other key means no.
   return showNotice({ ...model, overlay: { kind: "none" } }, "No changes made", false);
 }
@@ -97,6 +116,13 @@ function handleSearchInputKey(model: Model, text: string, key: string): Model {
     ...switchView(model, "search"),
     search: { words: text, serial: search.serial + 1, results: undefined, cursor: 0, from },
   };
+}
+
+function handleJobFilterKey(model: Model, text: string, key: string): Model {
+  const closed: Model = { ...model, overlay: { kind: "none" } };
+  if (key === "escape") return closed;
+  if (key === "enter") return filterJobs(closed, { query: text.trim(), tenant: undefined });
+  return { ...model, overlay: { kind: "jobFilter", text: editText(text, key) } };
 }
 
 function handleSearchKey(model: Model, key: string, delta: number): Model {
@@ -135,7 +161,7 @@ function editText(text: string, key: string): string {
 }
 
 function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
-  const tab = /^[1-7]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
+  const tab = /^[1-8]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
   if (tab !== undefined) return withoutEffects(switchView(model, tab[0]));
   switch (key) {
     case "q":
@@ -144,7 +170,7 @@ function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
     case "f1":
       return withoutEffects({ ...model, overlay: { kind: "help" } });
     case ":":
-      return withoutEffects({ ...model, overlay: { kind: "palette", text: "", selected: 0 } });
+      return openPalette(model, "");
     case "tab":
     case "right":
       return withoutEffects(switchView(model, tabAfter(model, 1)));
@@ -175,7 +201,12 @@ function handleViewKey(model: Model, key: string): UpdateResult {
   const delta = scrollDelta(model, key);
   switch (model.view) {
     case "overview":
-      return withoutEffects(handleOverviewKey(model, key, delta));
+    case "queues":
+      return handleItemsKey(model, key, delta);
+    case "queue":
+      return handleQueueKey(model, key, delta);
+    case "job":
+      return handleJobKey(model, key, delta);
     case "timers":
       return handleTimersKey(model, key, delta);
     case "detail":
@@ -222,14 +253,6 @@ function scrollDelta(model: Model, key: string): number {
     default:
       return 0;
   }
-}
-
-function handleOverviewKey(model: Model, key: string, delta: number): Model {
-  const { failures } = model;
-  if (failures === undefined) return model;
-  if (key === "enter") return showError(model);
-  const cursor = Math.max(0, Math.min(failures.items.length - 1, failures.cursor + delta));
-  return cursor === failures.cursor ? model : { ...model, failures: { ...failures, cursor } };
 }
 
 function handleTimersKey(model: Model, key: string, delta: number): UpdateResult {
@@ -342,46 +365,29 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
   ["t", "timer.trigger", "trigger", "trigger"],
   ["p", "timer.pause", "pause", "pause, resume"],
   ["R", "timer.retry", "retry", "retry last run"],
+  ["d", "timer.dismiss", "dismiss", "dismiss failure"],
   ["X", "timer.cancel", "cancel", "cancel timer"],
 ];
 
 /** Runs an action on the selected timer. Pause and resume are immediate, and the rest ask for confirmation. */
 function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   const timer = selectedTimer(model);
-  if (timer === undefined) return showNotice(model, "Select a timer first (press 2 to list timers)", true);
+  if (timer === undefined) return showNotice(model, "Select a timer first (press 3 to list timers)", true);
   const { id: timerId, state } = timer;
   if (kind === "timer.pause" && state === "paused") return runAction(model, { kind: "timer.resume", timerId });
   return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId });
 }
 
 /** Asks for confirmation to cancel the selected run. */
-export function cancelRun(model: Model): UpdateResult {
+function cancelRun(model: Model): UpdateResult {
   const run = selectedRun(model);
-  if (run === undefined) return showNotice(model, "Select a run first (press 4 to list runs)", true);
+  if (run === undefined) return showNotice(model, "Select a run first (press 5 to list runs)", true);
   return confirmAction(model, { kind: "run.cancel", timerId: run.timerId, runId: run.runId });
 }
 
-/** Opens a confirmation prompt for `action`. */
-export function confirmAction(model: Model, action: SingleAction): UpdateResult {
-  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
-  return {
-    model: { ...model, overlay: { kind: "confirm", prompt: confirmationPrompt(action), action } },
-    effects: noEffects,
-  };
+function confirmAction(model: Model, action: SingleAction): UpdateResult {
+  return askToConfirm(model, { prompt: confirmationPrompt(action), action });
 }
-
-/** Closes any overlay and runs `action`. */
-function runAction(model: Model, action: Action): UpdateResult {
-  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
-  return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "execute", action }] };
-}
-
-/** Shows a message in the status line for `noticeMs`. */
-export function showNotice(model: Model, text: string, isError: boolean): UpdateResult {
-  return { model: { ...model, notice: { text, isError, untilMs: model.nowMs + noticeMs } }, effects: noEffects };
-}
-
-const noticeMs = 6_000;
 
 function confirmationPrompt(action: SingleAction): string {
   switch (action.kind) {
@@ -389,6 +395,8 @@ function confirmationPrompt(action: SingleAction): string {
       return `Run ${action.timerId} now?`;
     case "timer.retry":
       return `Retry the last run of ${action.timerId}?`;
+    case "timer.dismiss":
+      return `Dismiss the last failure of ${action.timerId}?`;
     case "run.cancel":
       return `Cancel ${action.runId}? Kron signals it to stop and won't retry it.`;
     case "journal.compact":
@@ -418,7 +426,8 @@ const sortBy = (sort: TimerSort): PaletteEntry => ({
 
 /** The palette's built-in commands. */
 const palette: readonly PaletteEntry[] = [
-  goTo("overview", "overview", "show stats and recent errors"),
+  goTo("overview", "overview", "show health, queues, and activity"),
+  goTo("queues", "queues", "list queues"),
   goTo("timers", "timers", "list timers"),
   goTo("timeline", "timeline", "show upcoming runs"),
   goTo("runs", "runs", "list unfinished runs"),
@@ -440,18 +449,28 @@ const palette: readonly PaletteEntry[] = [
     description: "by ID, prefix, tag, task, state, error",
     run: (model: Model) => {
       const state = model.view === "timers" && model.timers.state !== undefined ? `state:${model.timers.state} ` : "";
-      return withoutEffects({ ...model, overlay: { kind: "palette", text: `${action} many ${state}`, selected: 0 } });
+      return openPalette(model, `${action} many ${state}`);
     },
   })),
   {
     name: "pause all",
     description: "pause everything; for: reason:",
-    run: (model) => withoutEffects({ ...model, overlay: { kind: "palette", text: "pause all ", selected: 0 } }),
+    run: (model) => openPalette(model, "pause all "),
   },
   {
     name: "resume all",
     description: "undo pause all",
     run: (model) => runAction(model, { kind: "all.resume", input: { dryRun: true } }),
+  },
+  {
+    name: "pause queue",
+    description: "pause or resume the selected queue",
+    run: (model) => withQueue(model, (queue) => togglePause(model, queue)),
+  },
+  {
+    name: "limit queue",
+    description: "edit the selected queue's limits",
+    run: (model) => withQueue(model, (queue) => editLimits(model, queue)),
   },
   { name: "cancel run", description: "cancel the selected run", run: cancelRun },
   {
@@ -477,35 +496,57 @@ const palette: readonly PaletteEntry[] = [
 function selectionEntry(text: string): PaletteEntry | undefined {
   const action = selectionActions.find((candidate) => text.startsWith(`${candidate} many `));
   if (action === undefined) return undefined;
-  return entryWithArgs(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (valuesOf) => {
+  return entryWithArgs(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (model, valuesOf) => {
     const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
     // The scheduler validates the states, and rejects an empty selection.
     const state = valuesOf("state") as TimerState[] | undefined;
     const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
-    return { kind: "selection.change", input: valuesOf("all")?.at(-1) === "true" ? { ...input, all: true } : input };
+    return runAction(model, {
+      kind: "selection.change",
+      input: valuesOf("all")?.at(-1) === "true" ? { ...input, all: true } : input,
+    });
   });
 }
 
 /** Parses a command such as `pause all for:2h reason:move`. Returns undefined for any other text. */
 function pauseEntry(text: string): PaletteEntry | undefined {
   if (!text.startsWith("pause all ")) return undefined;
-  return entryWithArgs(text, "pause all", "for: until: reason:", (valuesOf) => {
+  return entryWithArgs(text, "pause all", "for: until: reason:", (model, valuesOf) => {
     const [length, until, reason] = ["for", "until", "reason"].map((key) => valuesOf(key)?.at(-1));
-    return { kind: "all.pause", input: { for: length, until, reason, dryRun: true } };
+    return runAction(model, { kind: "all.pause", input: { for: length, until, reason, dryRun: true } });
   });
 }
 
+/** Parses a command such as `pause queue for:1h` or `limit queue concurrency:8`. Returns undefined for any other text. */
+function queueEntry(text: string): PaletteEntry | undefined {
+  const commands = [
+    ["pause queue", "for: until: reason:", confirmPause],
+    ["limit queue", "concurrency: global: group: rate:", confirmLimits],
+  ] as const;
+  const [name, keys, confirm] = commands.find(([candidate]) => text.startsWith(`${candidate} `)) ?? [];
+  if (name === undefined) return undefined;
+  const entry = entryWithArgs(text, name, keys, (model, valuesOf) =>
+    withQueue(model, (queue) =>
+      askToConfirm(
+        model,
+        confirm(queue, (key) => valuesOf(key)?.at(-1) || undefined),
+      ),
+    ),
+  );
+  return { ...entry, description: keys };
+}
+
 /**
- * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `createDryRun` builds the action from their
- * values.
+ * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `run` receives their values. A key without a
+ * value has an empty one.
  */
 function entryWithArgs(
   text: string,
   name: string,
   keys: string,
-  createDryRun: (valuesOf: (key: string) => string[] | undefined) => Action,
+  run: (model: Model, valuesOf: (key: string) => string[] | undefined) => UpdateResult,
 ): PaletteEntry {
-  const args = [...text.slice(name.length).matchAll(/(?:(\w+):)?(?:"([^"]*)"|(\S+))/g)];
+  const args = [...text.slice(name.length).matchAll(/(?=\S)(?:(\w+):)?(?:"([^"]*)"|(\S*))/g)];
   const invalid = args.find(([, key = "none"]) => !keys.split(" ").includes(`${key}:`));
   if (invalid !== undefined) {
     return {
@@ -514,23 +555,25 @@ function entryWithArgs(
       run: (model) => showNotice(model, `Expected one of ${keys.replaceAll(" ", ", ")}, got ${invalid[0]}`, true),
     };
   }
-  const action = createDryRun((key) => {
+  const valuesOf = (key: string): string[] | undefined => {
     const values = args.filter(([, argKey]) => argKey === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
     return values.length === 0 ? undefined : values;
-  });
+  };
   return {
     name,
     description: args.length === 0 ? keys : "preview, then confirm",
-    run: (model) => runAction(model, action),
+    run: (model) => run(model, valuesOf),
   };
 }
 
-/** Returns the commands that match `text`: prefix matches first, then substring matches, then up to five timers. */
+/** Returns the commands that match `text`: prefix matches first, then substring matches, then up to five queues and timers each. */
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
-  const selection = selectionEntry(text) ?? pauseEntry(text);
+  const selection = selectionEntry(text) ?? pauseEntry(text) ?? queueEntry(text);
   if (selection !== undefined) return [selection];
   const word = text.trim().toLowerCase();
   const prefixMatches = palette.filter(({ name }) => name.startsWith(word));
+  // The closest match goes first, so that `:q` quits.
+  if (word !== "") prefixMatches.sort((a, b) => a.name.length - b.name.length);
   const substringMatches = palette.filter(({ name }) => !name.startsWith(word) && name.includes(word));
   const timers = model.timers.rows.filter(({ id }) => word !== "" && id.toLowerCase().includes(word)).slice(0, 5);
   const timerEntries = timers.map(
@@ -540,5 +583,16 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
       run: (current) => ({ model: openTimer(current, id), effects: noEffects }),
     }),
   );
-  return [...prefixMatches, ...substringMatches, ...timerEntries];
+  const queues = (model.queues ?? [])
+    .filter(({ name }) => word !== "" && name.toLowerCase().includes(word))
+    .slice(0, 5);
+  const queueEntries = queues.map(
+    (queue): PaletteEntry => ({
+      name: queue.name,
+      description: "open queue",
+      run: (current) =>
+        withoutEffects(openQueue(current, { name: queue.name, state: defaultJobState(queue, undefined) })),
+    }),
+  );
+  return [...prefixMatches, ...substringMatches, ...queueEntries, ...timerEntries];
 }

@@ -1,14 +1,18 @@
 /** The terminal UI's state: a single immutable value that `update` replaces on each event and `layout` renders. */
 
+import type { JobPage, JobState, QueueDetails } from "../../api/contract/job-views.ts";
+import type { QueueView } from "../../api/contract/queue-schemas.ts";
 import type { RuntimeStats } from "../../api/contract/results.ts";
+import type { Activity, ActivityRange } from "../../api/dashboard/activity-view.ts";
+import type { Health } from "../../core/health/health.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type {
   Action,
   Confirmation,
   EventInfo,
-  FailureInfo,
   Forecast,
+  JobInfo,
   Query,
   QueryName,
   QueryResult,
@@ -16,19 +20,23 @@ import type {
   SearchResults,
   TaskInfo,
   TimerDetail,
+  TimerInfo,
   TimerListRow,
   TimerSort,
 } from "../source.ts";
 
-/** The views, in tab order. `detail` opens from a timer, and `search` with `/`. */
+/** The views, in tab order. `queue`, `job`, and `detail` (for a timer) open from a list, and `search` with `/`. */
 export type ViewName =
   | "overview"
+  | "queues"
   | "timers"
   | "timeline"
   | "runs"
   | "apps"
   | "events"
   | "cluster"
+  | "queue"
+  | "job"
   | "detail"
   | "search";
 
@@ -100,6 +108,36 @@ export interface DetailPane {
   readonly from: ViewName;
 }
 
+/** One queue's view. */
+export interface QueuePane {
+  readonly name: string;
+  /** The filter for its jobs. See `JobsQuery`. */
+  readonly state: JobState;
+  readonly query: string;
+  readonly tenant: string | undefined;
+  /** Where each page after the first starts, up to the current one. */
+  readonly pages: readonly { readonly cursor: string; readonly offset: number }[];
+  /** Undefined while loading. */
+  readonly page: JobPage | undefined;
+  /** Outlives `page`, so that the tabs hold still while another state or page loads. */
+  readonly totals: Pick<JobPage, "totals" | "partialStates"> | undefined;
+  /** Why the filter is invalid. */
+  readonly error: string | undefined;
+  readonly cursor: number;
+  readonly details: QueueDetails | undefined;
+  readonly showsDetails: boolean;
+  readonly from: "overview" | "queues";
+}
+
+/** One job's view. */
+export interface JobPane {
+  readonly id: string;
+  readonly data: JobInfo | undefined;
+  /** Why the job couldn't be loaded. */
+  readonly error: string | undefined;
+  readonly scroll: number;
+}
+
 /** The most recent search. */
 export interface SearchPane {
   readonly words: string;
@@ -117,9 +155,9 @@ export type Overlay =
   | { readonly kind: "help" }
   | { readonly kind: "error"; readonly timerId: string; readonly lines: readonly string[]; readonly scroll: number }
   | { readonly kind: "filter"; readonly before: string }
-  | { readonly kind: "search"; readonly text: string }
+  | { readonly kind: "search" | "jobFilter"; readonly text: string }
   | { readonly kind: "palette"; readonly text: string; readonly selected: number }
-  | ({ readonly kind: "confirm" } & Confirmation);
+  | ({ readonly kind: "confirm"; readonly text: string } & Confirmation);
 
 /** The complete UI state. */
 export interface Model {
@@ -131,12 +169,18 @@ export interface Model {
   readonly stats: RuntimeStats | undefined;
   /** When the latest stats arrived, or when the connection was established. */
   readonly statsAtMs: number;
-  /** Runs started per second, oldest first. `failuresPerSecond` is the same for failed attempts. */
-  readonly runsPerSecond: readonly number[];
-  readonly failuresPerSecond: readonly number[];
   readonly view: ViewName;
-  /** The timers that failed most recently. Undefined until loaded. */
-  readonly failures: ListPane<FailureInfo> | undefined;
+  /** The latest result, however old. See `currentHealth`. */
+  readonly health: { readonly data: Health; readonly receivedAtMs: number } | undefined;
+  readonly range: ActivityRange;
+  readonly activity: Activity | undefined;
+  readonly upcoming: readonly TimerInfo[];
+  /** Undefined until loaded. */
+  readonly queues: readonly QueueView[] | undefined;
+  /** The selected issue or queue in the Overview and Queues views. See `Item`. */
+  readonly selectedKey: string | undefined;
+  readonly queue: QueuePane | undefined;
+  readonly job: JobPane | undefined;
   readonly timers: TimersPane;
   readonly horizon: number;
   readonly timeline: Forecast | undefined;
@@ -164,8 +208,6 @@ export interface UpdateResult {
 /** The timeline's zoom levels. */
 export const horizonsMs: readonly number[] = [10 * 60_000, 3_600_000, 6 * 3_600_000, 24 * 3_600_000, 7 * 86_400_000];
 
-/** How many seconds of rate history to retain. */
-export const maxRateSamples = 600;
 /** How many events to retain. */
 export const maxEvents = 500;
 /** Lines used by the header, tabs, status line, and footer. */
@@ -181,10 +223,15 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
     connection: { kind: "connecting" },
     stats: undefined,
     statsAtMs: nowMs,
-    runsPerSecond: [],
-    failuresPerSecond: [],
     view: "overview",
-    failures: undefined,
+    health: undefined,
+    range: "1h",
+    activity: undefined,
+    upcoming: [],
+    queues: undefined,
+    selectedKey: undefined,
+    queue: undefined,
+    job: undefined,
     timers: {
       sort: "id",
       descending: false,
@@ -225,6 +272,7 @@ export function timerRows(model: Pick<Model, "rows">): number {
 /** What a click landed on. */
 export type ClickTarget =
   | { readonly kind: "view"; readonly view: ViewName }
+  | { readonly kind: "state"; readonly state: JobState }
   | { readonly kind: "row"; readonly index: number }
   | { readonly kind: "key"; readonly key: string };
 
@@ -239,6 +287,7 @@ export type TuiEvent =
   | { readonly kind: "lost"; readonly reason: string }
   | { readonly kind: "stats"; readonly stats: RuntimeStats }
   | ResponseEvent
+  /** A timer or job couldn't be loaded. */
   | { readonly kind: "noDetail"; readonly id: string; readonly reason: string }
   | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventInfo[] }
   | { readonly kind: "done"; readonly text: string }
@@ -254,6 +303,7 @@ type Tab = readonly [view: ViewName, title: string];
 
 const baseTabs: readonly Tab[] = [
   ["overview", "Overview"],
+  ["queues", "Queues"],
   ["timers", "Timers"],
   ["timeline", "Timeline"],
   ["runs", "Runs"],
@@ -285,7 +335,9 @@ export function tabAfter(model: Model, by: number): ViewName {
   const tabs = visibleTabs(model);
   const at = Math.max(
     0,
-    tabs.findIndex(([name]) => name === (view === "detail" ? "timers" : view)),
+    tabs.findIndex(
+      ([name]) => name === (view === "detail" ? "timers" : view === "queue" || view === "job" ? "queues" : view),
+    ),
   );
   return tabs[(at + by + tabs.length) % tabs.length]?.[0] ?? "overview";
 }
@@ -295,10 +347,9 @@ export function tabAfter(model: Model, by: number): ViewName {
  * to show.
  */
 export function showError(model: Model): Model {
-  const { view, failures, detail } = model;
-  const failure = view === "overview" ? failures?.items[failures.cursor] : undefined;
+  const { view, detail } = model;
   const results = view === "search" ? model.search.results?.items[model.search.cursor] : undefined;
-  const timerId = failure?.timer.id ?? results?.timerId ?? detail?.id ?? "";
-  const lines = (failure ?? results)?.lines ?? (view === "detail" ? detail?.data?.errorLines : undefined) ?? [];
+  const timerId = results?.timerId ?? detail?.id ?? "";
+  const lines = results?.lines ?? (view === "detail" ? detail?.data?.errorLines : undefined) ?? [];
   return lines.length === 0 ? model : { ...model, overlay: { kind: "error", timerId, lines, scroll: 0 } };
 }

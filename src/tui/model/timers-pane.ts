@@ -18,6 +18,7 @@ export const filterStates: readonly (TimerState | undefined)[] = [
   "orphaned" as const,
   "scheduled" as const,
   "completed" as const,
+  "dismissed" as const,
   "cancelled" as const,
 ];
 /** The most rows the scheduler returns per request. */

@@ -5,23 +5,14 @@
 
 import type { RuntimeStats } from "../../api/contract/results.ts";
 import { unreachable } from "../../primitives/assert.ts";
-import type {
-  EventInfo,
-  EventsQuery,
-  FailureInfo,
-  Query,
-  QueryName,
-  QueryResult,
-  TimersQuery,
-  TimersWindow,
-} from "../source.ts";
-import { handleKey, showNotice } from "./commands.ts";
+import type { EventInfo, EventsQuery, Query, QueryName, QueryResult, TimersQuery, TimersWindow } from "../source.ts";
+import { askToConfirm, showNotice } from "./actions.ts";
+import { handleKey } from "./commands.ts";
 import {
   type ClickTarget,
   horizonsMs,
   type Model,
   maxEvents,
-  maxRateSamples,
   openTimer,
   type RunsPane,
   runKey,
@@ -30,12 +21,19 @@ import {
   type TuiEvent,
   type UpdateResult,
 } from "./model.ts";
+import {
+  filterJobs,
+  jobsQuery,
+  listedItems,
+  openSelectedItem,
+  openSelectedJob,
+  selectedIndex,
+  withJobs,
+} from "./queues.ts";
 import { isSameQuery, timersQuery, visibleTimers, withWindow } from "./timers-pane.ts";
 
 const maxLogLines = 200;
 const maxProgressEntries = 1_000;
-/** Don't compute a rate from two stats samples further apart than this, since updates must have stalled. */
-const maxSampleGapMs = 3_000;
 
 /** Applies an event to the model. */
 export function update(model: Model, event: TuiEvent): UpdateResult {
@@ -49,7 +47,7 @@ export function update(model: Model, event: TuiEvent): UpdateResult {
     case "confirm":
       // Don't let a key press meant for another overlay confirm the action.
       if (model.overlay.kind !== "none") return showNotice(model, "No changes made", false);
-      return { model: { ...model, overlay: { ...event, kind: "confirm" } }, effects: [] };
+      return askToConfirm(model, event);
     case "failed":
       return showNotice(model, event.text, true);
     default:
@@ -75,8 +73,24 @@ function applyDataEvent(model: Model, event: DataEvent): Model {
       return withStats(model, event.stats);
     case "timers":
       return withTimers(model, event.query, event.response);
-    case "failures":
-      return withFailures(model, event.response.failures);
+    case "health":
+      return { ...model, health: { data: event.response, receivedAtMs: model.nowMs } };
+    case "activity":
+      return event.query === model.range ? { ...model, activity: event.response } : model;
+    case "upcoming":
+      return { ...model, upcoming: event.response.timers };
+    case "queues":
+      return { ...model, queues: event.response.queues };
+    case "queueDetails": {
+      const { queue } = model;
+      return queue?.name === event.query ? { ...model, queue: { ...queue, details: event.response.details } } : model;
+    }
+    case "jobs":
+      return withJobs(model, event.query, event.response);
+    case "job": {
+      const { job } = model;
+      return job?.id === event.query ? { ...model, job: { ...job, data: event.response, error: undefined } } : model;
+    }
     case "outcomes":
       return { ...model, timers: { ...model.timers, outcomes: event.response } };
     case "timeline":
@@ -98,7 +112,9 @@ function applyDataEvent(model: Model, event: DataEvent): Model {
         : model;
     }
     case "noDetail": {
-      const { detail } = model;
+      const { view, job, detail } = model;
+      if (view === "job" && job?.id === event.id)
+        return { ...model, job: { ...job, data: undefined, error: event.reason } };
       return detail?.id === event.id ? { ...model, detail: { ...detail, error: event.reason } } : model;
     }
     case "events":
@@ -112,6 +128,8 @@ function handleClick(model: Model, target: ClickTarget): UpdateResult {
   switch (target.kind) {
     case "view":
       return { model: switchView(model, target.view), effects: [] };
+    case "state":
+      return { model: filterJobs(model, { state: target.state }), effects: [] };
     case "key":
       return handleKey(model, target.key);
     default:
@@ -131,11 +149,14 @@ function handleRowClick(model: Model, index: number): Model {
     const { search } = model;
     return search.cursor === index ? showError(model) : { ...model, search: { ...search, cursor: index } };
   }
-  if (model.view === "overview") {
-    const { failures } = model;
-    const failure = failures?.items[index];
-    if (failures === undefined || failure === undefined) return model;
-    return failures.cursor === index ? showError(model) : { ...model, failures: { ...failures, cursor: index } };
+  if (model.view === "overview" || model.view === "queues") {
+    const items = listedItems(model);
+    if (selectedIndex(model, items) === index) return openSelectedItem(model);
+    return { ...model, selectedKey: items[index]?.key };
+  }
+  if (model.view === "queue" && model.queue !== undefined) {
+    const { queue } = model;
+    return queue.cursor === index ? openSelectedJob(model) : { ...model, queue: { ...queue, cursor: index } };
   }
   const { timers } = model;
   const timer = timers.rows[index];
@@ -166,36 +187,14 @@ function handleDisconnect(model: Model, reason: string): Model {
 }
 
 function withStats(model: Model, stats: RuntimeStats): Model {
-  const before = model.stats;
-  const isSameProcess = before !== undefined && before.status.pid === stats.status.pid;
-  const ms = isSameProcess ? stats.monotonicMs - before.monotonicMs : 0;
   const connection = model.connection.kind === "files" ? model.connection : ({ kind: "live" } as const);
-  const next: Model = { ...model, stats, statsAtMs: model.nowMs, connection };
-  // Totals reset to zero after a restart or when counting starts over, so skip that sample.
-  if (!isSameProcess || ms <= 0 || ms > maxSampleGapMs || stats.totals.started < before.totals.started) return next;
-  const perSecond = (count: number): number => (Math.max(0, count) * 1_000) / ms;
-  const series = (values: readonly number[], value: number): number[] => [...values, value].slice(-maxRateSamples);
-  const { started, failed } = stats.totals;
-  return {
-    ...next,
-    runsPerSecond: series(model.runsPerSecond, perSecond(started - before.totals.started)),
-    failuresPerSecond: series(model.failuresPerSecond, perSecond(failed - before.totals.failed)),
-  };
+  return { ...model, stats, statsAtMs: model.nowMs, connection };
 }
 
 function withTimers(model: Model, query: TimersQuery, window: TimersWindow): Model {
   // Ignore the response to a superseded query.
   if (!isSameQuery(query, timersQuery(model))) return model;
   return { ...model, timers: withWindow(model, window) };
-}
-
-function withFailures(model: Model, items: readonly FailureInfo[]): Model {
-  const selected = model.failures?.items[model.failures.cursor]?.timer.id;
-  const cursor = Math.max(
-    0,
-    items.findIndex(({ timer }) => timer.id === selected),
-  );
-  return { ...model, failures: { items, cursor } };
 }
 
 function withRuns(model: Model, { runs: items, isPartial }: QueryResult<"runs">): Model {
@@ -233,8 +232,7 @@ function withProgress(runs: RunsPane, items: readonly EventInfo[]): RunsPane {
 /** The queries to poll. Omitted keys aren't requested. Stats are always streamed. */
 export type Subscriptions = { readonly [Name in QueryName]?: Query<Name> } & { readonly events?: EventsQuery };
 
-/** Maximum number of failed timers on the overview. */
-const maxFailures = 10;
+const upcomingCount = 5;
 const logTypes = [
   "LOG",
   "PROGRESS",
@@ -259,7 +257,20 @@ export function subscriptionsFor(model: Model): Subscriptions {
       return { timers: timersQuery(model), ...(ids.length > 0 && { outcomes: ids }) };
     }
     case "overview":
-      return { failures: maxFailures };
+      return { ...queueSubscriptions(model), upcoming: upcomingCount };
+    case "queues":
+      return queueSubscriptions(model);
+    case "queue": {
+      const { queue } = model;
+      if (queue === undefined) return {};
+      return {
+        ...queueSubscriptions(model),
+        jobs: jobsQuery(queue),
+        ...(queue.showsDetails && { queueDetails: queue.name }),
+      };
+    }
+    case "job":
+      return model.job === undefined ? {} : { ...queueSubscriptions(model), job: model.job.id };
     case "timeline":
       return {
         timeline: { horizonMs: horizonsMs[model.horizon] ?? 3_600_000, buckets: timelineBuckets(model.columns) },
@@ -279,6 +290,10 @@ export function subscriptionsFor(model: Model): Subscriptions {
     default:
       return {};
   }
+}
+
+function queueSubscriptions({ range }: Model): Subscriptions {
+  return { health: true, queues: true, activity: range };
 }
 
 /** Returns the number of columns in the timeline chart. */

@@ -83,26 +83,20 @@ test("timer.table filters by ID, ignoring case, and by state", async () => {
   equal((await page(service, { match: "none" })).total, 0);
 });
 
-test("timer.table lists the latest failures, including those awaiting a retry", async () => {
-  const service = await withTenTimers();
+test("timer.table can omit jobs, and finished timers that need no attention", async () => {
+  const service = new ServiceRig();
   const boom = (): never => {
     throw new Error("boom");
   };
+  service.rig.task("mail", boom);
+  for (const [id, when] of Object.entries({ job: { after: "1s" }, later: { after: "1h" }, digest: { every: "1h" } }))
+    await service.rig.settle(service.rig.schedule(id, { task: "mail", retry: false, ...when }));
   await service.rig.add("once", { after: "1s", retry: false }, boom);
-  await service.rig.add("again", { after: "2s", retry: { maxAttempts: 3, backoff: "fixed", base: "1h" } }, boom);
-  await service.rig.add("fine", { after: "3s" });
-  await service.rig.clock.advance("9s");
-  const found = await page(service, { sort: "failed", descending: true });
-  equal([found.ids, found.total], ["again once", 2]);
-  equal(
-    found.rows.map(({ lastError }) => lastError?.message),
-    ["boom", "boom"],
-  );
-  const atMs = service.rig.clock.nowMs();
-  equal(
-    found.rows.map(({ failedAtMs = 0 }) => atMs - failedAtMs),
-    [7_000, 8_000],
-  );
+  await service.rig.add("fine", { after: "1s" });
+  await service.rig.clock.advance("2s");
+  equal((await page(service, {})).ids, "digest fine job later once");
+  equal((await page(service, { omitJobs: true })).ids, "digest once");
+  equal((await page(service, { omitJobs: true, state: ["completed", "dead"] })).ids, "fine once");
 });
 
 test("timer.table sorts by finish time and duration, with unfinished timers last", async () => {

@@ -1,0 +1,82 @@
+/** Renders one job: what it's doing, why it hasn't started, and its error, attempts, and log. */
+
+import type { JobDetails } from "../../api/contract/job-views.ts";
+import { describeCondition, estimateWaitMs, explainJob } from "../../api/dashboard/job-text.ts";
+import { wrapText } from "../../text/format.ts";
+import { toneOf } from "../../text/palette.ts";
+import { formatDurationLabel } from "../../text/prose.ts";
+import type { Model } from "../model/model.ts";
+import { activityOf } from "./activity.ts";
+import { cell, clockTime, dayTime, heading, type Row, row, timesOf, wrapRows } from "./row.ts";
+
+const labelWidth = 10;
+
+/** Renders the job view, scrolled. */
+export function jobRows(model: Model, columns: number, height: number): Row[] {
+  const lines = jobLines(model, columns);
+  return lines.slice(Math.max(0, Math.min(model.job?.scroll ?? 0, lines.length - height)));
+}
+
+/** Returns every line of the job view. */
+export function jobLines(model: Model, columns: number): Row[] {
+  if (model.job === undefined) return [];
+  const { id, data, error } = model.job;
+  if (data === undefined)
+    return [heading(id, columns), ...wrapRows(error ?? "…", columns, error === undefined ? "dim" : "bad")];
+  const { job, conditions, errorLines } = data;
+  const times = timesOf(model);
+  const waitMs = estimateWaitMs(data, activityOf(model, job.queue)?.recent.completedPerMinute);
+  const section = (title: string, lines: readonly Row[]): Row[] =>
+    lines.length === 0 ? [] : [heading(title, columns), ...lines];
+  const conditionRows = conditions.map((condition) => {
+    const [name, value] = describeCondition(condition, job, times);
+    const { isBlocking } = condition;
+    return row(
+      isBlocking ? ["  ! ", "warn"] : ["  ● ", "good"],
+      [cell(name, 20), "dim"],
+      [value, isBlocking ? "warn" : "plain"],
+    );
+  });
+  const factRows = data.facts.flatMap(([name, value]) =>
+    wrapText(value, columns - labelWidth - 2, true).map((part, at) =>
+      row([`  ${cell(at === 0 ? name : "", labelWidth)}`, "dim"], part),
+    ),
+  );
+  return [
+    heading(id, columns, [job.state, toneOf(job.state)]),
+    ...wrapRows(explainJob(data, times, waitMs), columns, "strong"),
+    row(),
+    ...section("Why it hasn't started", conditionRows),
+    ...section(
+      "Error",
+      errorLines.flatMap((line, at) => wrapRows(line, columns, at === 0 ? "bad" : "dim")),
+    ),
+    ...section("Details", factRows),
+    ...section("Failed attempts", attemptRows(model, data)),
+    ...section("Log", logRows(model, data, columns)),
+  ];
+}
+
+/** Oldest first, across all of the job's runs. */
+function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
+  const failures = [...history.toReversed(), ...(run === undefined ? [] : [run])].flatMap(({ failures }) => failures);
+  return failures.map(({ attempt, outcome, endedAtMs, durationMs, error }) =>
+    row(
+      [`  ${dayTime(endedAtMs, zone)}  ${cell(`#${attempt}`, 4)}`, "dim"],
+      [cell(outcome, 10), toneOf(outcome)],
+      [cell(formatDurationLabel(durationMs), 7, "right"), "dim"],
+      `  ${error.message || error.name}`,
+    ),
+  );
+}
+
+function logRows({ zone }: Model, { run, history }: JobDetails, columns: number): Row[] {
+  return ((run ?? history[0])?.log ?? []).flatMap(({ atMs, level, message }) =>
+    wrapText(message, columns - 12, true).map((part, at) =>
+      row(
+        [`  ${cell(at === 0 ? clockTime(atMs, zone) : "", 10)}`, "dim"],
+        [part, level === "error" ? "bad" : level === "warn" ? "warn" : "plain"],
+      ),
+    ),
+  );
+}

@@ -1,0 +1,240 @@
+/** Renders the Queues view, and the view of one queue with its jobs. */
+
+import type { JobRow, JobState, QueueDetails } from "../../api/contract/job-views.ts";
+import type { QueueView } from "../../api/contract/queue-schemas.ts";
+import { describeJobRow, describePause, jobStateText } from "../../api/dashboard/job-text.ts";
+import { drainsIn, formatLimits, queueStatus, type Verdict } from "../../api/dashboard/queue-text.ts";
+import { describeIssue } from "../../core/health/describe.ts";
+import { displayWidth, formatCount } from "../../text/format.ts";
+import { type Tone, toneOf } from "../../text/palette.ts";
+import { formatDurationLabel, pluralize } from "../../text/prose.ts";
+import type { Model, QueuePane } from "../model/model.ts";
+import { currentHealth, jobId, listedItems, selectedIndex, selectedQueue, stateTabs } from "../model/queues.ts";
+import { activityOf, activityRows, sparkline } from "./activity.ts";
+import { cell, formatRate, heading, type Row, row, type Span, sideBySide, span, tabsRow, timesOf } from "./row.ts";
+import { type Column, table, type Viewport } from "./table.ts";
+
+/** Red means critical, and amber means warning. */
+export function severityTone(severity: Verdict["severity"]): Tone {
+  return severity === undefined ? "plain" : severity === "critical" ? "bad" : "warn";
+}
+
+/** Renders the Queues view. */
+export function queuesRows(model: Model, columns: number, height: number): Row[] {
+  if (model.queues === undefined) return [row(["  …", "dim"])];
+  const items = listedItems(model);
+  if (items.length === 0) return [row(), row(["  No queues yet. Each task that you define gets one.", "dim"])];
+  const cursor = selectedIndex(model, items);
+  const queues = items.flatMap((item) => (item.kind === "queue" ? [item.queue] : []));
+  return [
+    row([` ${formatCount(cursor + 1)} of ${pluralize(queues.length, "queue")}`, "strong"], ["  issues first", "dim"]),
+    ...queueTable(model, queues, { columns, maxRows: Math.max(1, height - 2), cursor }),
+  ];
+}
+
+/** Renders a heading row, and a row for each visible queue. */
+export function queueTable(model: Model, queues: readonly QueueView[], viewport: Viewport): Row[] {
+  const health = currentHealth(model);
+  const recentOf = ({ name }: QueueView) => activityOf(model, name)?.recent;
+  const count = (state: "waiting" | "retrying" | "scheduled" | "dead", tone: Tone): Column<QueueView> => ({
+    title: state.toUpperCase(),
+    align: "right",
+    value: (queue) => [formatCount(queue[state]), queue[state] === 0 ? "dim" : tone],
+  });
+  const columns: readonly Column<QueueView>[] = [
+    { title: "QUEUE", shrinksTo: 8, value: ({ name }) => [name, "plain"] },
+    { title: "STATUS", shrinksTo: 9, minWidth: 9, value: (queue) => statusSpan(queueStatus(queue, health)) },
+    count("waiting", "plain"),
+    {
+      title: "RUNNING",
+      align: "right",
+      value: (queue) => [formatRunning(queue), queue.running === 0 ? "dim" : "plain"],
+    },
+    count("retrying", "warn"),
+    { ...count("scheduled", "plain"), minColumns: 100 },
+    count("dead", "bad"),
+    {
+      title: "LATENCY",
+      align: "right",
+      minColumns: 68,
+      value: ({ waiting, oldestWaitingMs }) => (waiting === 0 ? ["-", "dim"] : [span(oldestWaitingMs), "plain"]),
+    },
+    {
+      title: "DRAINS IN",
+      align: "right",
+      minColumns: 78,
+      value(queue) {
+        const { label, severity } = drainsIn(queue, recentOf(queue));
+        return label === "" ? ["-", "dim"] : [label, severityTone(severity)];
+      },
+    },
+    {
+      title: "DONE/MIN",
+      align: "right",
+      minColumns: 110,
+      value: (queue) => [formatRate(recentOf(queue)?.completedPerMinute ?? 0), "plain"],
+    },
+    {
+      title: "",
+      minColumns: 130,
+      isOptional: true,
+      value: ({ name }) => [sparkline(activityOf(model, name), 20), "good"],
+    },
+    {
+      title: "LIMITS",
+      minColumns: 150,
+      shrinksTo: 12,
+      isOptional: true,
+      value: ({ limits }) => [formatLimits(limits), "dim"],
+    },
+  ];
+  return table(columns, queues, viewport);
+}
+
+function statusSpan({ label, severity }: Verdict): Span {
+  return [label, severity === undefined ? (label === "Healthy" ? "good" : "dim") : severityTone(severity)];
+}
+
+function formatRunning({ running, slots }: QueueView): string {
+  return slots ? `${formatCount(running)}/${formatCount(slots)}` : formatCount(running);
+}
+
+/** Renders one queue: its status, optionally its details, and its jobs in one state. */
+export function queueRows(model: Model, columns: number, height: number): Row[] {
+  const { queue: pane } = model;
+  if (pane === undefined) return [];
+  const summary = summaryRows(model, pane, columns);
+  // The details never crowd out the list entirely.
+  const details = pane.showsDetails ? detailRows(model, pane, columns, height - summary.length - 6) : [];
+  const top = [...summary, ...details, row(), stateTabsRow(pane, columns)];
+  return [...top, ...jobRows(model, pane, columns, height - top.length)];
+}
+
+function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
+  const queue = selectedQueue(model);
+  if (queue === undefined) return [heading(pane.name, columns)];
+  const status = queueStatus(queue, currentHealth(model));
+  const { issue, severity } = status;
+  const text = issue && describeIssue(issue, model.health?.data.asOfMs ?? model.nowMs);
+  const drain = drainsIn(queue, activityOf(model, queue.name)?.recent);
+  const limits = formatLimits(queue.limits);
+  return [
+    heading(queue.name, columns, statusSpan(status)),
+    ...(text === undefined ? [] : [row([`  ${text.cause} `, severityTone(severity)], text.error ?? "")]),
+    ...(queue.pause === undefined || issue?.kind === "paused"
+      ? []
+      : [row([`  ${describePause(queue.pause, timesOf(model))}`, "warn"])]),
+    row(
+      ["  limits ", "dim"],
+      limits || "none",
+      [queue.override === undefined ? "" : " (overridden)", "warn"],
+      ["  processes ", "dim"],
+      formatCount(queue.processCount),
+      ...(drain.label === "" || issue?.kind === "backlog"
+        ? []
+        : ([
+            ["  drains in ", "dim"],
+            [drain.label, severityTone(drain.severity)],
+          ] as const)),
+    ),
+  ];
+}
+
+function detailRows(model: Model, { name, details }: QueuePane, columns: number, maxRows: number): Row[] {
+  const left = Math.floor(columns / 2) - 1;
+  const { groups = [], tasks = [], errors = [] } = details ?? {};
+  const nameWidth = Math.max(8, Math.min(24, left - 30));
+  const groupLines = groups.map(({ group, waitingCount, retryingCount, runningCount }) =>
+    row(`  ${cell(group, nameWidth)} `, [
+      `${formatCount(waitingCount + retryingCount)} pending, ${formatCount(runningCount)} running`,
+      "dim",
+    ]),
+  );
+  const taskLines = tasks
+    .slice(0, 5)
+    .map(({ task, medianMs }) =>
+      row(`  ${cell(task, nameWidth + 8)} `, [
+        medianMs === undefined ? "" : `median ${formatDurationLabel(medianMs)}`,
+        "dim",
+      ]),
+    );
+  const none = [row([details === undefined ? "  …" : "  None", "dim"])];
+  const facts = [
+    ...sideBySide([heading("Busiest groups", left), ...(groups.length > 0 ? groupLines : none)], left, [
+      heading("Tasks", columns - left - 2),
+      ...(tasks.length > 0 ? taskLines : none),
+    ]),
+    ...(errors.length === 0 ? [] : [heading("Top errors", columns), ...errors.map(errorRow)]),
+  ];
+  const chart = activityRows(model, activityOf(model, name), columns, maxRows - facts.length >= 24 ? 2 : 1);
+  return [...(facts.length + chart.length <= maxRows ? chart : []), ...facts].slice(0, Math.max(0, maxRows));
+}
+
+function errorRow({ name, message, retryingCount, deadCount }: QueueDetails["errors"][number]): Row {
+  const count: Span = [cell(formatCount(retryingCount + deadCount), 8, "right"), deadCount > 0 ? "bad" : "warn"];
+  return row(count, [`  ${name}: `, "dim"], message);
+}
+
+function stateTabsRow(pane: QueuePane, columns: number): Row {
+  const tabs = stateTabs(pane).map((state) => {
+    const total = pane.totals?.totals[state] ?? 0;
+    const tone = total === 0 ? "dim" : state === "dead" || state === "retrying" ? toneOf(state) : "plain";
+    return {
+      text: `${state} ${formatTotal(pane, state)}`,
+      tone,
+      isActive: state === pane.state,
+      hit: { kind: "state", state },
+    } as const;
+  });
+  return tabsRow(tabs, columns);
+}
+
+/** Returns how many jobs in `state` match the filter, with a plus sign if there may be more. */
+export function formatTotal({ totals }: QueuePane, state: JobState): string {
+  return totals === undefined
+    ? "-"
+    : `${formatCount(totals.totals[state])}${totals.partialStates.includes(state) ? "+" : ""}`;
+}
+
+function jobRows(model: Model, pane: QueuePane, columns: number, height: number): Row[] {
+  const { page, error, state, query, cursor } = pane;
+  if (error !== undefined) return [row(), row([`  ${error}`, "bad"])];
+  if (page === undefined) return [row(), row(["  …", "dim"])];
+  if (page.rows.length === 0) {
+    const more = page.next === undefined ? "" : " so far. Press ↓ to look further back";
+    return [row(), row([`  No ${state} jobs${query === "" ? "" : " match this filter"}${more}.`, "dim"])];
+  }
+  const { detail, time } = jobStateText[state];
+  const times = timesOf(model);
+  const isFailing = state === "dead" || state === "retrying";
+  const hasOneTask = page.rows.every(({ task }) => task === page.rows[0]?.task);
+  const list: readonly Column<JobRow>[] = [
+    { title: "JOB", shrinksTo: Math.min(26, Math.floor(columns / 4)), value: (job) => [jobId(job), "plain"] },
+    { title: "TASK", shrinksTo: 10, minColumns: hasOneTask ? 100 : 70, value: ({ task = "" }) => [task, "dim"] },
+    { title: "GROUP", shrinksTo: 8, minColumns: 70, isOptional: true, value: ({ group = "" }) => [group, "dim"] },
+    {
+      title: "PRI",
+      align: "right",
+      isOptional: true,
+      value: ({ priority }) => [priority === 0 ? "" : String(priority), "dim"],
+    },
+    {
+      title: "ATTEMPT",
+      minColumns: state === "retrying" ? 70 : 100,
+      isOptional: true,
+      value: ({ attempt, maxAttempts }) => [attempt === 0 ? "" : `${attempt} of ${maxAttempts}`, "dim"],
+    },
+    {
+      title: time.toUpperCase(),
+      align: "right",
+      minWidth: 6,
+      value: (job) => [describeJobRow(job, times)[1], "plain"],
+    },
+    {
+      title: detail.toUpperCase(),
+      shrinksTo: Math.max(14, displayWidth(detail)),
+      value: (job) => [describeJobRow(job, times)[0], isFailing ? toneOf(state) : "dim"],
+    },
+  ];
+  return table(list, page.rows, { columns, maxRows: Math.max(1, height - 1), cursor });
+}

@@ -1,0 +1,62 @@
+/** A list with columns that fit themselves to their content and to the terminal. */
+
+import { displayWidth } from "../../text/format.ts";
+import { cell, listRow, type Row, row, type Span } from "./row.ts";
+
+/** One column of a `table`. */
+export interface Column<Item> {
+  readonly title: string;
+  readonly value: (item: Item) => Span;
+  readonly align?: "right";
+  /** Keeps a column of changing numbers from changing its width. */
+  readonly minWidth?: number;
+  /** Marks a column of text that's truncated if space runs out. Each gets at least this many columns, if it needs them. */
+  readonly shrinksTo?: number;
+  /** The column is hidden in terminals narrower than this. */
+  readonly minColumns?: number;
+  /** Whether to hide the column if it's empty in every row. */
+  readonly isOptional?: boolean;
+}
+
+/** Which rows of a `table` to show. */
+export interface Viewport {
+  readonly columns: number;
+  /** How many items fit. The list scrolls to keep the cursor in view. */
+  readonly maxRows: number;
+  /** The index of the selected item. It may be out of range. */
+  readonly cursor: number;
+  /** Added to each item's index for its click target. */
+  readonly firstIndex?: number;
+}
+
+const gap = 2;
+
+/** Renders the headings, followed by the visible items. */
+export function table<Item>(all: readonly Column<Item>[], items: readonly Item[], viewport: Viewport): Row[] {
+  const { columns, maxRows, cursor, firstIndex = 0 } = viewport;
+  const top = Math.max(0, Math.min(cursor - Math.floor(maxRows / 2), items.length - maxRows));
+  const sized = all.flatMap((column) => {
+    const values = items.map(column.value);
+    const longest = values.reduce((most, [text]) => Math.max(most, displayWidth(text)), 0);
+    if (columns < (column.minColumns ?? 0) || (column.isOptional && longest === 0)) return [];
+    return { ...column, values, width: Math.max(longest, column.title.length, column.minWidth ?? 0) };
+  });
+  let excess = sized.reduce((sum, { width }) => sum + width + gap, 2 - gap) - columns;
+  for (; excess > 0; excess--) {
+    const [widest] = sized
+      .filter(({ width, shrinksTo = width }) => width > shrinksTo)
+      .sort((a, b) => b.width - a.width);
+    if (widest === undefined) break;
+    widest.width -= 1;
+  }
+  const cells = (spanOf: (column: (typeof sized)[number]) => Span): Span[] =>
+    sized.map((column, at) => {
+      const [text, tone] = spanOf(column);
+      return [" ".repeat(at === 0 ? 0 : gap) + cell(text, column.width, column.align), tone];
+    });
+  const lines = items.slice(top, top + maxRows).map((_, at) => {
+    const index = top + at;
+    return listRow(firstIndex + index, index === cursor, ...cells(({ values }) => values[index] as Span));
+  });
+  return [row("  ", ...cells(({ title }) => [title, "dim"])), ...lines];
+}

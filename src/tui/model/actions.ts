@@ -1,0 +1,33 @@
+/** The results that key handlers share: run an action, ask for confirmation first, or show a notice. */
+
+import type { Action, Confirmation } from "../source.ts";
+import type { Model, UpdateResult } from "./model.ts";
+
+const noticeMs = 6_000;
+
+/** Returns a result that only changes the model. */
+export function withoutEffects(model: Model): UpdateResult {
+  return { model, effects: [] };
+}
+
+/** Closes any overlay and runs `action`. */
+export function runAction(model: Model, action: Action): UpdateResult {
+  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
+  return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "execute", action }] };
+}
+
+/** Opens a confirmation prompt. */
+export function askToConfirm(model: Model, confirmation: Confirmation): UpdateResult {
+  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
+  return withoutEffects({ ...model, overlay: { ...confirmation, kind: "confirm", text: "" } });
+}
+
+/** Opens the command palette with `text` already typed. */
+export function openPalette(model: Model, text: string): UpdateResult {
+  return withoutEffects({ ...model, overlay: { kind: "palette", text, selected: 0 } });
+}
+
+/** Shows a message in the status line for a few seconds. */
+export function showNotice(model: Model, text: string, isError: boolean): UpdateResult {
+  return withoutEffects({ ...model, notice: { text, isError, untilMs: model.nowMs + noticeMs } });
+}

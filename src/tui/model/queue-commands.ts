@@ -1,0 +1,194 @@
+/** Key handling for the Overview, Queues, queue, and job views. The actions on jobs are the dashboard's, from `jobStateText`. */
+
+import type { QueueView } from "../../api/contract/queue-schemas.ts";
+import { activityRanges } from "../../api/dashboard/activity-view.ts";
+import {
+  confirmCopy,
+  confirmJobAction,
+  type JobAction,
+  jobActions,
+  jobStateText,
+} from "../../api/dashboard/job-text.ts";
+import { describePausing, describeResuming, formatLimits } from "../../api/dashboard/queue-text.ts";
+import { jobLines } from "../layout/job.ts";
+import type { Action, Confirmation } from "../source.ts";
+import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
+import { bodyRows, type Model, switchView, type UpdateResult } from "./model.ts";
+import {
+  filterJobs,
+  jobId,
+  moveJobCursor,
+  moveSelection,
+  openSelectedItem,
+  openSelectedJob,
+  selectedJob,
+  selectedQueue,
+  stateTabs,
+} from "./queues.ts";
+
+/** Handles a key in the Overview or Queues view. `delta` is how far the key scrolls. */
+export function handleItemsKey(model: Model, key: string, delta: number): UpdateResult {
+  if (delta !== 0) return withoutEffects(moveSelection(model, delta));
+  return key === "enter" ? withoutEffects(openSelectedItem(model)) : handleQueueActionKey(model, key);
+}
+
+/** Handles the keys that mean something else in a queue's view than they do elsewhere. Returns undefined for any other key. */
+export function handleQueueOverrideKey(model: Model, key: string): UpdateResult | undefined {
+  const { view, queue } = model;
+  if (view !== "queue" || queue === undefined) return undefined;
+  if (key === "/") return withoutEffects({ ...model, overlay: { kind: "jobFilter", text: queue.query } });
+  if (key !== "left" && key !== "right" && key !== "f") return undefined;
+  const states = stateTabs(queue);
+  const state = states.at((states.indexOf(queue.state) + (key === "left" ? -1 : 1)) % states.length) ?? queue.state;
+  return withoutEffects(filterJobs(model, { state }));
+}
+
+/** Handles a key in a queue's view. */
+export function handleQueueKey(model: Model, key: string, delta: number): UpdateResult {
+  const { queue } = model;
+  if (queue === undefined) return withoutEffects(model);
+  if (delta !== 0) return withoutEffects({ ...model, queue: moveJobCursor(queue, delta) });
+  switch (key) {
+    case "enter":
+      return withoutEffects(openSelectedJob(model));
+    case "escape":
+    case "backspace":
+      return withoutEffects(switchView(model, queue.from));
+    case "i":
+      return withoutEffects({ ...model, queue: { ...queue, showsDetails: !queue.showsDetails } });
+    case "r":
+    case "x":
+      return actOnJob(model, key);
+    case "c":
+      return copyJob(model);
+    case "R":
+    case "X": {
+      const { name, state, query, tenant, page } = queue;
+      const action = jobStateText[state][key === "R" ? "primary" : "secondary"];
+      if (action === undefined || page === undefined) return withoutEffects(model);
+      const jobs = { queue: name, query, tenant, asOfMs: page.asOfMs };
+      return runAction(model, { kind: "jobs.change", action, state, jobs });
+    }
+    default:
+      return handleQueueActionKey(model, key);
+  }
+}
+
+/** Handles a key in a job's view. */
+export function handleJobKey(model: Model, key: string, delta: number): UpdateResult {
+  const { job } = model;
+  if (job === undefined || key === "escape" || key === "backspace") return withoutEffects(switchView(model, "queue"));
+  if (key === "r" || key === "x") return actOnJob(model, key);
+  if (key === "c") return copyJob(model);
+  const maxScroll = jobLines(model, model.columns).length - bodyRows(model);
+  return withoutEffects({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
+}
+
+/** Returns the actions that `r` and `x` take on the selected job. A recurring timer's actions are in its own view. */
+export function selectedJobActions(model: Model): {
+  readonly r?: JobAction | undefined;
+  readonly x?: JobAction | undefined;
+} {
+  const job = selectedJob(model);
+  if (job === undefined || job.isRecurring) return {};
+  return { r: jobStateText[job.state].primary, x: jobStateText[job.state].secondary };
+}
+
+function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
+  const job = selectedJob(model);
+  const action = selectedJobActions(model)[key];
+  if (job === undefined || action === undefined) return withoutEffects(model);
+  const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job) };
+  // In a live list, another job may have moved under the cursor just before the key press.
+  if (model.view === "job" && !jobActions[action].needsConfirmation) return runAction(model, change);
+  const { title, description } = confirmJobAction(action, job.state, change.id);
+  return askToConfirm(model, { prompt: title, details: [description], action: change });
+}
+
+/** Whether `c` applies to the selected job. */
+export function canCopyJob(model: Model): boolean {
+  const job = selectedJob(model);
+  return job !== undefined && !job.isRecurring && (job.state === "completed" || job.state === "cancelled");
+}
+
+function copyJob(model: Model): UpdateResult {
+  const job = selectedJob(model);
+  if (job?.task === undefined || !canCopyJob(model)) return withoutEffects(model);
+  const action = { kind: "job.copy", id: jobId(job), task: job.task } as const;
+  const { title, description } = confirmCopy(action.id);
+  return askToConfirm(model, { prompt: title, details: [description], action });
+}
+
+function handleQueueActionKey(model: Model, key: string): UpdateResult {
+  if (key === "p") return withQueue(model, (queue) => togglePause(model, queue));
+  if (key === "e") return withQueue(model, (queue) => editLimits(model, queue));
+  const step = key === "+" || key === "=" ? -1 : key === "-" ? 1 : 0;
+  const ranges = Object.keys(activityRanges) as Model["range"][];
+  const range = ranges[ranges.indexOf(model.range) + step] ?? model.range;
+  return withoutEffects(range === model.range ? model : { ...model, range, activity: undefined });
+}
+
+/** Calls `act` with the selected queue, or explains that there is none. */
+export function withQueue(model: Model, act: (queue: QueueView) => UpdateResult): UpdateResult {
+  const queue = selectedQueue(model);
+  return queue === undefined ? showNotice(model, "Select a queue first (press 2 to list queues)", true) : act(queue);
+}
+
+/** Asks to resume a paused queue. Otherwise, opens the palette to edit the pause's duration and reason. */
+export function togglePause(model: Model, queue: QueueView): UpdateResult {
+  if (queue.pause === undefined) return openPalette(pinned(model, queue), "pause queue for:1h reason:");
+  const action = { kind: "queue.resume", queue: queue.name } as const;
+  return askToConfirm(model, { prompt: `Resume ${queue.name}?`, details: [describeResuming(queue)], action });
+}
+
+/** The palette's names for a queue's limits. */
+const limitKeys = {
+  concurrency: "concurrency",
+  global: "globalConcurrency",
+  group: "groupConcurrency",
+  rate: "rate",
+} as const;
+
+/** Opens the palette with the queue's current overrides, and a blank for each other limit. */
+export function editLimits(model: Model, queue: QueueView): UpdateResult {
+  const args = Object.entries(limitKeys).map(([key, name]) => `${key}:${queue.override?.limits[name] ?? ""}`);
+  const set = args.filter((arg) => !arg.endsWith(":"));
+  return openPalette(pinned(model, queue), `limit queue ${set.length === 0 ? "concurrency:" : set.join(" ")}`);
+}
+
+/** Keeps the selection on `queue` while the user types, even if the list is reordered. */
+function pinned(model: Model, queue: QueueView): Model {
+  return model.view === "queue" ? model : { ...model, selectedKey: `queue ${queue.name}` };
+}
+
+/** Returns the value of a `key:value` argument, or undefined if it's missing or blank. */
+type ArgOf = (key: string) => string | undefined;
+
+/** Returns the confirmation for `pause queue`. */
+export function confirmPause(queue: QueueView, argOf: ArgOf): Confirmation {
+  const [length, until, reason] = ["for", "until", "reason"].map(argOf);
+  const end = length === undefined ? `until ${until ?? "it's resumed"}` : `for ${length}`;
+  return {
+    prompt: `Pause ${queue.name} ${end}?`,
+    details: [describePausing(queue)],
+    action: { kind: "queue.pause", input: { queue: queue.name, for: length, until, reason } },
+  };
+}
+
+/** Returns the confirmation for `limit queue`. The arguments replace all overrides, so a missing one restores the value in code. */
+export function confirmLimits({ name, declared, limits: current }: QueueView, argOf: ArgOf): Confirmation {
+  const overrides = Object.entries(limitKeys).map(([key, limit]) => {
+    const value = argOf(key) ?? null;
+    // Anything that isn't a number is passed on for the scheduler to reject.
+    return [limit, value !== null && /^\d+$/.test(value) ? Number(value) : value] as const;
+  });
+  const limits = { ...declared, ...Object.fromEntries(overrides.filter(([, value]) => value !== null)) };
+  const lines = { Now: current, New: limits, "In code": declared };
+  return {
+    prompt: `Change the limits of ${name}?`,
+    details: Object.entries(lines).map(
+      ([label, values]) => `${`${label}:`.padEnd(9)}${formatLimits(values) || "no limits"}`,
+    ),
+    action: { kind: "queue.update", input: { queue: name, limits: Object.fromEntries(overrides) } },
+  };
+}

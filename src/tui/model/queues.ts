@@ -1,0 +1,194 @@
+/** Selection and navigation for the Overview, Queues, queue, and job views. Selections follow their item when a list is reordered. */
+
+import { type JobRow, type JobState, jobStates } from "../../api/contract/job-views.ts";
+import type { QueueView } from "../../api/contract/queue-schemas.ts";
+import { defaultJobState, queueStatus, sortByUrgency } from "../../api/dashboard/queue-text.ts";
+import type { Health, HealthIssue } from "../../core/health/health.ts";
+import { lookupId } from "../../core/model/ids.ts";
+import type { JobsQuery, QueryResult } from "../source.ts";
+import { type Model, openTimer, type QueuePane, switchView, visibleTabs } from "./model.ts";
+
+/** Older results aren't presented as current. */
+const maxHealthAgeMs = 30_000;
+/** The overview lists this many queues at most. */
+const maxOverviewQueues = 8;
+/** A terminal with this many rows shows a queue's groups, tasks, and errors by default. */
+const minRowsForDetails = 36;
+
+/** Returns the health checks' results, unless they may be out of date. */
+export function currentHealth({ health, connection, nowMs }: Model): Health | undefined {
+  const isFresh = health !== undefined && connection.kind !== "lost" && nowMs - health.receivedAtMs < maxHealthAgeMs;
+  return isFresh ? health.data : undefined;
+}
+
+/** A selectable row in the Overview or Queues view. */
+export type Item = { readonly key: string } & (
+  | { readonly kind: "issue"; readonly issue: HealthIssue }
+  | { readonly kind: "queue"; readonly queue: QueueView }
+);
+
+/** Returns the current view's selectable rows: any issues, then the queues by urgency. */
+export function listedItems({ view, health, queues = [] }: Model): readonly Item[] {
+  const sorted = sortByUrgency(queues, health?.data).map(
+    (queue): Item => ({ kind: "queue", key: `queue ${queue.name}`, queue }),
+  );
+  if (view !== "overview") return sorted;
+  const issues = (health?.data.issues ?? []).map((issue): Item => ({ kind: "issue", key: issue.key, issue }));
+  return [...issues, ...sorted.slice(0, maxOverviewQueues)];
+}
+
+/** Returns the index of the selected item, which is the first until the user moves or if the selected one is gone. */
+export function selectedIndex({ selectedKey }: Model, items: readonly Item[]): number {
+  return Math.max(
+    0,
+    items.findIndex(({ key }) => key === selectedKey),
+  );
+}
+
+/** Returns the selected row of the Overview or Queues view. */
+export function selectedItem(model: Model): Item | undefined {
+  if (model.view !== "overview" && model.view !== "queues") return undefined;
+  const items = listedItems(model);
+  return items[selectedIndex(model, items)];
+}
+
+/** Moves the selection by `by` rows. */
+export function moveSelection(model: Model, by: number): Model {
+  const items = listedItems(model);
+  const item = items[Math.max(0, Math.min(items.length - 1, selectedIndex(model, items) + by))];
+  return { ...model, selectedKey: item?.key };
+}
+
+/** Returns the queue that's open or selected, or that the selected issue is about. */
+export function selectedQueue(model: Model): QueueView | undefined {
+  const item = selectedItem(model);
+  if (item?.kind === "queue") return item.queue;
+  const name = model.view === "queue" ? model.queue?.name : item?.issue.queue;
+  return model.queues?.find((queue) => queue.name === name);
+}
+
+/** Opens the selected queue, or whatever the selected issue is about. */
+export function openSelectedItem(model: Model): Model {
+  const item = selectedItem(model);
+  if (item === undefined) return model;
+  const selected = { ...model, selectedKey: item.key };
+  if (item.kind === "issue") return openIssue(selected, item.issue);
+  const { issue } = queueStatus(item.queue, model.health?.data);
+  return openQueue(selected, { name: item.queue.name, state: defaultJobState(item.queue, issue) });
+}
+
+function openIssue(model: Model, issue: HealthIssue): Model {
+  const { filter, queue, timerId, tenant, kind, check } = issue;
+  if (filter !== undefined) {
+    const { state, task = filter.queue } = filter;
+    const isOnlyTask = model.queues?.some(({ name, tasks }) => name === filter.queue && tasks.join() === task);
+    const query = filter.task === undefined || isOnlyTask ? "" : `task:${/\s/.test(task) ? `"${task}"` : task}`;
+    const listed = openQueue(model, {
+      name: filter.queue,
+      state,
+      query,
+      tenant: filter.task === undefined && tenant === null ? undefined : (tenant ?? ""),
+    });
+    const [id, ...others] = filter.ids ?? [];
+    return id === undefined || others.length > 0 ? listed : openJob(listed, lookupId(tenant, id) ?? id);
+  }
+  if (timerId !== undefined) return openTimer(model, lookupId(tenant, timerId) ?? timerId);
+  if (queue !== undefined) return openQueue(model, { name: queue, state: "waiting" });
+  if (kind === "more-timers") return switchView(model, "timers");
+  if (check !== "runtime") return switchView(model, "queues");
+  const isAboutNodes = kind === "node-down" || kind === "no-leader";
+  return switchView(
+    model,
+    isAboutNodes && visibleTabs(model).some(([view]) => view === "cluster") ? "cluster" : "apps",
+  );
+}
+
+/** Opens a queue's jobs in one state. */
+export function openQueue(
+  model: Model,
+  { name, state, query = "", tenant }: Pick<QueuePane, "name" | "state"> & Partial<Pick<QueuePane, "query" | "tenant">>,
+): Model {
+  const queue: QueuePane = {
+    name,
+    state,
+    query,
+    tenant,
+    ...firstPage,
+    totals: undefined,
+    details: undefined,
+    showsDetails: model.rows >= minRowsForDetails,
+    from: model.view === "overview" ? "overview" : "queues",
+  };
+  return { ...switchView(model, "queue"), queue };
+}
+
+const firstPage = { pages: [], page: undefined, error: undefined, cursor: 0 } as const;
+
+/** Changes which of the open queue's jobs are listed, and goes back to the first page. */
+export function filterJobs(model: Model, change: Partial<Pick<QueuePane, "state" | "query" | "tenant">>): Model {
+  const { queue } = model;
+  if (queue === undefined) return model;
+  const totals = change.query === undefined ? queue.totals : undefined;
+  return { ...model, queue: { ...queue, ...change, ...firstPage, totals } };
+}
+
+const commonStates: readonly JobState[] = ["waiting", "running", "retrying", "scheduled", "dead", "completed"];
+
+/** Returns the states that get a tab: the common ones, and any other that has jobs. */
+export function stateTabs({ state, totals }: QueuePane): readonly JobState[] {
+  return jobStates.filter((tab) => tab === state || commonStates.includes(tab) || (totals?.totals[tab] ?? 0) > 0);
+}
+
+/** Returns the query for the open queue's current page. */
+export function jobsQuery({ name, state, query, tenant, pages }: QueuePane): JobsQuery {
+  return { queue: name, state, query, tenant, cursor: pages.at(-1)?.cursor };
+}
+
+/** Stores a page of jobs, unless its query has been superseded. */
+export function withJobs(model: Model, query: JobsQuery, response: QueryResult<"jobs">): Model {
+  const { queue } = model;
+  if (queue === undefined || JSON.stringify(query) !== JSON.stringify(jobsQuery(queue))) return model;
+  const { page, error } = response;
+  if (page === undefined) return { ...model, queue: { ...queue, page, error } };
+  const found = page.rows.findIndex((job) => jobId(job) === jobId(queue.page?.rows[queue.cursor]));
+  const cursor = found >= 0 ? found : Math.max(0, Math.min(queue.cursor, page.rows.length - 1));
+  return { ...model, queue: { ...queue, page, totals: page, error: undefined, cursor } };
+}
+
+/** Moves the cursor by `by` jobs. Moving past either end of the page loads the next or previous one. */
+export function moveJobCursor(pane: QueuePane, by: number): QueuePane {
+  const { page, pages, cursor } = pane;
+  if (by === Number.NEGATIVE_INFINITY && pages.length > 0) return { ...pane, ...firstPage };
+  if (page === undefined) return pane;
+  const last = Math.max(0, page.rows.length - 1);
+  if (by > 0 && cursor === last && page.next !== undefined) {
+    const next = { cursor: page.next, offset: (pages.at(-1)?.offset ?? 0) + page.rows.length };
+    return { ...pane, pages: [...pages, next], page: undefined, cursor: 0 };
+  }
+  // `withJobs` clamps the cursor to the previous page's last row.
+  if (by < 0 && cursor === 0 && pages.length > 0)
+    return { ...pane, pages: pages.slice(0, -1), page: undefined, cursor: Number.MAX_SAFE_INTEGER };
+  return { ...pane, cursor: Math.max(0, Math.min(last, cursor + by)) };
+}
+
+/** Returns the job that's open or selected. */
+export function selectedJob({ view, queue, job }: Model): JobRow | undefined {
+  if (view === "job") return job?.data?.job;
+  return view === "queue" ? queue?.page?.rows[queue.cursor] : undefined;
+}
+
+/** Opens the selected job. A recurring timer has its own view. */
+export function openSelectedJob(model: Model): Model {
+  const job = selectedJob(model);
+  if (job === undefined) return model;
+  return (job.isRecurring ? openTimer : openJob)(model, jobId(job));
+}
+
+function openJob(model: Model, id: string): Model {
+  return { ...switchView(model, "job"), job: { id, data: undefined, error: undefined, scroll: 0 } };
+}
+
+/** Returns a job's ID, qualified by its tenant. */
+export function jobId(job: JobRow | undefined): string {
+  return job === undefined ? "" : (lookupId(job.tenant, job.id) ?? job.id);
+}

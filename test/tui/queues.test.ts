@@ -1,0 +1,162 @@
+import { equal, is, match, not } from "uvu/assert";
+import { type JobState, jobStates } from "../../src/api/contract/job-views.ts";
+import { jobStateText } from "../../src/api/dashboard/job-text.ts";
+import type { HealthIssue } from "../../src/core/health/health.ts";
+import { layout } from "../../src/tui/layout/layout.ts";
+import { rowText } from "../../src/tui/layout/row.ts";
+import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
+import { openQueue, selectedJob, selectedQueue } from "../../src/tui/model/queues.ts";
+import { subscriptionsFor } from "../../src/tui/model/update.ts";
+import { suite } from "../support/suite.ts";
+import { after, connected, effectsOf, keys, modelOf, nowMs } from "./example.ts";
+import { healthy, jobAt, jobResponse, jobsResponse, overviewResponses, queues, unhealthy } from "./example-queues.ts";
+
+const test = suite("terminal UI health, queues, and jobs");
+
+const overview = modelOf(80, 24, ...connected, ...overviewResponses);
+const text = (model: Model): string => layout(model, 80, 24).map(rowText).join("\n");
+const withHealth = (response: typeof healthy): TuiEvent => ({ kind: "health", query: true, response });
+
+function listOf(state: JobState, total = 3): Model {
+  const model = openQueue(overview, { name: "media", state });
+  return after(model, jobsResponse(model, total));
+}
+
+/** Returns the actions that the keys run, without their undefined properties. */
+function actionsOf(model: Model, ...names: readonly string[]): unknown[] {
+  return JSON.parse(JSON.stringify(effectsOf(model, ...names))).map(({ action }: { action: unknown }) => action);
+}
+
+test("never reports health that's stale or hasn't been measured", () => {
+  const model = after(overview, withHealth(healthy));
+  match(text(model), /No issues[\s\S]*Healthy/);
+  const pending = healthy.checks.map((check, at) => (at === 1 ? { ...check, status: "pending" as const } : check));
+  for (const unknown of [
+    modelOf(80, 24, ...connected, ...overviewResponses.slice(1)),
+    after(model, withHealth({ ...healthy, status: "unknown", checks: pending })),
+    after(model, { kind: "tick", nowMs: nowMs + 30_000 }),
+    after(model, { kind: "lost", reason: "gone" }),
+  ])
+    not.match(text(unknown), /No issues|Healthy/);
+});
+
+test("an issue opens exactly its jobs, or its timer", () => {
+  const filter = { queue: "billing", state: "dead", query: "task:invoice", tenant: "", cursor: undefined };
+  equal(subscriptionsFor(after(overview, ...keys("enter"))).jobs, filter);
+  equal(subscriptionsFor(after(overview, ...keys("down", "enter"))).jobs, {
+    ...filter,
+    queue: "media",
+    state: "waiting",
+    query: "",
+    tenant: undefined,
+  });
+  const hung = {
+    ...unhealthy.issues[1],
+    filter: { queue: "media", state: "running", ids: ["video:7"] },
+  } as HealthIssue;
+  is(subscriptionsFor(after(overview, withHealth({ ...unhealthy, issues: [hung] }), ...keys("enter"))).job, "video:7");
+  const issue = { ...unhealthy.issues[0], kind: "dead-timer", filter: undefined, tenant: "acme", timerId: "digest" };
+  const model = after(overview, withHealth({ ...unhealthy, issues: [issue as HealthIssue] }), ...keys("enter"));
+  is(subscriptionsFor(model).detail, "acme␟digest");
+  is(after(model, ...keys("escape")).view, "overview");
+});
+
+test("every issue can be scrolled into view", () => {
+  const issues = Array.from(
+    { length: 30 },
+    (_, at) => ({ ...unhealthy.issues[0], key: `${at}`, task: `t${at}` }) as HealthIssue,
+  );
+  let model = after(overview, withHealth({ ...unhealthy, issues, issueCount: 30 }));
+  for (const { task } of issues) {
+    match(text(model), new RegExp(`^› .* ${task} `, "m"));
+    model = after(model, ...keys("down"));
+  }
+  match(text(model), /^› billing/m);
+});
+
+test("selections follow their queue or job when a list changes", () => {
+  const model = after(overview, ...keys("2", "down"));
+  is(selectedQueue(model)?.name, "media");
+  is(selectedQueue(after(model, withHealth(healthy)))?.name, "media");
+  const list = after(listOf("waiting"), ...keys("down"));
+  const { query, response } = jobsResponse(list, 3) as Extract<TuiEvent, { kind: "jobs" }>;
+  const page = response.page && { ...response.page, rows: response.page.rows.slice(1) };
+  const later = after(list, { kind: "jobs", query, response: { ...response, ...(page && { page }) } });
+  equal([later.queue?.cursor, selectedJob(later)?.id], [0, selectedJob(list)?.id]);
+});
+
+test("scrolls through every page of jobs and back, ignoring stale responses", () => {
+  let model = listOf("waiting", 250);
+  const step = (key: string): string | undefined => {
+    const stale = jobsResponse(model, 250);
+    const moved = after(model, ...keys(key));
+    model = after(moved, jobsResponse(moved, 250), stale);
+    return selectedJob(model)?.id;
+  };
+  for (let at = 1; at <= 251; at++) is(step("down"), jobAt(Math.min(at, 249), "waiting").id);
+  for (let at = 248; at >= 150; at--) is(step("up"), jobAt(at, "waiting").id);
+  is(step("g"), jobAt(0, "waiting").id);
+});
+
+test("arrows change the state and / changes the filter", () => {
+  const jobsAfter = (...names: string[]) => subscriptionsFor(after(listOf("waiting"), ...keys(...names))).jobs;
+  equal([jobsAfter("right")?.state, jobsAfter("left")?.state], ["running", "completed"]);
+  equal([jobsAfter("/", ..."group:a", "enter")?.query, jobsAfter("/", "x", "escape")?.query], ["group:a", ""]);
+});
+
+test("offers the dashboard's actions in each state, for one job or for the whole filter", () => {
+  for (const state of jobStates) {
+    const { primary, secondary } = jobStateText[state];
+    for (const [key, action] of [
+      ["r", primary],
+      ["x", secondary],
+    ] as const) {
+      const model = listOf(state);
+      const jobs = { queue: "media", query: "", asOfMs: nowMs };
+      equal(actionsOf(model, key), [], "a live list always asks first");
+      equal(actionsOf(model, key, "y"), action ? [{ kind: "job.change", action, state, id: jobAt(0, state).id }] : []);
+      equal(actionsOf(model, key.toUpperCase()), action ? [{ kind: "jobs.change", action, state, jobs }] : []);
+      equal(actionsOf(after(model, { kind: "lost", reason: "gone" }), key, "y", key.toUpperCase()), []);
+    }
+  }
+});
+
+test("a job's view acts on its current state", () => {
+  const job = jobAt(0, "waiting");
+  const model = after(listOf("waiting"), ...keys("enter"), jobResponse({ ...job, state: "retrying" }));
+  equal(actionsOf(model, "r"), [{ kind: "job.change", action: "retryNow", state: "retrying", id: job.id }]);
+  equal(actionsOf(model, "x"), []);
+  equal(actionsOf(after(model, { kind: "noDetail", id: job.id, reason: "gone" }), "r"), []);
+});
+
+test("a typed confirmation needs the exact text", () => {
+  const action = { kind: "queue.resume", queue: "media" } as const;
+  const model = after(overview, { kind: "confirm", prompt: "Sure?", textToType: "media", action });
+  equal(actionsOf(model, "y", "enter"), []);
+  equal(actionsOf(model, ..."media", "escape", "enter"), []);
+  equal(actionsOf(model, ..."medix", "enter", "backspace", "a", "enter"), [action]);
+});
+
+test("pauses and resumes a queue, and replaces its overrides", () => {
+  const model = listOf("waiting");
+  equal(actionsOf(model, "p", "enter", "y"), [{ kind: "queue.pause", input: { queue: "media", for: "1h" } }]);
+  equal(actionsOf(model, "p", ...'"disk full"', "enter", "y"), [
+    { kind: "queue.pause", input: { queue: "media", for: "1h", reason: "disk full" } },
+  ]);
+  equal(actionsOf(overview, "2", "G", "p", "y"), [{ kind: "queue.resume", queue: "webhooks" }]);
+  const inCode = { concurrency: null, globalConcurrency: null, groupConcurrency: null, rate: null };
+  const update = (limits: object) => [
+    { kind: "queue.update", input: { queue: "media", limits: { ...inCode, ...limits } } },
+  ];
+  equal(actionsOf(model, "e", ..."8 rate:5/1s", "enter", "y"), update({ concurrency: 8, rate: "5/1s" }));
+  const override = { limits: { groupConcurrency: 1 }, atMs: nowMs };
+  const overridden = after(model, {
+    kind: "queues",
+    query: true,
+    response: { queues: queues.map((queue) => ({ ...queue, override })) },
+  });
+  equal(actionsOf(overridden, "e", "enter", "y"), update({ groupConcurrency: 1 }));
+  equal(actionsOf(overridden, "e", "backspace", "enter", "y"), update({}));
+});
+
+test.run();
