@@ -99,9 +99,10 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     const schemas: RouteSchemas = routeSchemas[name as keyof typeof routeSchemas] ?? {};
     const defaults = { ...operation, method, path, id, action: name };
     if (schemas.response !== undefined) return [[name, { ...defaults, ...schemas }]];
-    // These come from the path or the token, or are only for apps.
+    const pathParams = Array.from(path.matchAll(/:(\w+)/g), ([, param = ""]) => paramName(param));
+    // The others come from the token, or are only for apps.
     const requestSchema =
-      input === undefined ? undefined : without(input, "id", "runId", "queue", "tenant", "targets", "isDeclared");
+      input === undefined ? undefined : without(input, ...pathParams, "tenant", "targets", "isDeclared");
     const hasProperties = requestSchema !== undefined && Object.keys(requestSchema.json.properties).length > 0;
     const inputSchemas =
       hasProperties && (method === "DELETE" || method === "GET" ? { query: requestSchema } : { body: requestSchema });
