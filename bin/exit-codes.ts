@@ -13,7 +13,7 @@ export const ExitCode = {
   FAILURE: 1,
   /** Usage error: an unknown command or option, or an invalid value, configuration or cron expression. */
   USAGE: 2,
-  /** The directory, its journal, the timer or the run wasn't found. */
+  /** The data directory, journal, timer, run, or queue wasn't found. */
   NOT_FOUND: 3,
   /** The runtime is unreachable, or the connection was lost. */
   UNREACHABLE: 4,

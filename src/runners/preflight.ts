@@ -26,7 +26,8 @@ export function findMissingDependency(target: TargetSpec, options: PreflightOpti
 }
 
 /**
- * Returns a function that applies `findMissingDependency` to a timer index, skipping empty indexes and finished timers. Each target is checked once.
+ * Returns a function that applies `findMissingDependency` to a timer index, skipping unused indexes and finished timers. Each target is
+ * checked once.
  */
 export function createPreflightCheck(
   state: State,

@@ -48,7 +48,7 @@ const pathTo: Readonly<Record<EngineState, readonly EngineEvent[]>> = {
 const leading: ReadonlySet<string> = new Set(["paused", "running", "retiring", "draining"]);
 
 async function send(rig: EngineRig, event: EngineEvent): Promise<void> {
-  const notLeaderError = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
+  const notLeaderError = (): KronError => new KronError("KRON_NOT_LEADER", "Not the leader");
   // A real runtime unregisters its handlers before retiring its engine.
   if (event === "retire") rig.callbacks.leave(0);
   if (event === "open") rig.engine.open({ log: rig.log, runtimeId: "boot", notLeaderError });

@@ -56,7 +56,7 @@ test("stepping down aborts running attempts without writing anything", async () 
   await rig.clock.advance(61_000);
   assert.equal(work.executing, 1);
   const entries = rig.store.length;
-  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Another node leads");
+  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Not the leader");
   rig.engine.step("yield");
   await rig.clock.advance(300_000);
   assert.equal(work.executing, 0);
@@ -86,7 +86,7 @@ test("rejects a change whose entry was overwritten by another leader", async () 
   await rig.clock.advance(60_000);
   rig.engine.step("yield");
   const entries: unknown[] = [];
-  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Another node leads");
+  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Not the leader");
   rig.log.drop(rig.log.proposeError, entries);
   await assert.rejects(change, { code: "KRON_NOT_LEADER" });
   assert.ok(entries.length >= 1);

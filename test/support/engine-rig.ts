@@ -113,7 +113,7 @@ class ProcessClock implements Clock {
   }
 }
 
-const notLeader = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
+const notLeader = (): KronError => new KronError("KRON_NOT_LEADER", "Not the leader");
 
 /** A test harness around a real engine. */
 export class EngineRig {

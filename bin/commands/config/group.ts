@@ -48,7 +48,7 @@ function addServiceCommand(program: KronCommand): void {
     .description("Write a systemd unit for the scheduler or an app")
     .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
     .option("--app <file>", "Run this app with `kron supervise` instead of running `kron runtime start`")
-    .option("--node <file>", "Run this app directly, for one that uses the cluster option")
+    .option("--node <file>", "Run this app without a supervisor (for apps that set the cluster option)")
     .option("--as-server", "Run `kron server start`, with the flags that follow --")
     .option("--user", "Install a user service instead of a system service")
     .option("--name <name>", "Service name (default: kron)")
@@ -68,10 +68,10 @@ function addServiceCommand(program: KronCommand): void {
       "kron install-service --app app.js --name shop -i 4 -- --port 8080",
       "Run four instances of an app as a service",
     )
-    .example("kron install-service --node app.js --name greenhouse", "Run an app that is a cluster node")
+    .example("kron install-service --node app.js --name greenhouse", "Run an app as a cluster node")
     .example(
       "kron install-service --as-server -- --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380",
-      "Run a server that is a cluster node",
+      "Run a server as a cluster node",
     )
     .note(
       "With --node or --as-server, the service reads its environment, such as the cluster secret, from /etc/<name>.env.",

@@ -76,7 +76,7 @@ function addStartCommands(server: KronCommand): void {
   addServerOptions(server.command("join <address...>"))
     .description("Start a node and join a cluster, given an existing node's --raft address")
     .note(
-      "Accepts the same options as `kron server start`. The first time, the data directory must be empty and an existing node must be reachable. The new node becomes a voter once it has caught up. After that, the same command restarts the node, even if the others are down.",
+      "Accepts the same options as `kron server start`, except --peers and --join. The first time, the data directory must be empty and an existing node must be reachable. The new node becomes a voter once it has caught up. After that, the same command restarts the node, even if the others are down.",
     )
     .note("All nodes must share the same token, through --cluster-token-file or KRON_CLUSTER_TOKEN.")
     .example(

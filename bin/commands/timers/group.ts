@@ -62,7 +62,9 @@ function addSearch(program: KronCommand): void {
     .note(
       "Keywords: dead, succeeded, cancelled, missed, skipped, finished, scheduled, paused, waiting, running, retrying, late.",
     )
-    .note("Filters: task:mail tag:customer:4711 id:mail:17 id:mail:* error:timeout since:yesterday until:2h late:5m.")
+    .note(
+      "Filters: task:mail group:acme tag:customer:4711 id:mail:17 id:mail:* error:timeout since:yesterday until:2h late:5m.",
+    )
     .note(
       "Any other word is matched against IDs, tags, errors, payloads, and log lines. A single result is shown in full.",
     )
@@ -255,7 +257,7 @@ function addQueueCommands(program: KronCommand): void {
     .option("--concurrency <count>", "Maximum concurrent attempts in each process")
     .option("--global-concurrency <count>", "Maximum concurrent attempts across all processes")
     .option("--group-concurrency <count>", "Maximum concurrent attempts for each group")
-    .option("--rate <rate>", "Maximum starts in any window, such as 10/1m")
+    .option("--rate <rate>", "Rate limit on job starts, such as 10/1m")
     .note(
       "An override survives restarts and deploys. Pass `default` as the value to go back to the limit in your code.",
     )

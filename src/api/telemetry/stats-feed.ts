@@ -107,7 +107,7 @@ class StatsPublisher {
     await this.#count();
     if (this.#streams.size === 0) return;
     const sample = this.#sample();
-    // A client without credit skips this sample. The counters are cumulative, so it loses nothing.
+    // A client that isn't keeping up skips this sample. The counters are cumulative, so it loses nothing.
     for (const stream of this.#streams) stream.push(sample);
     this.#cancelWait = this.#runtime.realClock.wakeAfter(intervalMs, () => void this.#tick(), false);
   }

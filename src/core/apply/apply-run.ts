@@ -270,11 +270,11 @@ function takeTraceparent({ timers }: State, run: Run): void {
 }
 
 function start(state: State, atMs: number, record: RunStarted): Run | Rejection {
-  const { 1: id, 2: attempt, 3: ahead, 4: waitedFor } = record;
+  const { 1: id, 2: attempt, 3: prefetched, 4: waitedFor } = record;
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
   if (state.definitionOf(run.timerIndex).target.kind === "task") return wrongTargetKind();
-  return startAttempt(state, atMs, run, { attempt, worker: 0, isPrefetched: ahead === 1, waitedFor });
+  return startAttempt(state, atMs, run, { attempt, worker: 0, isPrefetched: prefetched === 1, waitedFor });
 }
 
 interface AttemptStart {

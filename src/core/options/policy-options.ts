@@ -55,7 +55,7 @@ const retryProperties: OptionSpecs = {
   maxAttempts: { type: integer(1), help: "total attempts; 1 disables retries (default: 3)", flag: "--max-attempts" },
   maxInterruptions: {
     type: integer(0),
-    help: "how many times to restart a run whose process exited (default: 10)",
+    help: "how many times to restart a run whose process exited (default: 10, or 0 without retries)",
     flag: "--max-interruptions",
   },
   backoff: { type: oneOf("kind", backoffs), help: "how retry delays grow (default: exponential)" },

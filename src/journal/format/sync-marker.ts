@@ -141,8 +141,8 @@ export class SyncMarker {
   }
 }
 
-// The marker is rewritten after every journal sync, which takes microseconds. It's synced only when the journal goes idle, drops segments,
-// or closes, and during recovery.
+// Rewriting the marker takes microseconds, so we do it after every journal sync. It's synced only when the journal goes idle, drops
+// segments, or closes, and during recovery.
 //
 // Syncs of the marker never overlap, because the OS might report a failure to only one of them.
 

@@ -127,7 +127,7 @@ test("no row goes missing when pruning is interrupted between statements or lose
     if (!text.includes("delete")) return "none";
     deletes += 1;
     return deletes === 4
-      ? Object.assign(new Error("The owner was killed"), { code: "XX000" })
+      ? Object.assign(new Error("The leader was killed"), { code: "XX000" })
       : deletes === 1
         ? "lost"
         : "none";
@@ -137,7 +137,7 @@ test("no row goes missing when pruning is interrupted between statements or lose
     ageMs: 50_000,
   });
   await write(10, 10);
-  match(await writer.prune(lab.atMs, synced).then(String, String), "The owner was killed");
+  match(await writer.prune(lab.atMs, synced).then(String, String), "The leader was killed");
   const { dropped, missingRows } = await inspectHistory(archive, 100);
   equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
   await table.database.close();

@@ -153,9 +153,9 @@ test("after and enqueue() use the leader's clock, not the caller's", async () =>
 test("log lines, progress and events reach listeners on both sides", async () => {
   const { leader, attached } = await startPair();
   const received: string[] = [];
-  leader.on("log", ({ message }) => received.push(`holder ${message}`));
+  leader.on("log", ({ message }) => received.push(`leader ${message}`));
   attached.on("log", ({ message }) => received.push(`attached ${message}`));
-  leader.on("progress", ({ fraction }) => received.push(`holder ${fraction}`));
+  leader.on("progress", ({ fraction }) => received.push(`leader ${fraction}`));
   attached.on("progress", ({ fraction }) => received.push(`attached ${fraction}`));
   await attached.schedule("t", { every: "1h" }, ({ log, progress }) => {
     log.info("hello");
@@ -164,7 +164,7 @@ test("log lines, progress and events reach listeners on both sides", async () =>
   const [leaderEvent, other] = [nextRunEvent(leader, "RUN_SUCCEEDED"), nextRunEvent(attached, "RUN_SUCCEEDED")];
   await attached.trigger("t");
   await Promise.all([leaderEvent, other]);
-  assert.equal(received.sort(), ["attached 0.25", "attached hello", "holder 0.25", "holder hello"]);
+  assert.equal(received.sort(), ["attached 0.25", "attached hello", "leader 0.25", "leader hello"]);
   await close(attached, leader);
 });
 
@@ -201,8 +201,8 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   await started;
   const lost = nextRunEvent(leader, "RUN_LOST");
   await assertRejects(
-    attached.shutdown({ drain: 0 }).then(() => Promise.reject(new Error("in order"))),
-    /in order/,
+    attached.shutdown({ drain: 0 }).then(() => Promise.reject(new Error("clean exit"))),
+    /clean exit/,
   );
   assert.ok(aborted, "the callback was aborted");
   // That callback stopped in time, so its run wasn't interrupted. The next app's callback ignores the abort.
