@@ -1,6 +1,6 @@
 /**
  * Sends `quorum-lost` notifications. Other notifications are jobs, but nothing can be written to the log without a quorum, so each node
- * that's still running delivers its own, directly. They aren't durable: a restart forgets them, and sends a new one if it's still true.
+ * that's still running delivers its own directly. They aren't durable: after a restart, a node that still has no quorum sends another.
  */
 
 import { matchesRule } from "../core/apply/apply-notifications.ts";

@@ -375,8 +375,8 @@ async function sendTestNotification(
   }
   const atMs = engine.clock.nowMs();
   const times = { firstAtMs: atMs, lastAtMs: atMs };
-  const ofRule = { ...(name !== "" && { name }), ...(dashboardUrl && { dashboardUrl }) };
-  const payload: NotificationFacts = { event: "test", ...ofRule, count: 1, ...times, timers: [] };
+  const ruleFields = { ...(name !== "" && { name }), ...(dashboardUrl && { dashboardUrl }) };
+  const payload: NotificationFacts = { event: "test", ...ruleFields, count: 1, ...times, timers: [] };
   const key = definitionKey(definition);
   await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload, payloadBytes: 512, requestedAtMs: atMs }]);
   return notification;

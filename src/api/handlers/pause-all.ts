@@ -100,7 +100,7 @@ export function parseUntilMs(
   }
   if (length !== undefined) return Math.min(maxInstantMs, nowMs + parseDuration(length, "for", { minMs: 1 }));
   const untilMs = until === undefined ? 0 : parseInstant(until as string, "until");
-  // Counting the effect costs time for every year of the pause, so `until` has the same limit as `for`.
+  // Forecasting the effect takes longer the longer the pause is, so `until` has the same limit as `for`.
   if (untilMs > nowMs + maxDurationMs) {
     const message = `Expected until to be within 100 years, got ${formatInstant(untilMs)}`;
     throw optionError("until", message, "To pause indefinitely, leave it out");

@@ -101,8 +101,8 @@ export class EngineWorkApi {
   }
 
   /**
-   * Claims up to `max` runs of the given tasks, earliest due first. If none are waiting, resolves when the first one arrives, or with no
-   * runs after `waitMs`. Unknown workers are registered automatically.
+   * Claims up to `max` runs of the given tasks, subject to their queues' order and limits. If none are waiting, resolves when the first one
+   * arrives, or with no runs after `waitMs`. Unknown workers are registered automatically.
    */
   async claim(request: ClaimRequest): Promise<readonly Claim[]> {
     const { workerId, tenant, signal } = request;

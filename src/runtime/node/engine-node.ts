@@ -1,5 +1,5 @@
 /**
- * A node: an engine with no handlers of its own, `kron.sock`, and in a cluster, one port for the other nodes and their apps.
+ * A node is an engine with no handlers of its own. It listens on `kron.sock` and, in a cluster, on one port for other nodes and their apps.
  * `new Kron({ cluster })` runs one in a thread, and `kron server` adds HTTP to one.
  */
 

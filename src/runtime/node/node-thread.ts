@@ -109,7 +109,7 @@ export class NodeThread {
     });
   }
 
-  /** Hands over the leadership, gives the node's own runs `drainMs` to finish, and ends the thread. Rejects like `EngineHost.close`. */
+  /** Transfers leadership, gives the node's own runs `drainMs` to finish, and ends the thread. Rejects like `EngineHost.close`. */
   async stop(drainMs: number): Promise<void> {
     this.#isStopping = true;
     this.#worker.ref();

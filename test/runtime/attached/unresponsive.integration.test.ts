@@ -113,10 +113,10 @@ else {
     for (const id of ids) await leader.enqueue(`task${id[0]}`, undefined, { id, retry: false });
     const directory = freshDirectory();
     mkdirSync(directory, { recursive: true });
-    const [startedFile, releaseFile] = [join(directory, "begun"), join(directory, "released")];
+    const [startedFile, releaseFile] = [join(directory, "started"), join(directory, "released")];
     const wait = `const fs = require("node:fs");
       fs.appendFileSync(${JSON.stringify(startedFile)}, "x");
-      const waited = new Promise((resolve) => { const look = () => fs.existsSync(${JSON.stringify(releaseFile)}) ? resolve("done") : setTimeout(look, 20); look(); });`;
+      const waited = new Promise((resolve) => { const poll = () => fs.existsSync(${JSON.stringify(releaseFile)}) ? resolve("done") : setTimeout(poll, 20); poll(); });`;
     writeFileSync(join(directory, "job.cjs"), `module.exports = () => { ${wait} return waited; };`);
     const targets = {
       command: { command: [process.execPath, "-e", wait] },
