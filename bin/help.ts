@@ -234,7 +234,7 @@ const processManagerHints: Readonly<Record<string, string>> = {
 };
 
 /** Timer options that people try to pass to `kron enqueue`. */
-const timerOnlyFlags = ["--every", "--cron", "--max-attempts"];
+const timerOnlyFlags = ["--every", "--cron"];
 
 /** Replaces commander's usage errors with our own, for `command` and all of its subcommands. */
 export function installUsageErrors(command: KronCommand): void {

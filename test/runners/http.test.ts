@@ -260,9 +260,9 @@ test("a redirect to another origin drops the timer's headers, except those that 
 });
 
 test("fails on a redirect loop or an invalid location", async () => {
-  server.on("/circle", (_request, response) => response.writeHead(302, { location: "/circle" }).end());
+  server.on("/loop", (_request, response) => response.writeHead(302, { location: "/loop" }).end());
   const before = server.received.length;
-  assert.match(failureOf(await send("/circle")).message, /more than 5 times \(status 302\)/);
+  assert.match(failureOf(await send("/loop")).message, /more than 5 times \(status 302\)/);
   assert.is(server.received.length - before, 6);
   for (const location of ["ftp://host/", "http://", "javascript:alert(1)"]) {
     server.on("/nowhere", (_request, response) => response.writeHead(302, { location }).end());
@@ -308,7 +308,7 @@ test("fails on a truncated or malformed response", async () => {
     response.socket?.destroy();
   });
   assert.is(failureOf(await send("/cut")).details.cause, "ECONNRESET");
-  server.on("/noise", (request) => request.socket.end("this is no HTTP\r\n\r\n"));
+  server.on("/noise", (request) => request.socket.end("this is not HTTP\r\n\r\n"));
   assert.match(String(failureOf(await send("/noise")).details.cause), /^HPE_/);
   // The headers and the invalid chunk arrive together.
   const broken = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nno chunk\r\n";

@@ -107,7 +107,7 @@ const timer = object({
   ),
   delayedBy: optional(
     string(
-      "Why a due run hasn't started: no process handles its task, a task limit was reached, or all slots are busy. Omitted from lists",
+      "Why a due run hasn't started: no process handles its task, a queue limit was reached, or all slots are busy. Omitted from lists",
     ),
   ),
   progress: optional(anything("The latest progress that its running attempt has reported. Omitted from lists")),

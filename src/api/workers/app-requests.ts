@@ -51,8 +51,8 @@ export interface AppRequest {
 export const maxIdsPerRequest = 5_000;
 
 /**
- * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent,
- * group, isCoalesced]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
+ * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, requestId, tags,
+ * traceparent, group, isCoalesced]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false, requestId = null } = registration;
@@ -82,7 +82,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     atMs,
     payload,
     ageMs,
-    isRow,
+    isOutboxRow,
     isDeclared,
     requestId = null,
     tags = null,
@@ -105,7 +105,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     group: group === null ? undefined : parseGroup(group),
     traceparent: parseTraceparent(traceparent),
     requestedAtMs: Math.max(0, nowMs - ageMs),
-    isOutboxRow: isRow === true,
+    isOutboxRow: isOutboxRow === true,
     intent: params[11] === true ? "coalesce" : undefined,
     isDeclared: isDeclared === true,
     requestId: requestId ?? undefined,

@@ -120,7 +120,7 @@ export type IssueDetails =
   | { readonly kind: "late"; readonly limitMs?: number }
   /** A timer's latest `count` occurrences, or `count` of a task's jobs, were missed. */
   | { readonly kind: "missed"; readonly count: number; readonly reason: "late" | "orphaned" }
-  /** Stands for `count` more timers that fail the same check. */
+  /** Summarizes `count` more timers that fail the same check. */
   | { readonly kind: "more-timers"; readonly count: number }
   | { readonly kind: "stopped" | "no-leader" | "disk-full" }
   | { readonly kind: "disk-low"; readonly freeBytes: number }

@@ -2,7 +2,7 @@ import { dayMs, hourMs, minuteMs } from "../time/units.ts";
 
 /** The numbers in the health rules. docs/operations/health.md explains them. */
 export const thresholds = {
-  /** A rate covers a time window, stretched or shortened to between this many and `maxSample` jobs or attempts. */
+  /** A rate's time window grows or shrinks until it covers between `minSample` and `maxSample` jobs or attempts. */
   minSample: 20,
   maxSample: 2_000,
   maxWindowMs: 7 * dayMs,

@@ -12,7 +12,7 @@ import { checkPayload } from "./payload.ts";
 export const waitReasons: Readonly<Record<WaitReason, string>> = {
   slot: "a free slot",
   process: "a process with its handler",
-  limit: "its task's limit",
+  limit: "its queue's limit",
   run: "its timer's previous run",
   runtime: "Kron to start",
   pause: "a pause to end",

@@ -165,7 +165,7 @@ export const uniqueModes = ["ever", "waiting"] as const;
 export const jobOptions: OptionSpecs = {
   unique: {
     type: oneOf("mode", uniqueModes),
-    help: "how an ID deduplicates (default: ever; waiting only merges with a job that hasn't started)",
+    help: "deduplicate by ID: ever (default), or waiting to merge only with a job that hasn't started",
   },
   after: scheduleOptions.after,
   at: scheduleOptions.at,

@@ -104,7 +104,7 @@ export interface TimerView {
    */
   readonly fencingToken: number;
   /**
-   * What's blocking the timer's runs: a global pause, a missing handler, a task limit, or the concurrency limit. Lists only report the
+   * What's blocking the timer's runs: a global pause, a missing handler, a queue limit, or the concurrency limit. Lists only report the
    * pause.
    */
   readonly delayedBy?: string;
@@ -133,8 +133,8 @@ export interface ProcessName {
 }
 
 /**
- * What a late run waited for: a free `slot`, a `process` with its handler, its task's `limit`, its timer's previous `run`, the `runtime` to
- * start, or the end of a `pause`.
+ * What a late run waited for: a free `slot`, a `process` with its handler, its queue's `limit`, its timer's previous `run`, the `runtime`
+ * to start, or the end of a `pause`.
  */
 export type WaitReason = "slot" | "process" | "limit" | "run" | "runtime" | "pause";
 

@@ -55,7 +55,7 @@ test("values round-trip through toJson() and fromJson()", () => {
 });
 
 test("fromJson() rejects a field of the wrong type and ignores unknown or missing fields", () => {
-  assert.equal(fromJson(item, { run_id: "1", new_member: 1 }), { runId: "1" });
+  assert.equal(fromJson(item, { run_id: "1", new_field: 1 }), { runId: "1" });
   try {
     fromJson(item, { run_id: 1 });
     assert.unreachable();
