@@ -45,57 +45,32 @@ groups:
         annotations:
           summary: "Task {{ $labels.task }} hasn't succeeded in 26 hours"
 
-      - alert: KronTimerFailing
+      # The issues that `kron health` lists (see operations/health.md), except those with a rule of their own.
+      - alert: KronCriticalIssue
         expr: |
-          max by (job, tenant, timer) (kron_timer_failing) == 1
-          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerFailing"}) and on (job) job:kron_ready:none
+          max by (job, check, kind, tenant, queue, task, timer, name) (
+            kron_health_issue{severity="critical", kind!~"stopped|no-leader|node-down|disk-full"}
+            or ALERTS{alertname="KronCriticalIssue"} and on (job) job:kron_ready:none
+            or ALERTS{alertname="KronCriticalIssue"} and on (job, check) kron_health_check{status="pending"}
+          )
+        for: 1m
+        labels:
+          severity: critical
         annotations:
-          summary: "Timer {{ $labels.timer }} is failing: its last run is dead"
+          summary: "Kron reports {{ $labels.kind }}: {{ or $labels.timer $labels.task $labels.queue $labels.name $labels.check }}"
 
-      # A missed occurrence moves the due time forward, so this keeps firing until the timer succeeds.
-      - alert: KronTimerOverdue
+      - alert: KronWarningIssue
         expr: |
-          (
-            time() - max by (job, tenant, timer) (kron_timer_next_run_timestamp_seconds) > 15 * 60
-            or max by (job, tenant, timer) (ALERTS{alertname="KronTimerOverdue"})
-              and time() - max by (job, tenant, timer) (kron_timer_last_success_timestamp_seconds) > 15 * 60
-          ) unless max by (job, tenant, timer) (kron_timer_paused) == 1
-          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerOverdue"}) and on (job) job:kron_ready:none
+          max by (job, check, kind, tenant, queue, task, timer, name) (
+            kron_health_issue{severity="warning", kind!~"stopped|no-leader|node-down|disk-full"}
+            or ALERTS{alertname="KronWarningIssue"} and on (job) job:kron_ready:none
+            or ALERTS{alertname="KronWarningIssue"} and on (job, check) kron_health_check{status="pending"}
+          )
+        for: 10m
+        labels:
+          severity: warning
         annotations:
-          summary: "Timer {{ $labels.timer }} is more than 15 minutes overdue"
-
-      # Fires for at least 15 minutes, and until the task succeeds again. increase() would miss a counter that starts at 1.
-      - alert: KronJobsDead
-        expr: |
-          max by (job, task) (kron_task_finished_total{outcome="dead"})
-            > max by (job, task) (kron_task_finished_total{outcome="dead"} offset 15m)
-          or (max by (job, task) (kron_task_last_dead_timestamp_seconds) > 0) > time() - 15 * 60
-          or max by (job, task) (kron_task_last_dead_timestamp_seconds) > max by (job, task) (kron_task_last_success_timestamp_seconds)
-          or max by (job, task) (ALERTS{alertname="KronJobsDead"}) and on (job) job:kron_ready:none
-        annotations:
-          summary: "Task {{ $labels.task }} has dead jobs"
-
-      - alert: KronJobsWaiting
-        expr: |
-          max by (job, task) (kron_task_waiting_seconds) > 15 * 60 unless on (job) kron_paused == 1
-          or max by (job, task) (ALERTS{alertname="KronJobsWaiting"}) and on (job) job:kron_ready:none
-        annotations:
-          summary: "Task {{ $labels.task }} has a job that's been waiting for more than 15 minutes"
-
-      - alert: KronNotificationsFailing
-        expr: |
-          max by (job, rule) (kron_notification_failing_seconds) > 15 * 60
-          or max by (job, rule) (ALERTS{alertname="KronNotificationsFailing"}) and on (job) job:kron_ready:none
-        annotations:
-          summary: "Notifications for rule {{ $labels.rule }} have been failing for more than 15 minutes"
-
-      - alert: KronPaused
-        expr: |
-          max by (job) (kron_paused) == 1
-          or max by (job) (ALERTS{alertname="KronPaused"}) and on (job) job:kron_ready:none
-        for: 6h
-        annotations:
-          summary: Kron has been paused for 6 hours
+          summary: "Kron reports {{ $labels.kind }}: {{ or $labels.timer $labels.task $labels.queue $labels.name $labels.check }}"
 
       - alert: KronDiskFull
         expr: |

@@ -4,7 +4,13 @@ import { readdirSync, readFileSync } from "node:fs";
 import { blocks, code, table } from "./markdown.ts";
 
 /** Each metric goes in the first section that matches its name. */
-const sections = { "Per timer": /^kron_timer_/, "Per task": /^kron_task_/, "Per queue": /^kron_queue_/, Runtime: /./ };
+const sections = {
+  Health: /^kron_health_/,
+  "Per timer": /^kron_timer_/,
+  "Per task": /^kron_task_/,
+  "Per queue": /^kron_queue_/,
+  Runtime: /./,
+};
 
 const definition = /\b(gauge|counter|histogram)\(\s*"((?:kron|process)_\w+)",\s*(?:"([^"]+)")?/g;
 

@@ -86,10 +86,9 @@ else {
     }));
     const firing = [
       'alertname="KronTimerNoRecentSuccess", timer="import"',
-      'alertname="KronTimerFailing", timer="import"',
+      'alertname="KronCriticalIssue", timer="import"',
       'alertname="KronTaskNoRecentSuccess", task="mail"',
-      'alertname="KronJobsWaiting", task="missing"',
-      'alertname="KronTimerOverdue", timer="digest"',
+      'alertname="KronCriticalIssue", task="missing"',
     ].map((labels) => ({ labels: `{${labels}}`, value: 1 }));
     const query = { expr: "count by (alertname, timer, task) (ALERTS)", eval_time: "30h", exp_samples: firing };
     const tests = [{ interval: "5m", input_series: series, promql_expr_test: [query] }];
@@ -132,21 +131,17 @@ else {
     const series = {
       'kron_ready{job="shop"}': "1x60",
       'kron_ready{job="billing"}': "1x9 stale _x29 1x20",
-      'kron_timer_failing{job="billing",timer="import"}': "1x9 stale _x29 0x20",
-      // The job died before the first scrape, and the task succeeds after 40 minutes.
-      'kron_task_last_dead_timestamp_seconds{job="shop",task="mail"}': "1x60",
-      'kron_task_last_success_timestamp_seconds{job="shop",task="mail"}': "0x39 2400x20",
-      // The occurrence is recorded as missed after 20 minutes, and the timer succeeds after 40.
-      'kron_timer_next_run_timestamp_seconds{job="shop",timer="sync"}': "0x19 9000x40",
-      'kron_timer_last_success_timestamp_seconds{job="shop",timer="sync"}': "0x39 2400x20",
-      'kron_notification_failing_seconds{job="shop",rule="1"}': "0+60x39 0x20",
+      'kron_health_issue{job="billing",check="dead-jobs",kind="dead-timer",severity="critical"}': "1x9 stale",
+      // The check is pending for a while after a restart, and then passes.
+      'kron_health_issue{job="shop",check="failure-rate",kind="failure-rate",severity="critical"}': "1x29 stale",
+      'kron_health_check{job="shop",check="failure-rate",status="pending"}': "_x30 1x9 stale",
+      'kron_health_issue{job="shop",check="pauses",kind="paused",severity="warning"}': "1x39 stale",
     };
     const firing = [
       'alertname="KronDown", job="billing"',
-      'alertname="KronTimerFailing", job="billing"',
-      'alertname="KronJobsDead", job="shop"',
-      'alertname="KronTimerOverdue", job="shop"',
-      'alertname="KronNotificationsFailing", job="shop"',
+      'alertname="KronCriticalIssue", job="billing"',
+      'alertname="KronCriticalIssue", job="shop"',
+      'alertname="KronWarningIssue", job="shop"',
     ].map((labels) => ({ labels: `{${labels}}`, value: 1 }));
     const expr = 'count by (alertname, job) (ALERTS{alertstate="firing"})';
     const tests = [

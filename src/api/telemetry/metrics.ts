@@ -3,6 +3,7 @@
  * series per job ID would explode Prometheus's cardinality.
  */
 
+import type { Health } from "../../core/health/health.ts";
 import { type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
@@ -19,6 +20,7 @@ import type { Metric, Sample } from "../contract/results.ts";
 import { askLeader } from "../handlers/leader-reads.ts";
 import { type QueryContext, scanTimers } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
+import { checkHealth } from "../health/health-monitor.ts";
 import { queueMetrics } from "./queue-metrics.ts";
 import { type ApiMetrics, type Histogram, type Stats, statsOf } from "./server-stats.ts";
 
@@ -27,6 +29,7 @@ const priorityTag = "metrics";
 const maxTasks = 1_000;
 /** How long one request may spend searching the history. The next request picks up whatever is still unknown. */
 const maxSearchMs = 2_000;
+const healthWaitMs = 1_000;
 const maxCachedLastRuns = 100_000;
 
 /** The gauges that describe one node rather than the whole cluster. */
@@ -72,6 +75,7 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
       "Recurring timers that have no series because of the cardinality limit.",
       series.omittedCount,
     ),
+    ...healthMetrics(await checkHealth(context, { tenant, wait: healthWaitMs })),
     ...(await queueMetrics(context, tenant)),
     ...(await taskMetrics(series.tasks, tenant, stats, lastRuns)),
     ...(await timerMetrics(engine, series.timers, failing, lastRuns)),
@@ -99,6 +103,26 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
     gauge("kron_journal_pending_entries", "Entries waiting to be written to disk.", journal.pendingEntries),
     gauge("kron_journal_pending_bytes", "Bytes waiting to be written to disk.", journal.pendingBytes),
     gauge("kron_journal_writable", "Whether the disk accepts writes.", journal.isWritable),
+  ];
+}
+
+function healthMetrics({ checks, issues }: Health): Metric[] {
+  const issueSamples = issues.map((issue): Sample => {
+    const { check, kind, severity, tenant, queue, task, timerId: timer } = issue;
+    const name = check !== "runtime" ? undefined : "names" in issue ? issue.names[0] : "rule" in issue && issue.rule;
+    const labels = Object.entries({ check, kind, severity, tenant, queue, task, timer, name });
+    return {
+      labels: Object.fromEntries(labels.flatMap(([label, text]) => (text ? [[label, `${text}`]] : []))),
+      value: 1,
+    };
+  });
+  return [
+    gauge(
+      "kron_health_check",
+      "Always 1. The status label is the health check's result: passed, failed or pending.",
+      checks.map(({ name, status }) => ({ labels: { check: name, status }, value: 1 })),
+    ),
+    gauge("kron_health_issue", "Always 1, for each of the 100 most urgent open issues.", issueSamples),
   ];
 }
 
