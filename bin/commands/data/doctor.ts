@@ -10,6 +10,8 @@ import {
 } from "../../../src/admin/doctor/next-start.ts";
 import { findLockHolder, hasEndpoint, type RuntimePresence } from "../../../src/admin/presence.ts";
 import type { TaskView } from "../../../src/api/contract/results.ts";
+import { describeHealth } from "../../../src/core/health/describe.ts";
+import type { Health } from "../../../src/core/health/health.ts";
 import { splitScopedId } from "../../../src/core/model/ids.ts";
 import { formatRunId, type Run } from "../../../src/core/model/run.ts";
 import type { DueOccurrences, Pending } from "../../../src/core/plan/pending.ts";
@@ -39,12 +41,14 @@ import {
   formatRelativeTime,
   formatTimeInline,
 } from "../../format/times.ts";
+import { formatHeadline } from "../process/health.ts";
 import { taskDelayReason } from "../timers/task-list.ts";
 
 type Diagnosis = DoctorResult & { readonly zone: DisplayZone };
 
 /** Longer messages are truncated. */
 const maxMessageLength = 400;
+const maxIssueLines = 10;
 const indent = "  ";
 
 /** Checks the data directory or store and prints a report. Exits with 6 if it finds problems. */
@@ -58,7 +62,10 @@ export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   if (diagnosis.report.problemCount > 0) return ExitCode.PROBLEMS;
   if (!output.options.isJson) {
     output.line();
-    output.line(output.colored("good", "no problems found"));
+    const issueCount = healthOf(probe)?.issueCount ?? 0;
+    const issues =
+      issueCount === 0 ? "" : ` in the data, but \`kron health\` reports ${pluralize(issueCount, "issue")}`;
+    output.line(`${output.colored("good", "no problems found")}${issues}`);
   }
   return ExitCode.OK;
 }
@@ -78,6 +85,11 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
   );
   const probeStatus = formatProbe(probe);
   if (probeStatus !== undefined) line("status", probeStatus);
+  const health = healthOf(probe);
+  if (health !== undefined) {
+    line("health", describeHealth(health).verdict);
+    for (const issue of health.issues.slice(0, maxIssueLines)) line("", formatHeadline(output, issue, health.asOfMs));
+  }
   const time = (ms: number): string => formatTimeInline(ms, diagnosis.zone, nowMs());
   for (const pause of state.pauses.all) line("paused", printable(formatPause(pause, time)));
   for (const [key, pause] of state.queues.pauses) {
@@ -280,6 +292,7 @@ type RuntimeProbe =
       readonly status: RuntimeConnection["status"];
       readonly tasks: readonly TaskView[] | undefined;
       readonly cluster: ClusterHealth | undefined;
+      readonly health: Health | undefined;
     }
   | { readonly isReachable: false; readonly reason: string };
 
@@ -301,7 +314,9 @@ async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | und
       // In a cluster, only the leader knows the tasks, and there may not be one right now.
       const tasks = await client.call("task.list").catch(() => undefined);
       const cluster = status.cluster === null ? undefined : clusterHealthOf(await client.call("cluster.status"));
-      return { isReachable: true, responseTimeMs, status, tasks, cluster };
+      // The checks read the history, and damage there is for the rest of the report to explain.
+      const health = await client.call("health").catch(() => undefined);
+      return { isReachable: true, responseTimeMs, status, tasks, cluster, health };
     } finally {
       await client.close();
     }
@@ -323,6 +338,10 @@ function reportUnresponsive(probe: RuntimeProbe | undefined, runtime: RuntimePre
 
 function clusterOf(probe: RuntimeProbe | undefined): ClusterHealth | undefined {
   return probe?.isReachable === true ? probe.cluster : undefined;
+}
+
+function healthOf(probe: RuntimeProbe | undefined): Health | undefined {
+  return probe?.isReachable === true ? probe.health : undefined;
 }
 
 function reportCluster(cluster: ClusterHealth | undefined, report: Report): void {
@@ -361,6 +380,7 @@ function probeJson(probe: RuntimeProbe | undefined): object | null {
     due,
     isWritable,
     lastIndex,
+    health: probe.health?.status ?? null,
   };
 }
 
