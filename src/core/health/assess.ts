@@ -126,7 +126,9 @@ function evaluate(facts: HealthFacts, memory: HealthMemory): Evaluation {
   const findings: KeyedFinding[] = [];
   const checks = healthCheckNames.map((name): HealthCheck => {
     const result = rules[name](input);
-    for (const finding of result.findings) findings.push({ ...finding, key: keyOf(finding), check: name });
+    // Two processes with the same name would otherwise share a key.
+    const byKey = new Map(result.findings.map((finding) => [keyOf(finding), finding]));
+    for (const [key, finding] of byKey) findings.push({ ...finding, key, check: name });
     const omittedCount = facts.tenants.reduce((total, { omitted }) => total + (omitted.get(name) ?? 0), 0);
     if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
     const value = result.value + (name === "retry-storms" ? 0 : omittedCount);

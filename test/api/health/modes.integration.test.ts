@@ -1,0 +1,84 @@
+/** Health in every deployment mode, and through every interface. */
+
+import * as assert from "uvu/assert";
+import { Client } from "../../../src/client.ts";
+import type { Health } from "../../../src/core/health/health.ts";
+import { kronAsync } from "../../bin/kron-process.ts";
+import { adminToken, ServerRig } from "../../client/server-rig.ts";
+import { until } from "../../support/deadline.ts";
+import { allocatePeers, createNode, deploy, modes, skipReasonOf, stopAll } from "../../support/modes.ts";
+import { createKron, freshDirectory } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+import { brokenHandler, summarize } from "./scenarios.ts";
+
+const test = suite("health in every mode", 180_000);
+const { handler: bounce } = brokenHandler("Bounced");
+
+async function runHealth(flags: readonly string[]): Promise<[exitCode: number | null, issues: string[]]> {
+  const { exitCode, stdout } = await kronAsync(["health", "--json", ...flags]);
+  return [exitCode, summarize(JSON.parse(stdout) as Health)];
+}
+
+for (const mode of modes) {
+  const name = `${mode}: a dead job is critical until it's dismissed`;
+  const skipReason = skipReasonOf(mode);
+  if (skipReason !== undefined) test.skip(name, skipReason);
+  else {
+    test(name, async () => {
+      const { kron, cliFlags, close } = await deploy(mode);
+      try {
+        kron.task("mail", { maxAttempts: 1 }, bounce);
+        const job = await kron.enqueue("mail");
+        await job.finished();
+        assert.equal(await runHealth(cliFlags), [8, ["critical dead-jobs mail"]]);
+        assert.match(await kron.metrics(), /^kron_health_issue\{check="dead-jobs",.*task="mail"\} 1$/m);
+        await kron.dismiss(job.timerId);
+        await until(async () => (await kron.health()).status === "ok", "every check passes");
+        assert.ok((await kron.health()).resolved.some(({ kind }) => kind === "dead-jobs"));
+      } finally {
+        await close();
+      }
+    });
+  }
+}
+
+test("HTTP returns the same issues as the socket, and a tenant only its own", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  const kron = createKron({ dataDir: `${rig.directory}/data` });
+  const [admin, globex] = [undefined, "globex"].map((tenant) => new Client(rig.address, { token: adminToken, tenant }));
+  try {
+    kron.task("mail", { maxAttempts: 1 }, bounce);
+    await kron.start({ attach: true });
+    const { timerId } = await kron.tenant("acme").enqueue("mail");
+    await kron.tenant("acme").finished(timerId);
+    const { issues } = await kron.health();
+    assert.equal([issues.length, (await admin?.health())?.issues], [1, issues]);
+    assert.is((await globex?.health())?.status, "ok");
+  } finally {
+    for (const client of [admin, globex]) client?.close();
+    await kron.shutdown();
+    await rig.dispose();
+  }
+});
+
+test("a cluster reports a node that's down, then the loss of its leader, then that it's stopped", async () => {
+  const peers = await allocatePeers("n1", "n2", "n3");
+  const dataDir = freshDirectory();
+  const nodes = [createNode("n1", peers, { dataDir }), createNode("n2", peers), createNode("n3", peers)] as const;
+  const reports = (...issues: readonly string[]) =>
+    until(async () => String(summarize(await nodes[0].health())) === String(issues), `health reports ${issues}`);
+  try {
+    await Promise.all(nodes.map((node) => node.start()));
+    await stopAll([nodes[2]]);
+    await reports("warning node-down");
+    await stopAll([nodes[1]]);
+    await reports("critical no-leader");
+    assert.equal(await runHealth(["--data-dir", dataDir]), [8, ["critical no-leader"]]);
+  } finally {
+    await stopAll(nodes);
+  }
+  assert.equal(await runHealth(["--data-dir", dataDir]), [8, ["critical stopped"]]);
+});
+
+test.run();
