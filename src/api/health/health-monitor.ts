@@ -15,7 +15,6 @@ import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { isKronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
 import {
   type Aggregate,
@@ -30,8 +29,6 @@ import { RunSample } from "./run-sample.ts";
 import { type HealthContext, knownQueuesOf, listTaskProcesses, pauseFactsOf, runtimeFactsOf } from "./runtime-facts.ts";
 import { WorkloadScan } from "./workload-scan.ts";
 
-/** How much longer than `wait` a follower waits for the leader's response. */
-const leaderGraceMs = 3_000;
 /** A sample that's too slow to refresh within one request can be used until it's this old. */
 const maxSampleAgeMs = 30_000;
 /** How far past its deadline a request waits for a sample. */
@@ -41,18 +38,9 @@ const maxMaybeDeadTimers = 200;
 
 const monitors = new WeakMap<Engine, HealthMonitor>();
 
-/** Runs the health checks. A cluster's follower asks the leader, which alone knows the processes, and falls back to its own state. */
+/** Runs the health checks on this node's state. A cluster's follower only gets here if it couldn't forward the request to the leader. */
 export async function checkHealth(context: HealthContext, input: InputOf<"health">): Promise<Health> {
   const waitMs = parseDuration(input.wait ?? 2_000, "wait", { minMs: 0, maxMs: 4_000 });
-  const cluster = context.cluster?.();
-  if (cluster !== undefined && !cluster.isLeading && cluster.view().leaderId !== null) {
-    const signal = AbortSignal.timeout(waitMs + leaderGraceMs);
-    try {
-      return (await cluster.request("health", { tenant: input.tenant, wait: waitMs }, signal)) as Health;
-    } catch (error) {
-      if (!isKronError(error) && !signal.aborted) throw error;
-    }
-  }
   const monitor = monitors.get(context.engine) ?? new HealthMonitor(context.engine);
   monitors.set(context.engine, monitor);
   return monitor.check(context, input.tenant === undefined ? undefined : input.tenant || null, new Deadline(waitMs));

@@ -18,6 +18,7 @@ import { packageVersion } from "../../system/version.ts";
 import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts";
 import type { Metric, Sample } from "../contract/results.ts";
 import { askLeader } from "../handlers/leader-reads.ts";
+import { readFromLeader } from "../handlers/leader-reads.ts";
 import { type QueryContext, scanTimers } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { checkHealth } from "../health/health-monitor.ts";
@@ -63,6 +64,8 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
   const series = await selectSeries(engine, tenant, maxTimers);
   const lastRuns = new LastRuns(context, stats);
   const failing = await confirmFailing(engine, series.suspects, lastRuns);
+  const request = { tenant, wait: healthWaitMs };
+  const health = await readFromLeader(context, "health", request, undefined, () => checkHealth(context, request));
   const pause = engine.data.pauses.of(tenant || null);
   return [
     ...(tenant === undefined
@@ -75,7 +78,7 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
       "Recurring timers that have no series because of the cardinality limit.",
       series.omittedCount,
     ),
-    ...healthMetrics(await checkHealth(context, { tenant, wait: healthWaitMs })),
+    ...healthMetrics(health),
     ...(await queueMetrics(context, tenant)),
     ...(await taskMetrics(series.tasks, tenant, stats, lastRuns)),
     ...(await timerMetrics(engine, series.timers, failing, lastRuns)),
