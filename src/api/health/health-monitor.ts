@@ -6,8 +6,8 @@
  */
 
 import { assessHealth, emptyHealthMemory, type HealthMemory, updateHealthMemory } from "../../core/health/assess.ts";
-import type { HealthFacts, Workload } from "../../core/health/facts.ts";
-import type { Health } from "../../core/health/health.ts";
+import type { HealthFacts, RuntimeFacts, Workload } from "../../core/health/facts.ts";
+import type { Health, HealthCheckName } from "../../core/health/health.ts";
 import { needsRecentRuns } from "../../core/health/rules.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
@@ -15,6 +15,8 @@ import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import type { Engine } from "../../engine/engine.ts";
+import type { CancelWait } from "../../ports.ts";
+import { systemClock } from "../../system/system.ts";
 import type { InputOf } from "../contract/operations.ts";
 import {
   type Aggregate,
@@ -35,6 +37,11 @@ const maxSampleAgeMs = 30_000;
 const sampleGraceMs = 150;
 /** Each of these needs a history lookup. Any more are left to the Missed runs check. */
 const maxMaybeDeadTimers = 200;
+
+/** How often open issues are rechecked if no request does it. */
+const watchMs = 60_000;
+/** Time alone doesn't clear these checks, so there's no need to repeat them until the state changes. */
+const clearedByWrites: ReadonlySet<HealthCheckName> = new Set(["dead-jobs", "hung-runs", "pauses", "missed-runs"]);
 
 const monitors = new WeakMap<Engine, HealthMonitor>();
 
@@ -69,6 +76,8 @@ class HealthMonitor {
   #memory: HealthMemory = emptyHealthMemory;
   /** The log index of the newest scan that `#memory` reflects. Concurrent requests may finish out of order. */
   #memoryIndex = 0;
+  #lastCheck: (Pick<RuntimeFacts, "role" | "sinceMs"> & { readonly atMs: number }) | undefined;
+  #cancelWatch: CancelWait | undefined;
 
   constructor({ clock }: Engine) {
     const sinceMs = clock.nowMs() - thresholds.maxWindowMs;
@@ -95,10 +104,42 @@ class HealthMonitor {
       queues: knownQueuesOf(engine),
     };
     if (scan !== undefined && scan.appliedIndex >= this.#memoryIndex) {
-      this.#memory = updateHealthMemory(facts, this.#memory);
+      this.#remember(facts);
       this.#memoryIndex = scan.appliedIndex;
     }
+    this.#watch(new WeakRef(context));
     return assessHealth(facts, this.#memory, tenant);
+  }
+
+  #remember(facts: HealthFacts): void {
+    const { role, sinceMs } = facts.runtime;
+    const last = this.#lastCheck;
+    // A node can't tell when its issues cleared while another node was leading, or while nothing was watching them.
+    const isContinuous =
+      last?.role === role && last.sinceMs === sinceMs && (role === "leading" || facts.nowMs - last.atMs <= watchMs);
+    this.#memory = updateHealthMemory(facts, isContinuous ? this.#memory : emptyHealthMemory);
+    this.#lastCheck = { role, sinceMs, atMs: facts.nowMs };
+  }
+
+  /**
+   * Repeats the checks while any issue is open, so that it's resolved at the right time even if nobody is asking. Holds the context weakly,
+   * so that a stopped engine can be garbage collected.
+   */
+  #watch(weakContext: WeakRef<HealthContext>): void {
+    this.#cancelWatch?.();
+    if (this.#memory.open.length === 0 || this.#lastCheck?.role !== "leading") return;
+    const recheck = (): void => {
+      const context = weakContext.deref();
+      if (context?.engine.isInService !== true) return;
+      const isUnchanged = context.engine.data.appliedIndex === this.#memoryIndex;
+      if (isUnchanged && this.#memory.open.every(({ check }) => clearedByWrites.has(check))) this.#watch(weakContext);
+      else {
+        this.check(context, undefined, new Deadline(0)).catch((err: unknown) =>
+          context.engine.logger.debug({ err }, "Failed to repeat the health checks"),
+        );
+      }
+    };
+    this.#cancelWatch = systemClock().wakeAfter(watchMs, recheck, false);
   }
 
   async #scan(context: HealthContext) {
