@@ -149,7 +149,7 @@ export class LogWriter implements LogSink {
   }
 
   /**
-   * Guarantees that everything `propose` proposes lands in one entry. If `requestId` has been seen before, the records are rejected with
+   * Puts all the records that the callback proposes in the same entry. If `requestId` has been seen before, the records are rejected with
    * the earlier result (see `Rejection.originalRuns`). Calls can be nested.
    */
   together<Result>(requestId: string | undefined, propose: () => Result): Result {
@@ -171,7 +171,7 @@ export class LogWriter implements LogSink {
   }
 
   /**
-   * Writes everything `propose` proposes as a separate entry, stamped with the time passed to `propose`. That way, no timer can fall due
+   * Writes the callback's records as a separate entry, stamped with the time passed to the callback. That way, no timer can fall due
    * between a slow plan and its entry. See `together` for `requestId`.
    */
   writeSeparately(requestId: string | undefined, propose: (nowMs: number) => void): void {

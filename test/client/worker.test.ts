@@ -93,7 +93,7 @@ test("run() processes jobs until shutdown() cancels the pending poll", async () 
     worker.task("mail", async () => {
       finished += 1;
       if (finished === 2) resolve();
-      throw new Error("No such box");
+      throw new Error("No such mailbox");
     });
   });
   const running = worker.run();
@@ -101,7 +101,7 @@ test("run() processes jobs until shutdown() cancels the pending poll", async () 
   await worker.shutdown();
   await running;
   assert.is(reported.length, 2);
-  assert.equal((reported[0] as { error: { message: string } }).error.message, "No such box");
+  assert.equal((reported[0] as { error: { message: string } }).error.message, "No such mailbox");
   const error: unknown = await worker.run().catch((thrown: unknown) => thrown);
   assert.ok(isKronError(error, "KRON_STOPPED"));
 });
@@ -131,7 +131,7 @@ test("heartbeats carry progress updates and cancellations", async () => {
   );
   const worker = createWorker(double);
   worker.task("mail", ({ signal, progress }) => {
-    progress(0.5, "half of it");
+    progress(0.5, "halfway");
     return new Promise((_, reject) => {
       signal.addEventListener("abort", () => reject(signal.reason as Error));
     });
@@ -141,7 +141,7 @@ test("heartbeats carry progress updates and cancellations", async () => {
   assert.equal(heartbeat, {
     worker_id: "w1",
     holds: [run.run_id],
-    progress: [{ run_id: run.run_id, fencing_token: 41, progress: { fraction: 0.5, note: "half of it" } }],
+    progress: [{ run_id: run.run_id, fencing_token: 41, progress: { fraction: 0.5, note: "halfway" } }],
   });
   assert.is((reported[0] as { error: { code: string } }).error.code, "KRON_CANCELLED");
 });

@@ -230,9 +230,9 @@ async function compareExample(scheduler: string): Promise<void> {
       const shortened = delayReplacements.reduce((text, [long, short]) => text.replace(long, short), request);
       assert.is.not(shortened, request, "the example must schedule a delayed job");
       const startedAtMs = Date.now();
-      const first = runExample(name, `${heading}-first`, `${start}${shortened}console.log("Answered");`);
+      const first = runExample(name, `${heading}-first`, `${start}${shortened}console.log("Enqueued");`);
       const ada = JSON.parse(await first.line(/"ada"/));
-      await first.line(/^Answered$/); // The delayed job exists by now. The first job may have run earlier.
+      await first.line(/^Enqueued$/); // The delayed job exists by now. The first job may have run earlier.
       await first.kill();
       const second = runExample(name, `${heading}-second`, start);
       const bob = JSON.parse(await second.line(/"bob"/));

@@ -457,7 +457,7 @@ const messages = {
   parsedDifferently:
     "Debian's cron interprets these schedules differently: it ignores everything after the 5 in 5#2 and 5/15, and rejects fri-sun. In Kron, 5#2 is the second Friday, fri-sun is Friday through Sunday, and 5/15 is 5",
   background: "Background processes keep running after the command and Kron exit, and their output isn't stored",
-  writes: "These commands write files, which services written by `kron install-service` allow for imported crontabs",
+  writes: "These commands write files, so `kron install-service` won't sandbox an imported crontab",
   carriageReturn: "A trailing carriage return was removed; cron would have passed it to the command",
 } as const;
 

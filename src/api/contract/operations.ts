@@ -999,9 +999,9 @@ export const operations = {
   "token.import": {
     ...change,
     ...serverAdmin,
-    summary: "Set the initial access tokens, unless there have already been some",
+    summary: "Set the initial access tokens, unless any token has ever been created",
     input: object({ tokens: array(loggedToken, "As in `token.create`", maxTokens) }),
-    output: typed<{ readonly isImported: boolean }>("`{ isImported }`, which is true if the log now has exactly these"),
+    output: typed<{ readonly isImported: boolean }>("`{ isImported }`, which is true if the stored tokens now match these"),
   },
   "cluster.status": {
     ...read,

@@ -328,8 +328,8 @@ export interface EventFeed {
 }
 
 /**
- * A timer, run or worker event. A `LOST` event means that you missed `count` events by reading too slowly or being disconnected for too
- * long.
+ * An event about a timer, run, queue, worker, node or global pause. A `LOST` event means that you missed `count` events by reading too
+ * slowly or being disconnected for too long.
  */
 export interface ServerEvent extends Omit<ApiEvent, "id" | "type" | "atMs"> {
   readonly type: ApiEvent["type"] | "LOST";

@@ -142,7 +142,7 @@ export const errorResponse = object({
   hint: optional(string()),
   details: optional(openObject()),
   message: optional(string("A human-readable explanation")),
-  requiredRole: optional(string("With `forbidden`")),
+  requiredRole: optional(string("Set for `forbidden` errors")),
   leaderId: optional(nullable(integer("Set for `not_leader` errors. Null if the leader is unknown"))),
   leaderHttp: optional(nullable(string("The leader's address. Set for `not_leader` errors"))),
   state: optional(string("The server's state, if it caused the error")),

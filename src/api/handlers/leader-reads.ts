@@ -25,8 +25,8 @@ export function isFollower(context: ForwardingContext): boolean {
 }
 
 /**
- * Resolves to the leader's response to a read that `serveForwardedRead` knows, or to undefined if this node should respond itself. Rejects
- * with the read's own errors.
+ * Forwards a read to the leader's `serveForwardedRead`. Resolves to its response, or to undefined if this node should respond itself.
+ * Rejects with the read's own errors.
  */
 export async function askLeader<Result>(
   context: ForwardingContext,

@@ -1,5 +1,5 @@
 /**
- * Interns the definitions that timers share. Each is stored once, numbered in log order, and dropped along with its last user. An unshared
+ * Interns the definitions that timers share. Each is stored once, numbered in log order, and dropped once no timer uses it. An unshared
  * definition costs 1 to 2 KB, as documented in docs/guide/targets.md.
  */
 

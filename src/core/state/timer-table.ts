@@ -72,7 +72,7 @@ export class TimerTable {
   /** The bounds of `aheadOf`, or 0 if there's no such span. */
   readonly aheadFromMs = floatColumn();
   readonly aheadToMs = floatColumn();
-  /** The time since which a success has been expected, or 0 if none is. See `apply-alerts.ts`. */
+  /** When Kron started waiting for the next success, or 0 if it isn't waiting for one. See `apply-alerts.ts`. */
   readonly expectedMs = floatColumn();
   /** The duration of the longest success. Only tracked while a rule subscribes to `slow`. */
   readonly longestMs = floatColumn();

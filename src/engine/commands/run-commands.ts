@@ -109,7 +109,7 @@ export class RunCommands {
     const own = await this.#readOwnPayload(timerIndex);
     return ({ state }, index) => {
       const retrying = state.runs.ofTimer(index).filter(isBackingOff).slice(0, maxAdvancedRuns);
-      // The last record gives the result, which names the oldest run.
+      // The result comes from the last record, so reverse them to report the oldest run.
       if (retrying.length > 0) return retrying.reverse().map(({ id }): LogRecord => [Kind.RUN_RETRY_ADVANCED, id]);
       if (!canReopen(state, index)) {
         throw stateError(state, index, "retry", "it has no failed run", "Use trigger to run it again");

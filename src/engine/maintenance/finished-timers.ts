@@ -19,8 +19,8 @@ import type { LogWriter } from "../log-writer.ts";
 import { type EvictedTimer, readEvictedTimer, sourceOfView } from "./evicted-timers.ts";
 
 const maxRetainedCallbacks = 1_000;
-/** The limit on total payload size for the finished timers retained in each group. */
-const maxPayloadBytesPerGroup = 32 << 20;
+/** The limit on the total payload size of retained timers. Dead, cancelled, and other finished timers each get this much. */
+const maxPayloadBytesPerBudget = 32 << 20;
 const checkInterval = 1_000;
 const maxExpiredPerEntry = 2_000;
 /** While eviction is deferred for due work, the state may hold this many times the usual number of finished timers. */
@@ -267,7 +267,7 @@ export class FinishedTimers {
    */
   #findSurplus(): number[] {
     const { timers, evictable, limits } = this.#state;
-    const createBudget = () => ({ count: limits.maxEvictable, bytes: maxPayloadBytesPerGroup });
+    const createBudget = () => ({ count: limits.maxEvictable, bytes: maxPayloadBytesPerBudget });
     const [dead, cancelled, others] = [createBudget(), createBudget(), createBudget()];
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {

@@ -46,7 +46,7 @@ export class Peers {
 
   /**
    * Call on outgoing messages. Records heartbeat rounds and timestamps heartbeat responses. Sets `reject` on heartbeats to nodes with a
-   * skewed clock, so they already know if they're elected.
+   * skewed clock, so that such a node knows about its skew even if it later becomes the leader.
    */
   prepareOutgoing(messages: readonly Message[]): readonly Message[] {
     for (const { type, term, index } of messages) if (type === "MsgHeartbeat") this.#recordRound(term, index);

@@ -38,10 +38,10 @@ const often = { every: "50ms", overlap: "skip" };
 const ready = /Kron is ready/;
 
 test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", async () => {
-  const fixture = createFixture({ timers: { say: { ...often, command: ["sh", "-c", "echo $NOTIFY_SOCKET > said"] } } });
+  const fixture = createFixture({ timers: { say: { ...often, command: ["sh", "-c", "echo $NOTIFY_SOCKET > output"] } } });
   const run = start(fixture, { KRON_LOG_LEVEL: "debug", NOTIFY_SOCKET: "" });
   await run.waitForStderr(/"timerId":"say".*"RUN_SUCCEEDED"/);
-  assert.is(readFileSync(join(fixture.directory, "said"), "utf8"), "\n", "commands run in the config file's directory");
+  assert.is(readFileSync(join(fixture.directory, "output"), "utf8"), "\n", "commands run in the config file's directory");
   assert.match(run.stderr, ready);
 
   const other = { timers: { other: { ...often, command: ["true"] } }, concurrency: 3 };
@@ -89,10 +89,10 @@ test("overdue runs use the edited config after a restart", async () => {
   // More timers than fit in one batch of changes, with the overdue one last.
   const timersOf = (word: string) => ({
     ...Object.fromEntries(Array.from({ length: 5_000 }, (_, i) => [`t${i}`, { every: "1d", command: [word] }])),
-    z: { ...often, command: ["sh", "-c", `echo ${word} >> said`] },
+    z: { ...often, command: ["sh", "-c", `echo ${word} >> output`] },
   });
   const fixture = createFixture({ timers: timersOf("old") });
-  const outputPath = join(fixture.directory, "said");
+  const outputPath = join(fixture.directory, "output");
   for (const word of ["old", "new"]) {
     rmSync(outputPath, { force: true });
     writeFileSync(fixture.file, JSON.stringify({ timers: timersOf(word) }));
@@ -124,7 +124,7 @@ test("logs compact lines with priorities for journald", async () => {
 test("shutdown waits for active runs until the drain timeout", async () => {
   const fixture = createFixture({
     drain: "10s",
-    timers: { slow: { after: "1ms", command: ["sh", "-c", "touch begun; while [ ! -e go ]; do sleep 0.02; done"] } },
+    timers: { slow: { after: "1ms", command: ["sh", "-c", "touch started; while [ ! -e go ]; do sleep 0.02; done"] } },
   });
   const run = start(fixture, { KRON_LOG_LEVEL: "debug" });
   await run.waitForStderr(/RUN_STARTED/);
@@ -188,7 +188,7 @@ test("fails to start if the config is invalid or the directory is locked", async
 });
 
 test("without a config, runs existing timers and accepts commands", async () => {
-  const fixture = createFixture({ timers: { made: { every: "1h", command: ["true"] } } });
+  const fixture = createFixture({ timers: { existing: { every: "1h", command: ["true"] } } });
   const initialSync = kron(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir]);
   assert.is(initialSync.exitCode, 0, initialSync.stderr);
   const elsewhere = { ...fixture, directory: scratchDirectory() };

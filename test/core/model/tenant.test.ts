@@ -42,10 +42,10 @@ test("parseScopedId() accepts names with and without a tenant", () => {
 });
 
 test("the ID length limit applies to the tenant and name combined", () => {
-  assert.is(scopedId("t".repeat(97), "n".repeat(100)).length, 198);
+  assert.is(scopedId("t".repeat(97), "n".repeat(924)).length, 1_022);
   assert.throws(
-    () => scopedId("t".repeat(98), "n".repeat(100)),
-    (error: unknown) => isKronError(error, "KRON_ID_INVALID") && error.hint?.includes("197 bytes") === true,
+    () => scopedId("t".repeat(98), "n".repeat(924)),
+    (error: unknown) => isKronError(error, "KRON_ID_INVALID") && error.hint?.includes("1021 bytes") === true,
   );
 });
 

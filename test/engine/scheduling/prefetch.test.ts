@@ -351,7 +351,7 @@ for (const concurrency of [4, 64]) {
     for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", null, 0);
     await writeSlowly(rig, 2, 250);
     // Four slots can execute 200 runs in this time, or at most 143 if each run waited for a write.
-    assert.ok(work.startedAt.length > 180, `${work.startedAt.length} began`);
+    assert.ok(work.startedAt.length > 180, `${work.startedAt.length} started`);
     rig.log.release();
     await rig.clock.advance("1s");
     assert.equal([work.startedAt.length, work.peakExecuting, startedCount(rig)], [400, 4, 0]);
@@ -433,7 +433,7 @@ test("a run blocked by its timer's concurrency limit doesn't hold up other jobs"
   void rig.commands.trigger("full", null, 0);
   await writeSlowly(rig, 2, 80);
   // Four slots can execute 320 runs in this time.
-  assert.ok(work.startedAt.length - before > 200, `${work.startedAt.length - before} began`);
+  assert.ok(work.startedAt.length - before > 200, `${work.startedAt.length - before} started`);
 });
 
 for (const change of ["cancelled", "changed"]) {
