@@ -56,7 +56,7 @@ test("get() finds exactly the IDs that were added and not deleted", () => {
   for (let n = 1; n <= 50_000; n++) {
     is(JSON.stringify(ids.get(`job:${n}`)), JSON.stringify(n % 2 === 0 && n <= 40_000 ? tombstoneAt(n) : undefined));
   }
-  equal([ids.size, ids.counts], [20_000, { completed: 16_000, dead: 4_000, missed: 0, cancelled: 0 }]);
+  equal([ids.size, ids.counts], [20_000, { completed: 16_000, dead: 4_000, missed: 0, dismissed: 0, cancelled: 0 }]);
   ids.drop(39_990, 39_990);
   equal([ids.size, ids.get("job:39992")], [5, tombstoneAt(39_992)]);
   ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
