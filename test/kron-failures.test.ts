@@ -107,15 +107,15 @@ test("a failed sync fails the runtime and emits an error, and the next start rec
     const dataDir = freshDirectory();
     const logged: string[] = [];
     const kron = createKron({ dataDir, disk, logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
-    const told: string[] = [];
-    if (hasListener) kron.on("error", ({ code }) => told.push(code));
+    const codes: string[] = [];
+    if (hasListener) kron.on("error", ({ code }) => codes.push(code));
     await kron.start();
     await kron.schedule("t", { every: "1h" }, noop);
     faults.syncFails = true;
     assert.is(await codeOf(() => kron.pause("t")), "KRON_JOURNAL_FAILED");
     assert.is(kron.state, "failed");
     assert.is(await codeOf(() => kron.schedule("u", { every: "1h" }, noop)), "KRON_JOURNAL_FAILED");
-    assert.equal([told.length, logged.length], hasListener ? [1, 0] : [0, 1]);
+    assert.equal([codes.length, logged.length], hasListener ? [1, 0] : [0, 1]);
     await kron.shutdown();
     const restarted = createKron({ dataDir });
     await restarted.start();
@@ -162,17 +162,17 @@ test("cancel() during start() cancels a timer that was scheduled earlier", async
 
 test("logs failed attempts only if there's no run listener", async () => {
   const logged: { fields: Record<string, unknown>; message: string }[] = [];
-  let told = noop;
+  let onWarning = noop;
   const warn = (fields: object, message: string): void => {
     logged.push({ fields: { ...fields }, message });
-    told();
+    onWarning();
   };
   const kron = createKron({ logger: { ...quiet, warn } });
   const fail = (): void => {
     throw new TypeError("no such card");
   };
   const warningLogged = new Promise<void>((resolve) => {
-    told = resolve;
+    onWarning = resolve;
   });
   await kron.schedule("charge", { after: 0, retry: false }, fail);
   await kron.start();

@@ -64,7 +64,7 @@ test("retrying a change also repeats later changes to the same timer, even if th
     ...unusedMethods,
     register: async () => undefined,
     async schedule({ id, payloadBytes }: Registration) {
-      if (sent.push(payloadBytes) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No answer");
+      if (sent.push(payloadBytes) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No response");
       return { timerId: id, action: "created" } as const;
     },
   };
@@ -187,11 +187,11 @@ test("closes the in-memory state only after the reads in progress have finished"
     schedule();
     // Yield, which gives `applyTo` a chance to close the state too early.
     await yieldToEventLoop();
-    steps.push("answered");
+    steps.push("read");
   });
   await scheduled;
   await Promise.all([beforeStart.applyTo(files as never), query]);
-  assert.equal(steps, ["answered", "closed"]);
+  assert.equal(steps, ["read", "closed"]);
 });
 
 test("changes before start() are applied in call order", async () => {

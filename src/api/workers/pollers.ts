@@ -60,7 +60,7 @@ export class Pollers {
     this.#releasing = releasing;
     engine.signals.onJobsWaiting = (task) => this.#onJobsWaiting(task);
     engine.signals.onStepDown = () => this.#rejectAll();
-    engine.signals.onUnresponsive = (worker) => queueMicrotask(() => this.#dismissWorker(worker));
+    engine.signals.onUnresponsive = (worker) => queueMicrotask(() => this.#endPollsOf(worker));
   }
 
   /**
@@ -81,7 +81,7 @@ export class Pollers {
   }
 
   /** Ends a lost worker's polls, since they can never claim a run. */
-  #dismissWorker(worker: number): void {
+  #endPollsOf(worker: number): void {
     for (const poll of this.#waiters.all()) if (poll.worker === worker) this.#resolveEmpty(poll);
   }
 

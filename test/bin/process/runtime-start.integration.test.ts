@@ -38,10 +38,10 @@ const often = { every: "50ms", overlap: "skip" };
 const ready = /Kron is ready/;
 
 test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", async () => {
-  const fixture = createFixture({ timers: { say: { ...often, command: ["sh", "-c", "echo $NOTIFY_SOCKET > output"] } } });
+  const fixture = createFixture({ timers: { say: { ...often, command: ["sh", "-c", "echo $NOTIFY_SOCKET > out"] } } });
   const run = start(fixture, { KRON_LOG_LEVEL: "debug", NOTIFY_SOCKET: "" });
   await run.waitForStderr(/"timerId":"say".*"RUN_SUCCEEDED"/);
-  assert.is(readFileSync(join(fixture.directory, "output"), "utf8"), "\n", "commands run in the config file's directory");
+  assert.is(readFileSync(join(fixture.directory, "out"), "utf8"), "\n", "commands run in the config file's directory");
   assert.match(run.stderr, ready);
 
   const other = { timers: { other: { ...often, command: ["true"] } }, concurrency: 3 };
@@ -89,10 +89,10 @@ test("overdue runs use the edited config after a restart", async () => {
   // More timers than fit in one batch of changes, with the overdue one last.
   const timersOf = (word: string) => ({
     ...Object.fromEntries(Array.from({ length: 5_000 }, (_, i) => [`t${i}`, { every: "1d", command: [word] }])),
-    z: { ...often, command: ["sh", "-c", `echo ${word} >> output`] },
+    z: { ...often, command: ["sh", "-c", `echo ${word} >> out`] },
   });
   const fixture = createFixture({ timers: timersOf("old") });
-  const outputPath = join(fixture.directory, "output");
+  const outputPath = join(fixture.directory, "out");
   for (const word of ["old", "new"]) {
     rmSync(outputPath, { force: true });
     writeFileSync(fixture.file, JSON.stringify({ timers: timersOf(word) }));

@@ -295,13 +295,13 @@ for (const isRemote of [false, true]) {
 
   test(`a briefly suspended process on ${where} machine keeps its runs, even if one times out meanwhile`, async () => {
     const { rig, app } = await startBusyApp(1_000, { isRemote });
-    await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+    await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
     app.halt("stopped");
     await rig.clock.advance("8s");
     await app.wake();
     await rig.clock.advance("1s");
     equal(
-      [rig.runEvents("t"), rig.history("hasty")[0]?.failures[0]?.outcome, app.closeReasons],
+      [rig.runEvents("t"), rig.history("short")[0]?.failures[0]?.outcome, app.closeReasons],
       [singleRunEvents, "TIMED_OUT", []],
     );
   });
@@ -377,7 +377,7 @@ test("a process blocked past a handler's timeout and grace period is reported an
 
 test("an engine that was suspended reads an app's pending messages before declaring it blocked", async () => {
   const { rig, app } = await startBusyApp(1_000);
-  await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+  await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
   app.halt("sleeping");
   await rig.clock.advance("1s");
   // The next check runs 7 s late, before the messages sent in the meantime are read.
@@ -495,7 +495,7 @@ test("attempts outlive an engine that loses its log, and the next engine records
   await rig.add("t", { after: 0, retry: false }, work.run);
   await rig.add("short", { after: 0, retry: false }, () => rig.sleep(1_000));
   await rig.add("module", { after: 0, module: "./job.js" });
-  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "The database is away");
+  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "The database is down");
   await rig.clock.advance("2s");
   rig.engine.step("yield");
   await rig.clock.advance("20s");
