@@ -174,7 +174,9 @@ function QueueRow(props: {
             <b>{name}</b>
           </a>
         </div>
-        {status.severity && <span class={`second truncate ${toneOf(status)}`}>{status.label}</span>}
+        {status.label !== "Healthy" && (
+          <span class={`second truncate ${toneOf(status) ?? "faint"}`}>{status.label}</span>
+        )}
       </td>
       <td class={`medium truncate ${toneOf(status) ?? "faint"}`}>{status.label}</td>
       {columns.map(([state, classes]) => (
@@ -193,7 +195,7 @@ function QueueRow(props: {
           <span class="end">{completedPerMinute ? formatRate(completedPerMinute) : hasActivity && <Zero />}</span>
         </div>
       </td>
-      <td class={`right wide ${isStorm ? "warn" : "soft"}`}>
+      <td class={`right wide ${isStorm || issue?.check === "failure-rate" ? "warn" : "soft"}`}>
         {errorRate ? formatPercent(errorRate) : hasActivity && <Zero />}
       </td>
       <td class={`right medium ${issue?.filter?.state === "waiting" ? "warn" : "soft"}`}>

@@ -84,7 +84,7 @@ export const jobStateText: Readonly<Record<JobState, StateText>> = {
   scheduled: { order: "Soonest first", detail: "Reason", time: "Due", primary: "runNow", secondary: "cancel" },
   paused: { order: "Soonest first", detail: "Last error", time: "Due", primary: "resume", secondary: "cancel" },
   dead: { order: newestFirst, detail: "Error", time: "Failed", primary: "retry", secondary: "dismiss" },
-  dismissed: { order: newestFirst, detail: "Error", time: "Failed", primary: "retry" },
+  dismissed: { order: newestFirst, detail: "Error", time: "Finished", primary: "retry" },
   completed: { order: newestFirst, detail: "Duration", time: "Finished" },
   cancelled: { order: newestFirst, detail: "Last error", time: "Cancelled" },
   missed: { order: newestFirst, detail: "Reason", time: "Missed", primary: "retry", secondary: "dismiss" },
@@ -159,8 +159,6 @@ export function describeJobResult(
   if (typeof jobs === "string") {
     if (changedCount > 0) return done(nameJobs(jobs));
     if (action === "prioritize") return "Nothing changed. This job is already at the front, or has started.";
-    if (action === "dismiss" && state === "missed")
-      return "Nothing changed. This job was already dismissed or retried.";
     return `This job was no longer ${state}, so nothing changed.`;
   }
   const skippedCount = jobs - changedCount;
@@ -208,7 +206,7 @@ function formatCountdown(atMs: number, { nowMs }: Times): string {
 export function explainJob({ job, conditions, history }: JobDetails, times: Times, waitMs?: number): string {
   const { atMs, attempt, maxAttempts } = job;
   const next = `${formatCountdown(atMs, times)}, ${times.at(atMs)}`;
-  switch (job.state) {
+  switch (job.state === "dismissed" && history[0]?.outcome === "MISSED" ? "missed" : job.state) {
     case "waiting":
       return explainWait(job, conditions, times, waitMs);
     case "running":
@@ -237,7 +235,9 @@ export function explainJob({ job, conditions, history }: JobDetails, times: Time
 function explainWait(job: JobRow, conditions: readonly StartCondition[], times: Times, waitMs?: number): string {
   const blocker = conditions.find(({ kind, isBlocking }) => isBlocking && kind !== "position");
   const aheadCount = aheadCountOf(conditions);
-  const estimate = waitMs !== undefined && `which is about ${formatRoughDuration(waitMs)} of work at the current rate`;
+  const estimate =
+    waitMs !== undefined &&
+    `which will take ${job.group === undefined ? "about" : "at least"} ${formatRoughDuration(waitMs)} at the current rate`;
   return sentences(
     blocker === undefined ? `Due since ${times.when(job.atMs)}.` : describeBlocker(blocker, job),
     aheadCount === 0 && "It's next in line.",
@@ -319,7 +319,12 @@ export function describeCondition(
       return ["Shared slots", "All busy"];
     case "rate": {
       const { startCount, limit } = condition;
-      return ["Rate limit", limit === undefined ? "No limit" : `${formatCount(startCount)} of ${limit} used`];
+      return [
+        "Rate limit",
+        limit === undefined
+          ? "No limit"
+          : `${formatCount(startCount)} of ${limit.replace("/", " starts in the last ")}`,
+      ];
     }
     case "position": {
       const { aheadCount } = condition;
