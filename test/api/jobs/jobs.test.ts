@@ -4,6 +4,7 @@ import { equal, is, not, ok } from "uvu/assert";
 import type { JobRow, JobState } from "../../../src/api/contract/job-views.ts";
 import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
+import { lookupId } from "../../../src/core/model/ids.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
@@ -310,6 +311,19 @@ test("counts the dead jobs that the history limits drop, unless they were dismis
   await shop.evict();
   shop.restart();
   is(shop.rig.engine.data.droppedDeadJobs.count, 2);
+});
+
+test("job.copy enqueues one copy of an evicted job, in its tenant and with its options", async () => {
+  const shop = new Shop();
+  await shop.enqueue("a", { payload: "bounced", group: "ada", priority: 3, tags: ["vip"] }, "acme");
+  await shop.evict();
+  const id = lookupId("acme", "a") as string;
+  for (const action of ["created", "unchanged"]) is((await shop.call("job.copy", { id, copyId: "b" })).action, action);
+  await shop.rig.clock.advance(1);
+  const { job, timer } = await shop.call("job.get", { id: lookupId("acme", "b") as string });
+  equal([job.state, job.group, job.priority, job.maxAttempts], ["dead", "ada", 3, 1]);
+  equal([timer.payload, timer.tags], ["bounced", ["vip"]]);
+  equal([shop.started.length, new Set(shop.started.map(({ key }) => key)).size], [2, 2]);
 });
 
 test.run();

@@ -1,0 +1,448 @@
+/**
+ * The Queues, Queue, and Job screens in a real Chromium. Actions are tested on files and on PostgreSQL, by their effect on the jobs. Each
+ * test has a queue of its own.
+ */
+
+import { once } from "node:events";
+import { createServer, type Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import type { Browser } from "playwright-core";
+import * as assert from "uvu/assert";
+import { type JobOptions, Kron, type KronOptions, SnoozeError } from "../../src/index.ts";
+import { type DashboardAccess, dashboard } from "../../src/ui.ts";
+import { Stores } from "../postgres/stores.ts";
+import { until } from "../support/deadline.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { quiet } from "../support/quiet.ts";
+import { freshDirectory, removeDirectories } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { chromiumPath, startChromium } from "./chromium.ts";
+import { PageRig } from "./page-rig.ts";
+
+const browserSuite = suite("queue and job screens", 240_000);
+let browser: Browser | undefined;
+let rig: PageRig;
+const apps = new Map<string, App>();
+
+// Registered first, so that the apps stop before their database does.
+browserSuite.after(async () => {
+  await browser?.close();
+  await Promise.all([...apps.values()].map((app) => app.stop()));
+  removeDirectories();
+});
+const stores = new Stores(browserSuite);
+
+/** What a job's first attempt does. Later attempts succeed. */
+type Behavior = "succeed" | "fail" | "hang" | "snooze";
+
+/** A Kron with a dashboard, which records every attempt. */
+class App {
+  readonly kron: Kron;
+  readonly attempts: {
+    readonly id: string;
+    readonly queue: string;
+    readonly key: string;
+    readonly payload: unknown;
+  }[] = [];
+  access: DashboardAccess = { role: "operator", name: "ada" };
+  readonly #server: Server;
+  #queueCount = 0;
+
+  constructor(options: KronOptions) {
+    this.kron = new Kron({ ...options, logger: quiet });
+    this.#server = createServer(dashboard(this.kron, { authorize: () => this.access }));
+  }
+
+  async start(): Promise<App> {
+    await Promise.all([this.kron.start(), once(this.#server.listen(0, "127.0.0.1"), "listening")]);
+    return this;
+  }
+
+  async stop(): Promise<void> {
+    this.#server.close().closeAllConnections();
+    await this.kron.shutdown();
+  }
+
+  open(route: string): Promise<void> {
+    return rig.open(`http://127.0.0.1:${(this.#server.address() as AddressInfo).port}/#/${route}`);
+  }
+
+  /** Defines a task with a queue of the same name, which runs one job at a time. */
+  addQueue(): string {
+    const queue = `q${++this.#queueCount}`;
+    const options = { concurrency: 1, retry: { maxAttempts: 3, base: "1h" } };
+    this.kron.task<{ does: Behavior }>(
+      queue,
+      options,
+      async ({ timerId: id, idempotencyKey: key, payload, signal }) => {
+        const isFirst = !this.attempts.some((attempt) => attempt.id === id);
+        this.attempts.push({ id, queue, key, payload });
+        if (!isFirst || payload.does === "succeed") return { isDone: true };
+        if (payload.does === "snooze") throw new SnoozeError("1h");
+        if (payload.does === "hang") await once(signal, "abort");
+        throw new Error("no route to host");
+      },
+    );
+    return queue;
+  }
+
+  /** Enqueues a job, and brings it to `state`. For a waiting job, that means pausing its queue. */
+  async addJob(queue: string, state: keyof typeof recipes, id = `${queue}:job`): Promise<string> {
+    const { kron } = this;
+    const [does, options] = recipes[state];
+    if (state === "waiting") await kron.queue(queue).pause();
+    await kron.enqueue(queue, { does, size: 1n }, { id, ...options });
+    if (state === "paused") await kron.pause(id);
+    if (state === "cancelled") await kron.cancel(id);
+    if (state === "dismissed") await this.reaches(id, "dead").then(() => kron.dismiss(id));
+    if (does !== "succeed") await until(() => this.idsRunIn(queue).includes(id), `${id} starts`);
+    await this.reaches(id, state === "snoozed" ? "scheduled" : state);
+    return id;
+  }
+
+  async reaches(id: string, state: string): Promise<void> {
+    await until(async () => (await this.kron.status(id))?.state === state, `${id} is ${state}`);
+  }
+
+  /** Resumes the queue and runs a last job through it, so that everything due has run. Returns the other attempts' job IDs, in order. */
+  async drain(queue: string): Promise<string[]> {
+    await this.kron.queue(queue).resume();
+    const last = await this.kron.enqueue(queue, { does: "succeed" }, { priority: 1_000 });
+    await last.finished();
+    return this.idsRunIn(queue).filter((id) => id !== last.timerId);
+  }
+
+  idsRunIn(queue: string): string[] {
+    return this.attempts.flatMap((attempt) => (attempt.queue === queue ? [attempt.id] : []));
+  }
+}
+
+const recipes = {
+  waiting: ["succeed", {}],
+  scheduled: ["succeed", { after: "1h" }],
+  snoozed: ["snooze", {}],
+  paused: ["succeed", { after: "1h" }],
+  running: ["hang", {}],
+  retrying: ["fail", {}],
+  dead: ["fail", { retry: false }],
+  dismissed: ["fail", { retry: false }],
+  missed: ["succeed", { at: "2020-01-01T00:00Z", misfire: { within: "1m" } }],
+  completed: ["succeed", {}],
+  cancelled: ["succeed", { after: "1h" }],
+} as const satisfies Record<string, readonly [Behavior, JobOptions]>;
+
+/** Every button on the Job screen: the job's state, the button, its confirmation, the final state, and the total number of attempts. */
+const jobActions: readonly (readonly [keyof typeof recipes, string, string | undefined, string, number])[] = [
+  ["waiting", "Cancel job…", "Cancel job", "cancelled", 0],
+  ["waiting", "Move to front", undefined, "completed", 1],
+  ["scheduled", "Cancel job…", "Cancel job", "cancelled", 0],
+  ["scheduled", "Run now", undefined, "completed", 1],
+  ["snoozed", "Cancel job…", "Cancel job", "cancelled", 1],
+  ["snoozed", "Run now", undefined, "completed", 2],
+  ["paused", "Cancel job…", "Cancel job", "cancelled", 0],
+  ["paused", "Resume", undefined, "scheduled", 0],
+  ["running", "Cancel job…", "Cancel job", "cancelled", 1],
+  ["retrying", "Cancel job…", "Cancel job", "cancelled", 1],
+  ["retrying", "Retry now", undefined, "completed", 2],
+  ["dead", "Dismiss", undefined, "dismissed", 1],
+  ["dead", "Retry…", "Retry job", "completed", 2],
+  ["dismissed", "Retry…", "Retry job", "completed", 2],
+  ["missed", "Dismiss", undefined, "dismissed", 0],
+  ["missed", "Retry…", "Retry job", "completed", 1],
+  ["completed", "Enqueue a copy…", "Enqueue copy", "completed", 1],
+  ["cancelled", "Enqueue a copy…", "Enqueue copy", "cancelled", 0],
+];
+
+if (chromiumPath !== undefined) {
+  browserSuite.before(async () => {
+    browser = await startChromium();
+    rig = await PageRig.create(browser);
+    apps.set("files", await new App({ dataDir: freshDirectory() }).start());
+    if (postgresMissing === undefined)
+      apps.set("PostgreSQL", await new App({ store: { url: stores.url, lease: "1h" } }).start());
+  });
+}
+
+function test(store: "files" | "PostgreSQL", name: string, body: (app: App, queue: string) => Promise<void>): void {
+  const skipReason = chromiumPath === undefined ? "Chromium is not installed" : store !== "files" && postgresMissing;
+  if (skipReason) browserSuite.skip(`${store}: ${name}`, skipReason);
+  else
+    browserSuite(`${store}: ${name}`, async () => {
+      const app = apps.get(store) as App;
+      await body(app, app.addQueue());
+      assert.equal(rig.errors.splice(0), []);
+    });
+}
+
+function jobs(queue: string, count: number, does: Behavior, options: JobOptions & { readonly group: string }) {
+  const idOf = (index: number): string => `${queue}:${options.group}:${String(index).padStart(4, "0")}`;
+  return Array.from({ length: count }, (_, index) => ({ task: queue, id: idOf(index), payload: { does }, ...options }));
+}
+
+async function selectAll(count: string): Promise<void> {
+  await rig.page.getByLabel("Select this page").check();
+  await rig.button(`Select all ${count} matching`).click();
+}
+
+for (const store of ["files", "PostgreSQL"] as const) {
+  for (const [state, label, confirmation, finalState, attemptCount] of jobActions) {
+    test(
+      store,
+      `"${label}" on a ${state} job leaves it ${finalState}, after ${attemptCount} attempts`,
+      async (app, queue) => {
+        if (state === "waiting") await app.addJob(queue, state, `${queue}:older`);
+        const id = await app.addJob(queue, state);
+        await app.open(`job/${id}`);
+        assert.equal(
+          await rig.page.locator(".title button").allTextContents(),
+          jobActions.filter(([other]) => other === state).map(([, label]) => label),
+        );
+        await rig.button(label).click();
+        if (confirmation !== undefined) await rig.confirm(confirmation);
+        await rig.page.locator(".result:focus").waitFor();
+        assert.not.match((await rig.page.locator(".result").textContent()) ?? "", /nothing changed/i);
+        const order = await app.drain(queue);
+        await app.reaches(id, finalState);
+        await rig.page.locator(".badge").getByText(finalState).waitFor();
+        const own = app.attempts.filter((attempt) => attempt.id === id);
+        assert.is(own.length, attemptCount);
+        assert.ok(own.every(({ key }) => key === own[0]?.key));
+        if (label === "Move to front") assert.equal(order, [id, `${queue}:older`]);
+        if (label === "Enqueue a copy…") {
+          const copies = app.attempts.filter((attempt) => attempt.id !== id && order.includes(attempt.id));
+          assert.equal(
+            copies.map(({ key, payload }) => [key === own[0]?.key, payload]),
+            [[false, { does: "succeed", size: 1n }]],
+          );
+        }
+      },
+    );
+  }
+
+  test(
+    store,
+    "a bulk retry runs exactly the jobs that matched when they were selected, once each",
+    async (app, queue) => {
+      const { kron } = app;
+      const matching = jobs(queue, 55, "fail", { group: "acme", retry: false });
+      await kron.enqueue([...matching, ...jobs(queue, 2, "fail", { group: "globex", retry: false })]);
+      const before = await app.drain(queue);
+      await app.open("queues");
+      await rig.page
+        .getByRole("row", { name: `${queue} ` })
+        .getByRole("link", { name: "57" })
+        .click();
+      await rig.page.getByLabel("Filter jobs").fill("group:acme");
+      await rig.link("Dead 55").waitFor();
+      await selectAll("55");
+      const { timerId: newer } = await kron.enqueue(queue, { does: "fail" }, { group: "acme", retry: false });
+      await app.reaches(newer, "dead");
+      await rig.button("Retry…").click();
+      await rig.button("Retry 55 jobs").waitFor();
+      await kron.dismiss(`${queue}:acme:0000`);
+      const count = app.idsRunIn(queue).length;
+      await rig.confirm("Retry 55 jobs");
+      await rig.waitForText("Queued 54 jobs. 1 was no longer dead.");
+      assert.is(before.length, 57);
+      assert.equal(
+        (await app.drain(queue)).slice(count).sort(),
+        matching.slice(1).map(({ id }) => id),
+      );
+
+      await rig.page.getByLabel("Filter jobs").fill("");
+      await rig.link("Dead 3").waitFor();
+      await rig.page.getByLabel("Select this page").check();
+      await rig.button("Dismiss…").click();
+      await rig.confirm("Dismiss 3 jobs");
+      await rig.link("Dismissed 4").waitFor();
+      assert.is((await kron.queue(queue).counts()).dead, 0);
+    },
+  );
+
+  test(
+    store,
+    "bulk actions on pending jobs spare the rest, and canceling 1,000 takes the queue's name",
+    async (app, queue) => {
+      const { kron } = app;
+      await kron.queue(queue).pause();
+      await kron.schedule(`${queue}:cron`, { task: queue, every: "2h" });
+      await kron.enqueue(jobs(queue, 1_000, "succeed", { group: "later", after: "1h" }));
+      await kron.enqueue(jobs(queue, 2, "succeed", { group: "soon", after: "30m" }));
+      const [first, second] = [`${queue}:soon:0000`, `${queue}:soon:0001`];
+      await app.open(`queue/${queue}?state=scheduled`);
+      for (const id of [first, second]) await rig.page.getByLabel(`Select ${id}`).check();
+      await rig.button("Run now…").click();
+      await rig.confirm("Run 2 jobs");
+      await rig.link("Waiting 2").click();
+      await rig.waitForText("Held up by");
+      await rig.page.getByLabel(`Select ${second}`).check();
+      await rig.button("Move to front…").click();
+      await rig.confirm("Move job");
+      await rig.link("Scheduled 1,001").click();
+      await rig.waitForText("1–50 of 1,001");
+      await selectAll("1,001");
+      await rig.button("Cancel jobs…").click();
+      const field = rig.page.getByLabel(`Type ${queue} to confirm`);
+      await field.press("Enter");
+      assert.is(await rig.button("Cancel 1,000 jobs").getAttribute("aria-disabled"), "true");
+      assert.is((await kron.queue(queue).counts()).scheduled, 1_001);
+      await field.fill(queue);
+      await rig.confirm("Cancel 1,000 jobs");
+      assert.is((await kron.queue(queue).counts()).scheduled, 1);
+      assert.is((await kron.status(`${queue}:cron`))?.state, "scheduled");
+      assert.equal(await app.drain(queue), [second, first]);
+    },
+  );
+
+  test(
+    store,
+    "pausing holds jobs, resuming runs them, and limits can be overridden and restored",
+    async (app, queue) => {
+      const handle = app.kron.queue(queue);
+      await app.open(`queue/${queue}`);
+      await rig.button("Pause…").click();
+      await rig.page.getByLabel("Reason").fill("Storage outage");
+      await rig.confirm("Pause queue");
+      const { reason, by, sinceMs = 0, untilMs = 0 } = (await handle.status()).pause ?? {};
+      assert.equal([reason, by, Math.round((untilMs - sinceMs) / 3_600_000)], ["Storage outage", "ada", 1]);
+      await app.kron.enqueue(jobs(queue, 3, "hang", { group: "acme" }));
+      await rig.link("Waiting 3").waitFor();
+      assert.equal(app.idsRunIn(queue), []);
+      await rig.button("Resume…").click();
+      await rig.waitForText("3 waiting jobs will start");
+      await rig.confirm("Resume queue");
+      await rig.link("Running 1").waitFor();
+
+      await rig.button("Edit limits…").click();
+      await rig.page.getByLabel("Concurrency per process").fill("2");
+      await rig.waitForText("Up to 1 more job would start now");
+      await rig.page.getByLabel("Rate limit").fill("often");
+      await rig.button("Save limits").click();
+      await rig.page.getByRole("dialog").getByRole("alert").waitFor();
+      assert.is((await handle.status()).override, undefined);
+      await rig.page.getByLabel("Rate limit").fill("");
+      await rig.confirm("Save limits");
+      await rig.link("Running 2").click();
+      await rig.waitForText("Overrides the value in code. Set by ada");
+      await rig.button("Edit limits…").click();
+      await rig.page.getByLabel("Concurrency per process").fill("");
+      await rig.confirm("Save limits");
+      assert.equal((await handle.status()).limits, { concurrency: 1 });
+
+      await handle.clear();
+      await rig.page.getByLabel("Select this page").check();
+      await rig.button("Cancel jobs…").click();
+      await rig.confirm("Cancel 2 jobs");
+      await rig.link("Cancelled 3").waitFor();
+      assert.is(app.idsRunIn(queue).length, 2);
+    },
+  );
+}
+
+test("files", "a job that starts while its cancellation is being confirmed keeps running", async (app, queue) => {
+  await app.kron.queue(queue).pause();
+  const { timerId: id } = await app.kron.enqueue(queue, { does: "hang" });
+  await app.open(`job/${id}`);
+  await rig.button("Cancel job…").click();
+  await app.kron.queue(queue).resume();
+  await rig.page.locator(".badge").getByText("Running").waitFor();
+  await rig.confirm("Cancel job");
+  await rig.waitForText("so nothing changed");
+  assert.is((await app.kron.status(id))?.state, "running");
+  await app.kron.cancel(id, { abort: true });
+});
+
+test(
+  "files",
+  "the list pages, holds still under a selection, and survives a bad filter and a failed request",
+  async (app, queue) => {
+    const { page } = rig;
+    await app.kron.queue(queue).pause();
+    await app.kron.enqueue(jobs(queue, 60, "succeed", { group: "acme" }));
+    await app.open(`queue/${queue}`);
+    await rig.link("Next").click();
+    await rig.waitForText("51–60 of 60");
+    await rig.link("Previous").click();
+    await page.getByLabel(`Select ${queue}:acme:0000`).check();
+    await page.getByLabel("Filter jobs").click();
+    await app.kron.cancel(`${queue}:acme:0001`);
+    await rig.link("Waiting 59").waitFor();
+    assert.is(await rig.link(`${queue}:acme:0001`).count(), 1);
+    await page.getByLabel("Filter jobs").fill("since:whenever");
+    await page.getByRole("alert").waitFor();
+    assert.is(await page.locator(".job-table tbody tr").count(), 50);
+    await page.getByLabel("Filter jobs").fill("group:nobody");
+    await rig.link("Clear filter").waitFor();
+    await page.route(/call=job\.list/, (route) => route.fulfill({ status: 502 }));
+    await rig.link("Clear filter").click();
+    await rig.waitForText("Couldn't load jobs.");
+    await page.unrouteAll();
+    await page.evaluate("document.querySelector('.load-error button')?.click()");
+    await rig.waitForText("1–50 of 59");
+  },
+);
+
+test("files", "jobs can be found, selected, and retried with the keyboard alone", async (app, queue) => {
+  const { page } = rig;
+  const id = await app.addJob(queue, "dead");
+  await app.open("timers");
+  await page.keyboard.press("2");
+  await rig.link(queue).press("Enter");
+  await page.getByLabel(`Select ${id}`).press("Space");
+  await page.getByLabel("Filter jobs").focus();
+  // Past "Clear" and "Dismiss…" to "Retry…", and then past "Close".
+  for (const key of ["Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+  await page.getByRole("dialog").waitFor();
+  for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);
+  await page.locator(".result:focus").waitFor();
+  assert.equal(await app.drain(queue), [id, id]);
+});
+
+test("files", "read-only users get no checkboxes or actions, and old links lead to the job", async (app, queue) => {
+  const id = await app.addJob(queue, "dead");
+  await app.kron.queue(queue).pause();
+  const { access } = app;
+  app.access = "reader";
+  try {
+    await rig.page.reload();
+    for (const [route, text] of [
+      ["queues", queue],
+      [`queue/${queue}`, id],
+      [`timer/${id}`, "Idempotency key"],
+    ] as const) {
+      await app.open(route);
+      await rig.waitForText(text);
+      assert.is(await rig.page.locator("main :is([type=checkbox], button[aria-disabled])").count(), 0);
+    }
+    assert.match(rig.page.url(), `#/job/${id}`);
+  } finally {
+    app.access = access;
+    await rig.page.reload();
+  }
+});
+
+test("files", "every screen and dialog fits 360 pixels, and passes axe-core in both themes", async (app, queue) => {
+  const dead = await app.addJob(queue, "dead", `${queue}:dead`);
+  const waiting = await app.addJob(queue, "waiting", `${queue}:${"long".repeat(30)}`);
+  await app.kron.enqueue(jobs(queue, 2, "succeed", { group: "acme" }));
+  const screens = [
+    ["queues?state=dead", "Newest first"],
+    [`job/${dead}`, "no route to host"],
+    [`job/${waiting}`, "Its queue is paused."],
+    ["job/nobody", "It may have aged out of history."],
+    [`queue/${queue}?state=waiting`, "Held up by"],
+  ] as const;
+  for (const [route, text] of screens) {
+    await app.open(route);
+    await rig.waitForText(text);
+    await rig.assertUsable();
+  }
+  await rig.page.getByLabel("Select this page").check();
+  for (const opener of ["Cancel jobs…", "Edit limits…"]) {
+    await rig.button(opener).click();
+    await rig.assertUsable();
+    await rig.page.keyboard.press("Escape");
+  }
+});
+
+browserSuite.run();
