@@ -63,7 +63,7 @@ export class NodeMonitor {
       );
     }
     const self = view.nodes.find(({ id }) => id === view.nodeId);
-    // An outage that hasn't been confirmed yet is neither news nor a recovery.
+    // Until an outage is confirmed, report neither a lost quorum nor a recovery.
     if (self !== undefined && (status !== "no-quorum" || this.#checksWithoutQuorum >= checksToConfirm))
       notifier.update(nodeNameOf(self), status === "no-quorum" ? this.#quorumLostAtMs : undefined);
     const previous = this.#seenCounts;

@@ -69,7 +69,7 @@ export interface KronOptions {
   readonly profile?: "standard" | "edge" | undefined;
   /**
    * The maximum number of concurrent attempts in this process, from 1 to 60,000. Default: 64. With several processes, each handler runs in
-   * the least busy one. Tasks and timers can set their own lower `concurrency`.
+   * the least busy one. A queue with its own `concurrency` gets separate slots, which only count toward this limit if you set it.
    */
   readonly concurrency?: number | undefined;
   /**

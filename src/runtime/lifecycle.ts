@@ -420,7 +420,7 @@ export class Lifecycle {
     const { serveMetrics } = await import("./local/metrics-server.ts");
     const { kron } = this.#deps;
     this.#stopMetrics = await serveMetrics(address, (options) => kron.metrics(options), this.#settings.logger);
-    // Counters start with the first query, which must come before the first run. A cluster node sees to that itself.
+    // Counters start with the first query, which must come before the first run. A cluster node starts its own.
     await this.#runtime?.execute("runtime.metrics", { maxTimers: 0 });
   }
 

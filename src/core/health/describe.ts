@@ -1,11 +1,11 @@
-/** Puts health checks and issues into words. The CLI, the terminal UI, and the dashboard all use these, so they say the same thing. */
+/** Human-readable text for health checks and issues. The CLI, the terminal UI, and the dashboard share it, so that they agree. */
 
 import { unreachable } from "../../primitives/assert.ts";
 import { formatBytes, formatCount } from "../../text/format.ts";
 import { formatDurationLabel, formatList, formatRoughDuration, pluralize } from "../../text/prose.ts";
 import type { Health, HealthCheck, HealthCheckName, IssueDetails, IssueSubject, ResolvedIssue } from "./health.ts";
 
-/** An issue in words. The text includes user data, such as task names, so escape it for display. */
+/** An issue's display text. It includes user data, such as task names, so escape it for display. */
 export interface IssueText {
   /** A few words for a queue's status, such as `Retry storm` or `37 min behind`. */
   readonly label: string;

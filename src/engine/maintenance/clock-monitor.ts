@@ -97,7 +97,7 @@ export class ClockMonitor {
     const stepMs = this.#pendingStepMs;
     this.#pendingStepMs = 0;
     const logWriter = this.#logWriter;
-    // Any entry will do to carry `leadingRecord`.
+    // `leadingRecord` is only written along with an entry, so propose one if none is on its way.
     const needsEntry =
       !this.isInSync && !this.#isWriteQueued && logWriter.isWritable && logWriter.pending.entries === 0;
     if (stepMs !== 0 || needsEntry) {
@@ -152,7 +152,7 @@ export class ClockMonitor {
     return true;
   }
 
-  /** Compares the clock with the log. We can't tell how long ago the last entry was written, so that time doesn't count as waited. */
+  /** Compares the clock with the log. We can't tell how long ago the last entry was written, so we assume that no time has passed since. */
   #assess(): void {
     const { state } = this.#logWriter;
     // The previous leader recorded its own steps.
