@@ -52,8 +52,8 @@ export interface Viewer {
 }
 
 /**
- * The allowlist of operations that the browser may call. None of them defines new work or changes what a timer runs, so a stolen login
- * can't be used to run arbitrary code.
+ * The allowlist of operations that the browser may call. They can rerun or copy existing work, but none of them changes what a timer
+ * runs or adds a new target, so a stolen login can't be used to run arbitrary code.
  */
 export const allowedOperations = [
   ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
@@ -322,7 +322,7 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
   // Without a tenant, pauses and limits apply to every tenant. Other operations see only timers that have no tenant.
   const isShared = operations[name].kind === "change" && /^(?:all|queue)\./.test(name);
   if ("tenant" in properties) input.tenant = tenant ?? (isShared ? undefined : "");
-  // Only a process that defines a queue may vouch for it.
+  // `isDeclared` skips the check that the queue exists, so it's reserved for processes that define the queue.
   if ("isDeclared" in properties) input.isDeclared = undefined;
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("targets" in properties) input.targets = applicationTargets;

@@ -1,6 +1,6 @@
 import { runInNewContext } from "node:vm";
 import * as assert from "uvu/assert";
-import { AssertionError, assert as insist, unreachable } from "../../src/primitives/assert.ts";
+import { AssertionError, assert as kronAssert, unreachable } from "../../src/primitives/assert.ts";
 import { ERROR_CODES } from "../../src/primitives/error-codes.ts";
 import {
   codeOf,
@@ -20,7 +20,7 @@ test("codeOf() handles errors from another realm, such as Node's errors under Je
 });
 
 test("a change with no response becomes KRON_OUTCOME_UNKNOWN and keeps the original hint", () => {
-  const late = new KronError("KRON_DEADLINE", "late", { hint: "Write https" });
+  const late = new KronError("KRON_DEADLINE", "late", { hint: "Use https" });
   assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isMissingResponse), [
     true,
     false,
@@ -28,7 +28,7 @@ test("a change with no response becomes KRON_OUTCOME_UNKNOWN and keeps the origi
   ]);
   const unknown = outcomeUnknown(late);
   assert.equal([unknown.code, unknown.cause], ["KRON_OUTCOME_UNKNOWN", late]);
-  assert.match(unknown.hint ?? "", /only created once\. Write https$/);
+  assert.match(unknown.hint ?? "", /only created once\. Use https$/);
   assert.match(outcomeUnknown(new KronError("KRON_DISCONNECTED", "cut")).hint ?? "", /only created once$/);
   assert.is(outcomeUnknown(unknown), unknown);
 });
@@ -68,9 +68,9 @@ test("error codes start with KRON_, and their descriptions have no trailing peri
 });
 
 test("assert() accepts true conditions and throws for false ones", () => {
-  insist(true, "it holds");
+  kronAssert(true, "it holds");
   assert.throws(
-    () => insist(false, "it holds"),
+    () => kronAssert(false, "it holds"),
     (error: unknown) => error instanceof AssertionError && error.message === "Assertion failed: it holds",
   );
   assert.throws(() => unreachable("odd" as never), /Unexpected value odd/);

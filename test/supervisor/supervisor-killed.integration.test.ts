@@ -12,14 +12,14 @@ const test = suite("supervisor crashes", 90_000);
 /** The reaper's grace period, plus a margin for a busy machine. */
 const killDeadlineMs = 5_000 + 10_000;
 
-for (const { phase, way, what } of [
-  { phase: "between two runs", way: "plain", what: undefined },
-  { phase: "during a run", way: "plain", what: "wait" },
-  { phase: "during a run that never returns", way: "plain", what: "loop" },
-  { phase: "during a run of an app that ignores SIGTERM", way: "stubborn", what: "ignore" },
+for (const { phase, mode, what } of [
+  { phase: "between two runs", mode: "plain", what: undefined },
+  { phase: "during a run", mode: "plain", what: "wait" },
+  { phase: "during a run that never returns", mode: "plain", what: "loop" },
+  { phase: "during a run of an app that ignores SIGTERM", mode: "stubborn", what: "ignore" },
 ]) {
   test(`killed ${phase}: the app exits in time, and the next supervisor accounts for every run`, async () => {
-    const supervised = await Supervised.ready(way);
+    const supervised = await Supervised.ready(mode);
     if (what !== undefined) await supervised.startRun(what);
     assert.ok((await supervised.kill()) < killDeadlineMs);
     supervised.assertHealthy();

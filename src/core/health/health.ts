@@ -1,4 +1,4 @@
-/** The `health` operation's response. `rules.ts` decides what's an issue, and `describe.ts` puts it into words. */
+/** The `health` operation's response. `rules.ts` decides what's an issue, and `describe.ts` has the display text. */
 
 import type { Tenant } from "../model/ids.ts";
 
