@@ -37,7 +37,7 @@ test("the example check catches invalid command lines", () => {
   assert.throws(() => resolveCommand(["timer", "lst"]), /Unknown command: kron timer lst/);
   assert.throws(() => resolveCommand(["timer", "list", "--stat", "dead"]), /Unknown option: --stat/);
   assert.throws(() => resolveCommand(["timer", "status"]), /Missing required argument/);
-  assert.is(resolveCommand(["timer", "rm", "a"]), "kron timer cancel");
+  assert.is(resolveCommand(["timer", "rm", "a"]), "kron timer remove");
   assert.equal(shellWords("a 'b c' | kron \"d\" > e"), [
     ["a", "b c"],
     ["kron", "d"],

@@ -48,7 +48,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
       ["list"],
       /hint: Did you mean `kron timer list`, `kron queue list`, `kron task list`, `kron run list`, or `kron token list`\?\n$/,
     ],
-    [["rm", "a"], /hint: Did you mean `kron timer cancel`\?\n$/],
+    [["rm", "a"], /hint: Did you mean `kron timer remove`\?\n$/],
     [["-v"], /Unknown option: -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Quote any argument that contains spaces\n$/],
     [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer at a time/],

@@ -124,10 +124,9 @@ function addChangeCommands(timer: KronCommand): void {
     const [noun, id, prefix] = isForJobs ? ["job", "remind:ada", "remind:"] : ["timer", "nightly-report", "report:"];
     command.description(summary).example(["kron", noun, verb, id, ...example].join(" "), summary);
     for (const [flags, description] of options) command.option(flags, capitalize(description));
+    if (verb === "remove") command.hiddenAlias("rm");
     if (verb === "cancel")
-      command
-        .hiddenAlias("rm")
-        .example("kron timer cancel nightly-report --abort", "Also signal its active runs to stop");
+      command.example("kron timer cancel nightly-report --abort", "Also signal its active runs to stop");
     if (action)
       command.example(
         `kron ${noun} ${verb} --prefix ${prefix} --dry-run`,

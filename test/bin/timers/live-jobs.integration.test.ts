@@ -263,8 +263,8 @@ test("add creates or updates a command timer idempotently, and rm cancels it", (
   const { finishedRun } = json("timer", "trigger", "shell", "--wait");
   assert.is((finishedRun as { outcome: string }).outcome, "SUCCEEDED");
   assert.is(add("--every", "2h", "--http", "http://127.0.0.1:9/").action, "updated");
-  const removed = kron(["timer", "rm", "shell", ...at]);
-  assert.is(removed.stdout, "shell: cancelled\n");
+  const cancelled = kron(["timer", "cancel", "shell", ...at]);
+  assert.is(cancelled.stdout, "shell: cancelled\n");
   assert.is(timer("shell").state, "cancelled");
 });
 

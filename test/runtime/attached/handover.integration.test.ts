@@ -351,7 +351,7 @@ test("an app can shut down while it's reconnecting to a new leader", async () =>
   const { timerId } = await worker.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
   // Cancel from another process, so the worker only finds out when it reconnects.
-  const { stdout } = await kronAsync(["timer", "rm", "cancelled", "--data-dir", dataDir]);
+  const { stdout } = await kronAsync(["timer", "cancel", "cancelled", "--data-dir", dataDir]);
   is(stdout, "cancelled: cancelled\n");
   await leader.kill();
   const next = createKron({ dataDir });
