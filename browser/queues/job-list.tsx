@@ -34,7 +34,7 @@ type Selected =
 /** These states only get a tab while they have jobs. */
 const rareStates: readonly JobState[] = ["paused", "dismissed", "missed"];
 
-/** Lists one queue's jobs or, without `queue`, everyone's. Bulk actions need a queue. */
+/** Lists one queue's jobs, or those of all queues if `queue` is omitted. Bulk actions need a queue. */
 export function JobList(props: { readonly queue?: string; readonly defaultState: JobState }): VNode {
   const { queue } = props;
   const { times, session } = usePageState();

@@ -198,7 +198,7 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
   );
 }
 
-/** Lists an error once for its dead jobs and once for its retrying ones, so that each count is one list. */
+/** Lists an error once for its dead jobs and once for its retrying ones, so that each count links to a single tab. */
 function TopErrors({ details: { queue, errors, hasAllErrors } }: DetailsProps): VNode {
   const rows = errors.flatMap(({ name, message, query, deadCount, retryingCount }) => [
     { text: message || name, query, state: "dead", count: deadCount },

@@ -374,7 +374,7 @@ function CancelDialog({ timer: { id, options }, close }: DialogProps & { readonl
   const isJob = (options.after ?? options.at) !== undefined;
   const description = isJob
     ? "The job starts no more attempts. An attempt that's already running can finish."
-    : "This removes the timer but keeps its history. If it's defined in code, it returns when your app restarts.";
+    : "The timer won't run again, but its history stays. If it's defined in code, it returns when your app restarts.";
   return (
     <ConfirmDialog
       title={`Cancel ${shortId(id)}?`}

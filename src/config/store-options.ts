@@ -121,7 +121,7 @@ function parseSchema(option: string, value: unknown, hint?: string): string {
   if (/^[a-z_][a-z0-9_]*$/.test(schema) && !schema.startsWith("pg_")) return schema;
   throw optionError(
     `${option}.schema`,
-    `Expected ${option}.schema to contain only a-z, 0-9, and _, got "${schema}"`,
+    `Expected ${option}.schema to contain only a-z, 0-9, and _, and not to start with a digit or pg_, got "${schema}"`,
     hint,
   );
 }

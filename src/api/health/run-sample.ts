@@ -1,4 +1,4 @@
-/** Reads the latest runs of a troubled task or timer from the history. */
+/** Reads the latest runs of a task or timer from the history, for the health checks that need rates or durations. */
 
 import type { RecentRun, RecentRuns } from "../../core/health/facts.ts";
 import { thresholds } from "../../core/health/thresholds.ts";

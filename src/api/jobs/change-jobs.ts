@@ -276,7 +276,7 @@ const noLongerSelected: Rejection = {
   reason: "The job has changed since it was selected",
 };
 
-/** Returns when a job entered its state. The state doesn't say when a job was moved or paused, so that counts from the event before. */
+/** Returns when a job entered its state. Moves and pauses aren't timestamped, so those use the time of the job's previous event. */
 function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: JobStatus): number {
   const { timers } = data;
   const run = currentRunOf(data, timerIndex);
