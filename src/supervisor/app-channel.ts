@@ -4,8 +4,8 @@
  *
  * A thread has one connection for its state, and one for each shared socket:
  *
- *   app          bind ──────────▶ take ─────────▶ listening ──────────▶ closed, or disconnect
- *   supervisor          bound            socket                 leave
+ *   app          bind ──────────▶ socket-request ─────────▶ listening ──────────▶ closed, or disconnect
+ *   supervisor          bound                       socket                 drain
  */
 
 import { closeSync, openSync, rmSync } from "node:fs";

@@ -155,7 +155,7 @@ if (mayBeMain) {
 }
 if (isMainThread) makeOutputBlocking();
 
-/** Returns this thread's state connection. */
+/** Returns the connection that this thread uses to report readiness and signals. Each shared socket has a connection of its own. */
 function getStateConnection(): Connection {
   stateConnection ??= new Connection();
   return stateConnection;
@@ -168,15 +168,15 @@ function getStateConnection(): Connection {
  */
 function makeOutputBlocking(): void {
   const supervisorPipes = process.env[outputVariable]?.split(" ") ?? [];
-  for (const file of [1, 2]) {
-    if (!supervisorPipes.includes(identityOf(file))) continue;
-    const stream = (file === 1 ? process.stdout : process.stderr) as { _handle?: { setBlocking?(is: boolean): void } };
+  for (const fd of [1, 2]) {
+    if (!supervisorPipes.includes(identityOf(fd))) continue;
+    const stream = (fd === 1 ? process.stdout : process.stderr) as { _handle?: { setBlocking?(on: boolean): void } };
     stream._handle?.setBlocking?.(true);
   }
 }
 
-function identityOf(file: number): string {
-  const { dev, ino } = fstatSync(file, { bigint: true });
+function identityOf(fd: number): string {
+  const { dev, ino } = fstatSync(fd, { bigint: true });
   return `${dev}:${ino}`;
 }
 
@@ -202,7 +202,7 @@ function forwardSigtermAsSigint(): void {
   process.on("newListener", onListenerChange).on("removeListener", onListenerChange);
 }
 
-/** Kron deletes this variable when it's loaded. */
+/** Whether the app has loaded Kron, which deletes `KRON_SUPERVISED` from the environment. */
 function usesKron(): boolean {
   return process.env[supervisionVariable] === undefined;
 }
