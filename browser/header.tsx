@@ -1,7 +1,7 @@
 /** The header: navigation tabs, search box, and global controls. */
 
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
 import { DialogButton } from "./changes.tsx";
 import { Icon } from "./components.tsx";
@@ -39,6 +39,12 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
   const tenant = route.query.get("tenant") ?? "";
   const overview = useLive(canFetch ? tenant : undefined, () => callApi("overview", {}), 60_000).value;
   const current = parentTabs[route.screen] ?? route.screen;
+  const nav = useRef<HTMLElement>(null);
+  useEffect(() => {
+    // The tabs scroll sideways on a phone.
+    const { offsetLeft = 0 } = nav.current?.querySelector<HTMLElement>("[aria-current]") ?? {};
+    nav.current?.scrollTo({ left: offsetLeft - nav.current.clientWidth / 2 });
+  }, [current]);
   const zoneNames = [
     localZoneName(),
     times.zone.name,
@@ -51,7 +57,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
       <a class="brand" href={href("overview")}>
         Kron {session.title && <span class="wide truncate">{session.title}</span>}
       </a>
-      <nav class="tabs" aria-label="Views">
+      <nav ref={nav} class="tabs" aria-label="Views">
         {tabs.map(([screen, name]) => (
           <a key={screen} href={href(screen)} aria-current={screen === current ? "page" : undefined}>
             {name}

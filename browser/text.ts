@@ -6,7 +6,7 @@ import { dateOfDay, weekdayOfDay } from "../src/core/time/instant.ts";
 import { dayMs, hourMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { systemZones } from "../src/system/zone-source.ts";
-import { bidiIsolate, formatRoughDuration, pluralize, shortId } from "../src/text/prose.ts";
+import { bidiIsolate, formatRoughDuration, shortId } from "../src/text/prose.ts";
 
 /** The time zones this browser supports. */
 export const zones = systemZones();
@@ -20,13 +20,6 @@ export function zoneCity(zoneName: string): string {
 export function timerGroupName({ kind, id }: GroupKey): string {
   if (kind === "others") return "all others";
   return shortId(kind === "prefix" ? `${id}*` : id);
-}
-
-/** Returns `report` for a single timer, or text like `4 mail jobs` for a group. */
-export function describeTimerGroup(timerGroup: GroupKey, count: number): string {
-  if (timerGroup.kind === "timer") return timerGroupName(timerGroup);
-  if (timerGroup.kind === "others") return pluralize(count, "other timer");
-  return pluralize(count, `${timerGroupName(timerGroup)} ${timerGroup.kind === "task" ? "job" : "timer"}`);
 }
 
 /** Returns text like `shop-web started`. */
