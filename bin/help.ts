@@ -171,7 +171,7 @@ function renderFooter({ notes, examples }: KronCommand, width: number): string[]
 function exitCodeLines(width: number): string[] {
   const lines = exitCodeSummaries.map(([code, summary]) => `  ${code}  ${summary}`);
   const rows = Math.ceil(lines.length / 2);
-  const paired = lines.slice(0, rows).map((line, at) => line.padEnd(32) + (lines[rows + at] ?? ""));
+  const paired = lines.slice(0, rows).map((line, at) => (line.padEnd(28) + (lines[rows + at] ?? "")).trimEnd());
   return paired.every((line) => line.length <= width) ? paired : lines;
 }
 
