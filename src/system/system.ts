@@ -7,6 +7,10 @@ import { randomBytes } from "node:crypto";
 import type { CancelWait, Clock, Random } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 
+// On riscv64, V8's baseline compiler miscompiles some async functions, so that after a few dozen calls they reject with their own result
+// (seen in Node.js 20.19.2). The interpreter and the optimizing compiler stay on.
+if (process.arch === "riscv64") process.getBuiltinModule("node:v8").setFlagsFromString("--no-sparkplug");
+
 // Captured at load time, so that a test's fake timers can't stall disk I/O or event loop yields.
 const { clearImmediate, clearTimeout, setImmediate, setTimeout } = globalThis;
 const sinceStartMs = performance.now.bind(performance);
