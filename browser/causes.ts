@@ -12,7 +12,7 @@ export function describeAfterStart({ afterStart, firstAtMs }: FailureGroup, time
   );
 }
 
-/** Returns the group's timer groups other than `timerGroup`. */
+/** Returns the timer groups that failed with this error, excluding `timerGroup`. */
 export function otherTimerGroups({ timerGroups }: FailureGroup, timerGroup: GroupKey): FailureGroup["timerGroups"] {
   return timerGroups.filter(({ kind, id }) => kind !== timerGroup.kind || id !== timerGroup.id);
 }

@@ -8,14 +8,14 @@ import { type ApiError, callApi } from "./connection.ts";
 import { useLive, usePageState } from "./live.ts";
 import { currentRoute } from "./route.ts";
 
-/** Health that's older than this says nothing about the present. */
+/** A health report older than this is stale. */
 const maxHealthAgeMs = 30_000;
 
 /** The latest health report. */
 export interface HealthState {
   /** Undefined until the first response. */
   readonly health?: Health | undefined;
-  /** True if the connection is lost or `health` is too old to vouch for. */
+  /** True if the connection is lost or `health` is older than `maxHealthAgeMs`. */
   readonly isStale: boolean;
   /** Set if the latest request failed. */
   readonly apiError?: ApiError | undefined;

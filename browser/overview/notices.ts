@@ -1,4 +1,4 @@
-/** Finds what's unusual about the next 24 hours: a crowd of timers in the same minute, or a daylight saving change. */
+/** Finds what's unusual about the next 24 hours: many timers due in the same minute, or a daylight saving change. */
 
 import type { Overview } from "../../src/api/dashboard/responses.ts";
 import { zoneChanges } from "../../src/core/time/clock-changes.ts";
@@ -9,7 +9,7 @@ import { href } from "../route.ts";
 import { clockChangesFor, describeZoneChange, findZone } from "../schedule-text.ts";
 import { type TimeFormatter, zoneCity } from "../text.ts";
 
-/** Something to know in advance, with a link to the details. */
+/** A notice about an upcoming event, with a link to the details. */
 export interface Notice {
   readonly atMs: number;
   readonly text: string;

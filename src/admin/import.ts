@@ -31,7 +31,7 @@ export interface ImportedTimer {
   /** The time to compute the schedule from, chosen so that the next due time matches the export's. Undefined means now. */
   readonly fromMs: number | undefined;
   readonly isPaused: boolean;
-  /** How many of its `times` the timer has already run. */
+  /** How many runs have already counted toward the timer's `times` limit. */
   readonly runCount: number;
   readonly payloadBytes: number;
 }

@@ -314,7 +314,7 @@ async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | und
       // In a cluster, only the leader knows the tasks, and there may not be one right now.
       const tasks = await client.call("task.list").catch(() => undefined);
       const cluster = status.cluster === null ? undefined : clusterHealthOf(await client.call("cluster.status"));
-      // The checks read the history, and damage there is for the rest of the report to explain.
+      // The checks can fail on damaged history, which the rest of the report already covers.
       const health = await client.call("health").catch(() => undefined);
       return { isReachable: true, responseTimeMs, status, tasks, cluster, health };
     } finally {

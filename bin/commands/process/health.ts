@@ -16,7 +16,7 @@ import { printable } from "../../format/printable.ts";
 import { printHanging, printTable } from "../../format/table.ts";
 import { displayZone, formatTimeInline } from "../../format/times.ts";
 
-/** How long to keep asking while checks are pending, which they are while Kron reads a large history. */
+/** How long to poll for pending checks. They stay pending while Kron reads a large history. */
 const pendingTimeoutMs = 20_000;
 const pollMs = 250;
 const maxResolvedLines = 10;
@@ -31,7 +31,7 @@ export async function health(context: CommandContext, { tenant }: Options<"tenan
   return provenance.report() || (result.status === "critical" || !isMeasured ? ExitCode.UNHEALTHY : ExitCode.OK);
 }
 
-/** Runs the health checks. With `canWait`, repeats them while Kron is working but some are still pending. */
+/** Runs the health checks. With `canWait`, polls until none are pending, unless Kron is down or the timeout passes. */
 async function measureHealth(client: Caller, tenant: string | undefined, canWait: boolean): Promise<Health> {
   const clock = systemClock();
   const untilMs = clock.monotonicMs() + pendingTimeoutMs;

@@ -64,7 +64,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
   });
 }
 
-/** Apps attach to a cluster's leader, so a follower has to ask it about them. */
+/** Apps attach to a cluster's leader, so a follower has to fetch their status from it. */
 async function clusterWideStatus({ client, status }: RuntimeConnection): Promise<RuntimeStatus> {
   return status.cluster === null ? status : client.call("runtime.status", { clusterWide: true });
 }

@@ -26,7 +26,7 @@ export interface FinishedOptions {
   readonly runId?: string | undefined;
 }
 
-/** The result of `enqueue`. `action` is `"unchanged"` if a job with the same ID and task already existed. */
+/** The result of `enqueue`. `action` is `"unchanged"` if the call was deduplicated against an existing job with the same ID. */
 export interface EnqueuedJob<Result = unknown> extends ScheduleResult {
   /** Resolves when the job finishes, whatever the outcome. */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;

@@ -19,7 +19,7 @@ const identity = {
 
 const issue = object({
   ...identity,
-  message: string("The problem and its cause, for people"),
+  message: string("A human-readable description of the problem and its cause"),
   filter: optional(
     object({ queue: string(), state: string(), task: optional(string()), ids: optional(array(string())) }),
   ),

@@ -19,7 +19,7 @@ export interface WorkerRegistration {
   /** Unique within its tenant. 1 to 200 bytes. */
   readonly id: string;
   readonly tenant: Tenant;
-  /** Up to 1,000 task names. Informational only, since each claim specifies its own tasks. */
+  /** Up to 1,000 task names. Used for status and health checks. Each claim specifies its own tasks. */
   readonly tasks: readonly string[];
   /** The lease duration, from 1 second to 1 day. If it's omitted, the server's default applies. */
   readonly leaseMs?: number | undefined;

@@ -1,8 +1,8 @@
 /**
  * Keeps dashboard polling cheap, no matter how many timers and runs there are.
  *
- * - Queries over the run history use an `IncrementalAggregate`, which folds in each row once. The first request reads backward from the newest row
- *   until its deadline. Later requests pick up new rows, then continue the backfill.
+ * - Queries over the run history use an `IncrementalAggregate`, which folds in each row once. The first request reads backward from the
+ *   newest row until its deadline. Later requests pick up new rows, then continue the backfill.
  * - Queries over all timers use `cachedScan`, which lets requests share a result when there are many timers.
  *
  * Both trade accuracy for latency: an aggregate may be incomplete, and a scan result may be stale.
@@ -44,8 +44,8 @@ const caches = new WeakMap<Engine, Cache>();
 const scanQuotas = new WeakMap<Engine, TenantQuota>();
 
 /**
- * Returns the tenant's cached value for `key`, calling `create` on a miss. Entries expire after five idle minutes. When the cache is full, the
- * tenant with the most entries loses its least recently used one.
+ * Returns the tenant's cached value for `key`, calling `create` on a miss. Entries expire after five idle minutes. When the cache is
+ * full, the tenant with the most entries loses its least recently used one.
  */
 export function cached<Value>(engine: Engine, tenant: Tenant, key: readonly unknown[], create: () => Value): Value {
   const cache: Cache = caches.get(engine) ?? new Map();
@@ -69,8 +69,8 @@ function scheduleEviction(cache: WeakRef<Cache>, cacheKey: string): CancelWait {
 }
 
 /**
- * Runs `scan`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and `key` share the scan in flight and
- * then reuse its result until it goes stale. Failures are not cached.
+ * Runs `scan`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and `key` share the scan
+ * in flight and then reuse its result until it goes stale. Failures are not cached.
  *
  * @throws `KRON_QUEUE_FULL`, synchronously, if a new shared scan would exceed the tenant's share of `maxConcurrentScans`.
  */
@@ -102,9 +102,9 @@ export function cachedScan<Result>(
 }
 
 /**
- * Keeps a slow scan from blocking the dashboard's first render. At `minTimersToCacheScans` timers or more, the first request for `key` resolves to
- * undefined if the scan overruns the deadline by `scanGraceMs`. Later requests always wait, so data that is already on screen never
- * disappears.
+ * Keeps a slow scan from blocking the dashboard's first render. At `minTimersToCacheScans` timers or more, the first request for `key`
+ * resolves to undefined if the scan overruns the deadline by `scanGraceMs`. Later requests always wait, so data that is already on screen
+ * never disappears.
  */
 export function withFirstRequestDeadline<Result>(
   engine: Engine,

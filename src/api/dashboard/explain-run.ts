@@ -58,7 +58,7 @@ export async function explainRun(
   const scheduledAtMs = live?.scheduledAtMs ?? row?.scheduledAtMs ?? 0;
   const latest = row && (await newestRun(history, { timerId: id, above: row.seq }));
   const failures = row?.outcome === "DEAD" ? await similarFailures(context, grouping, row, deadline) : undefined;
-  // Handlers have no output file, and looking for one means asking every cluster node.
+  // Handlers have no output file, and looking for one means querying every cluster node.
   const target = liveTarget ?? row?.definition?.target;
   const isComplete = failures?.isComplete ?? true;
   return {

@@ -179,7 +179,7 @@ export function taskOfJob(state: State, timerIndex: number): string | undefined 
 
 const dead = outcomeCode("DEAD");
 
-/** Whether the timer's latest run is dead and the timer hasn't been cancelled. This holds until another run finishes. */
+/** Whether the timer's latest run is dead and the timer hasn't been cancelled or dismissed. This holds until another run finishes. */
 export function isDead({ timers }: State, timerIndex: number): boolean {
   if (timers.lastOutcome.get(timerIndex) !== dead || timers.dismissedAtMs.get(timerIndex) !== 0) return false;
   const status = timers.status.get(timerIndex);

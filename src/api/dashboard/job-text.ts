@@ -1,5 +1,5 @@
 /**
- * What the dashboard and the terminal UI say about jobs, and which actions they offer in each state. It's pure, so the browser can import
+ * Job text for the dashboard and the terminal UI, and the actions they offer in each state. It's pure, so the browser can import
  * it. The text includes user data, such as IDs and errors, so escape it for display.
  */
 
@@ -37,7 +37,7 @@ interface ActionText {
   readonly past: string;
 }
 
-/** The actions on jobs. None of them adds a run, so none can repeat work that succeeded. */
+/** The actions on jobs. None of them creates new work, so none can repeat work that succeeded. */
 export const jobActions = {
   cancel: { label: "Cancel", change: { action: "cancel", abort: true }, needsConfirmation: true, past: "Cancelled" },
   prioritize: { label: "Move to front", change: { action: "prioritize" }, needsConfirmation: false, past: "Moved up" },
@@ -96,7 +96,7 @@ export function actionsFor(state: JobState): readonly JobAction[] {
   return [secondary, primary].filter((action) => action !== undefined);
 }
 
-/** Canceling this many jobs also requires typing the queue's name. */
+/** Cancelling this many jobs also requires typing the queue's name. */
 export const minCountForTypedConfirmation = 1_000;
 
 /** The text of a confirmation. */

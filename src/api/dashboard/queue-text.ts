@@ -1,4 +1,4 @@
-/** What the dashboard and the terminal UI say about queues. Like `job-text.ts`, it's pure, and its text includes user data. */
+/** Queue text for the dashboard and the terminal UI. Like `job-text.ts`, it's pure, and its text includes user data. */
 
 import { describeIssue } from "../../core/health/describe.ts";
 import type { Health, HealthIssue } from "../../core/health/health.ts";
@@ -11,7 +11,7 @@ import type { QueueView } from "../contract/queue-schemas.ts";
 import type { ActivitySeries, RecentActivity } from "./activity-view.ts";
 import { median } from "./median.ts";
 
-/** A few words about a queue, and how serious they are. */
+/** A short status label for a queue, and its severity. */
 export interface Verdict {
   readonly label: string;
   readonly severity?: "critical" | "warning" | undefined;

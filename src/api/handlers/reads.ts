@@ -379,7 +379,7 @@ function parseCursor(cursor: string | undefined): number | undefined {
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier page");
 }
 
-/** Describes everything that's delaying a timer's due run. Undefined if nothing is, or if it's waiting for a worker or an earlier run. */
+/** Describes the pauses, limits, and missing processes that are delaying a timer's due run. Undefined if there are none. */
 export function delayedBy({ scheduler }: Engine, timerIndex: number): string | undefined {
   return scheduler.delayedBy(timerIndex);
 }

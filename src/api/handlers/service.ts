@@ -86,7 +86,7 @@ const streams: Streams = {
 /** Reads that only other nodes can request. */
 const peerReads = { "list.part": readListPart, "stats.sample": sampleStats, "worker.list": listWorkers };
 
-/** How many reads may start in one event loop iteration. A history read takes about a millisecond, and ten times that on a board. */
+/** How many reads may start in one event loop iteration. A history read takes about 1 ms, or 10 ms on a single-board computer. */
 const maxReadsPerIteration = 4;
 const catchUpTimeoutMs = 5_000;
 
@@ -124,7 +124,7 @@ function handlerOf(name: string): (runtime: ServedRuntime, input: unknown, signa
   if (handler !== undefined) return handler as ReturnType<typeof handlerOf>;
   if (name in operations && isList(name as MethodName))
     return (runtime, input) => listAll(runtime, name as ListName, input as InputOf<ListName>);
-  // The follower runs a later version, so it has to respond itself.
+  // The follower runs a newer version than this leader, so it has to serve the read locally.
   throw new KronError("KRON_NOT_LEADER", `The leader doesn't support ${name}`);
 }
 
@@ -246,7 +246,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
   return [...views.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
 }
 
-/** Whether a job is dead, or a recurring timer's last run is. Evicted jobs are counted by the same rule. */
+/** Whether a job is dead, or a recurring timer's last run is dead and hasn't been dismissed. Evicted jobs are counted by the same rule. */
 function isDead(state: State, timerIndex: number): boolean {
   const { timers } = state;
   if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;

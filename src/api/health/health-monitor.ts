@@ -2,7 +2,7 @@
  * Implements `health`: collects the facts, and passes them to the rules in `core/health`.
  *
  * Facts are collected for all tenants at once, so concurrent callers share the work. A healthy system costs one scan of the timers, and a
- * read of the history's new dead runs. Only tasks and timers that show a symptom have their recent runs read.
+ * read of the history's new dead runs. Recent runs are read only for tasks and timers that look unhealthy.
  */
 
 import { assessHealth, emptyHealthMemory, type HealthMemory, updateHealthMemory } from "../../core/health/assess.ts";
@@ -35,7 +35,7 @@ import { WorkloadScan } from "./workload-scan.ts";
 const maxSampleAgeMs = 30_000;
 /** How far past its deadline a request waits for a sample. */
 const sampleGraceMs = 150;
-/** Each of these needs a history lookup. Any more are left to the Missed runs check. */
+/** How many of `WorkloadScan.maybeDead` to look up in the history. The rest are covered only by the `missed-runs` check. */
 const maxMaybeDeadTimers = 200;
 
 /** How often open issues are rechecked if no request does it. */
@@ -122,7 +122,7 @@ class HealthMonitor {
   }
 
   /**
-   * Repeats the checks while any issue is open, so that it's resolved at the right time even if nobody is asking. Holds the context weakly,
+   * Repeats the checks while any issue is open, so that it's resolved at the right time even with no requests. Holds the context weakly,
    * so that a stopped engine can be garbage collected.
    */
   #watch(weakContext: WeakRef<HealthContext>): void {

@@ -1,5 +1,5 @@
 /**
- * Collects the workloads in one time-sliced pass over the timers. It reads only the state, and allocates per task and per troubled timer
+ * Collects the workloads in one time-sliced pass over the timers. It reads only the state, and allocates per task and per unhealthy timer
  * rather than per job.
  */
 
@@ -49,7 +49,7 @@ class ErrorTally {
   }
 }
 
-/** A workload, and what's only needed while collecting it. */
+/** A workload, plus scratch state for the scan. */
 interface Draft {
   readonly workload: Workload;
   deadErrors?: ErrorTally;
@@ -66,7 +66,7 @@ interface TenantDraft extends TenantFacts {
   readonly workloadCounts: Map<HealthCheckName, number>;
 }
 
-/** Accumulates workloads. Call `visit` for each timer, settle `missed` and `maybeDead` from the history, and then call `finish`. */
+/** Accumulates workloads. Call `visit` for each timer, look up `missed` and `maybeDead` in the history, and then call `finish`. */
 export class WorkloadScan {
   readonly nowMs: number;
   /** The references of timers whose latest occurrence was missed, by its history row. Only the row has the reason. */
@@ -111,7 +111,7 @@ export class WorkloadScan {
     if (draft !== undefined) this.#addDead(draft, timerIndex, atMs);
   }
 
-  /** Records that `count` occurrences were missed. A task's missed job is forgotten once a later one succeeds. */
+  /** Records that `count` occurrences were missed. A task's missed jobs stop counting once a later job succeeds. */
   addMissed(timerIndex: number, missed: NonNullable<Workload["missed"]>, atMs: number): void {
     const definition = this.#state.definitionOf(timerIndex);
     const { target } = definition;

@@ -1,4 +1,4 @@
-/** Implements `job.get`: one job, its runs, and everything that stands between it and its next attempt. */
+/** Implements `job.get`: one job, its runs, and the conditions that must hold for its next attempt to start. */
 
 import type { FinishedRun } from "../../core/model/history.ts";
 import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
@@ -116,7 +116,7 @@ interface Peers {
   aheadCount: number;
 }
 
-/** Counts from the state rather than asking the scheduler, so that followers and offline reads get the same answer. */
+/** Counts from the state rather than the scheduler's counters, so that followers and offline reads get the same result. */
 async function countPeers(context: QueryContext, id: string, signal: AbortSignal): Promise<Peers> {
   const { engine } = context;
   const { data, queues, scheduler, clock } = engine;

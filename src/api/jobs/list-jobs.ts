@@ -21,7 +21,7 @@ import {
 } from "./job-filter.ts";
 import { viewEvictedJob, viewJob } from "./job-row.ts";
 
-/** Nobody acts on completed, cancelled, or missed jobs in bulk, so beyond this many, a lower bound is enough. */
+/** Counting evicted completed, cancelled, or missed jobs stops at this total, which is then reported as a lower bound. */
 const enoughToCount = 1_000;
 /** The history batches to read even after the deadline, which a long scan of the state may have used up. */
 const minBatchCount = 16;

@@ -9,7 +9,7 @@
  * Invariants:
  * - Rules don't share groups or incidents, so one rule can't delay another.
  * - A group has at most one live job, and the number of groups is capped, so neither an alert storm nor a broken channel piles up jobs.
- * - A notification gains no facts after its first attempt, so receivers can deduplicate retries by idempotency key.
+ * - Nothing is added to a notification after its first attempt, so receivers can deduplicate retries by idempotency key.
  * - "Recovered" is sent only after the problem was delivered, and is withdrawn if the problem returns first.
  */
 

@@ -162,7 +162,7 @@ export class TimerVerifier {
     if (this.#isUsedUp(timerIndex)) this.#expectedMs.set(timerIndex, 0);
   }
 
-  /** Whether the timer has run as many `times` as it may. */
+  /** Whether the timer has reached its `times` limit. */
   #isUsedUp(timerIndex: number): boolean {
     return this.#runCount.get(timerIndex) >= (this.#state.definitionOf(timerIndex).times ?? Number.POSITIVE_INFINITY);
   }

@@ -25,7 +25,7 @@ export interface HealthMemory {
   readonly resolved: readonly ResolvedIssue[];
 }
 
-/** The memory before the first assessment. */
+/** The initial `HealthMemory`, with no open or resolved issues. */
 export const emptyHealthMemory: HealthMemory = { open: [], resolved: [] };
 
 const maxListed = 100;
@@ -78,7 +78,7 @@ export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant
 
 /**
  * Returns the memory after assessing every tenant's facts, or `memory` itself if no issue has opened, cleared, or become critical. An issue
- * only clears when its check has measured that, so it stays open while it's absorbed, excused, or pending.
+ * clears only when a complete check no longer finds it, so it stays open while it's hidden behind its root cause, excused, or pending.
  */
 export function updateHealthMemory(facts: HealthFacts, memory: HealthMemory): HealthMemory {
   const { complete, findings, issues } = evaluate(facts, memory);
@@ -153,7 +153,7 @@ function encodeKeyPart(part: string | number): string {
   return String(part).replace(/[%:]/g, encodeURIComponent);
 }
 
-/** One cause, one row: drops the findings that another one explains. */
+/** Drops the findings that are symptoms of another finding, so that each root cause is reported once. */
 function withoutEffects(findings: readonly KeyedFinding[], { runtime }: HealthFacts): KeyedFinding[] {
   const keys = new Set(findings.map(({ key }) => key));
   const uncovered = new Set(findings.flatMap(({ kind, task }) => (kind === "no-process" ? (task ?? []) : [])));
@@ -210,7 +210,7 @@ function foldTimers(findings: readonly KeyedFinding[], { tenants, nowMs }: Healt
   return [...listed, ...folded.values()];
 }
 
-/** Within a severity, outages that are still getting worse come before the damage that's done. */
+/** Within a severity, ongoing outages sort before failures that have already happened. */
 const urgency: readonly HealthCheckName[] = [
   ...(["runtime", "task-coverage", "failure-rate", "retry-storms", "hung-runs"] as const),
   ...(["dead-jobs", "backlog-age", "missed-runs", "pauses"] as const),

@@ -1,4 +1,4 @@
-/** The measurements that the health rules judge. `src/api/health` collects them. Times are in epoch milliseconds. */
+/** The measurements that the health rules evaluate. `src/api/health` collects them. Times are in epoch milliseconds. */
 
 import type { Tenant } from "../model/ids.ts";
 import type { HealthCheckName, IssueSubject } from "./health.ts";
@@ -62,7 +62,7 @@ export interface TenantFacts {
 }
 
 /**
- * One tenant's jobs for a task or, if `timerId` is set, a timer that shows a symptom. A recurring timer with a task is part of the task's
+ * One tenant's jobs for a task or, if `timerId` is set, a timer that looks unhealthy. A recurring timer with a task is part of the task's
  * workload while it's waiting or retrying, as it is in the queue's counts.
  */
 export interface Workload extends IssueSubject {

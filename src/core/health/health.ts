@@ -137,7 +137,7 @@ export type HealthIssue = IssueSubject &
     readonly severity: HealthSeverity;
     /** When the problem began. */
     readonly sinceMs: number;
-    /** The problem and its cause, for people. The wording may change between versions. */
+    /** A human-readable description of the problem and its cause. The wording may change between versions. */
     readonly message: string;
     /** Lists the issue's jobs. Absent if it's about a timer or the runtime. */
     readonly filter?: IssueFilter | undefined;

@@ -226,7 +226,7 @@ function backlogLimitMs({ waiting }: Workload): number {
   return waiting?.expectMs ?? thresholds.backlogAgeMs;
 }
 
-/** Judges each task, so that one without a process doesn't hide the others' backlog, and reports each queue. */
+/** Evaluates each task separately, so that one without a process doesn't hide the others' backlog, but reports one issue per queue. */
 function checkBacklogAge({ workloads, nowMs, runtime, openSinceMs }: RuleInput): RuleResult {
   const result = { findings: [] as Finding[], value: 0, isComplete: runtime.role === "leading" };
   const queues = new Map<string, Workload[]>();
@@ -308,7 +308,7 @@ function checkTaskCoverage({ workloads, nowMs, runtime }: RuleInput): RuleResult
     const { waiting, task = "", tenant } = workload;
     if (waiting === undefined || workload.hasProcess) continue;
     const holders = runtime.unresponsive.filter((process) => process.tenant === tenant && process.tasks.includes(task));
-    // A deploy briefly leaves an old backlog without a process, so count from the last sign of one.
+    // A deploy briefly leaves an old backlog without a process, so count from when a process was last active.
     const sinceMs = Math.max(waiting.sinceMs, workload.lastActiveMs, ...holders.map((process) => process.sinceMs));
     // Likewise, processes need time to find a new leader.
     if (nowMs - Math.max(sinceMs, runtime.sinceMs) < thresholds.noProcessMs) continue;
@@ -326,7 +326,7 @@ function checkTaskCoverage({ workloads, nowMs, runtime }: RuleInput): RuleResult
 }
 
 function checkMissedRuns({ workloads, runtime }: RuleInput): RuleResult {
-  // Every timer is late while nothing is scheduling, and that's the runtime's issue.
+  // Every timer is late while nothing is scheduling, which the `runtime` check already reports.
   const isComplete = runtime.role === "leading";
   const findings = workloads.flatMap((workload): Finding[] => {
     const { missed, late, isPaused } = workload;

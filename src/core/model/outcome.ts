@@ -59,7 +59,7 @@ export const Status = {
   DISMISSED: 7,
 } as const;
 
-/** Whether a timer with this status has finished, and so won't run again unless it's triggered or rescheduled. */
+/** Whether a timer with this status has finished, and so won't run again unless it's triggered, retried, or rescheduled. */
 export function isFinishedStatus(status: number): boolean {
   return status >= Status.COMPLETED;
 }

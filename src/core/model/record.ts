@@ -129,7 +129,7 @@ export type MissReason = keyof typeof missReasons;
  */
 export const previousTimer = -1;
 
-/** A request ID that isn't deduplicated. Instead, if any timer in the request can't be created, all of its records are rejected. */
+/** A request ID that isn't deduplicated. It only makes the records atomic: if any timer can't be created, they're all rejected. */
 export const atomicBatch = "";
 
 /** An upper bound on how many record numbers a crash or repair can lose. */
