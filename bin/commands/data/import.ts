@@ -127,7 +127,7 @@ function printSummary(context: CommandContext, parser: ImportParser, counts: Imp
   const { historyLines, finishedTimers, rescheduled, queues } = parser;
   const outcome = isDryRun ? "would be imported" : "imported";
   const notes = [
-    [finishedTimers, "timer", " that had already finished (completed, dead, missed, or cancelled)"],
+    [finishedTimers, "timer", " that had already finished (completed, dead, missed, dismissed, or cancelled)"],
     [historyLines, "line", " of history; to restore history too, use `kron backup` and `kron restore`"],
   ] as const;
   printResult(context, { outcome, ...counts, queues: queues.length, rescheduled, finishedTimers, historyLines }, () => {

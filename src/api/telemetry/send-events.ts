@@ -1,4 +1,7 @@
-/** The `events` stream on the socket: feeds a cursor on the event ring to the client as fast as it grants credit. See docs/internals/ipc-methods.md. */
+/**
+ * The `events` stream on the socket: feeds a cursor on the event ring to the client as fast as it grants credit. See
+ * docs/internals/ipc-methods.md.
+ */
 
 import { endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
 import { eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";

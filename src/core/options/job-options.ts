@@ -21,10 +21,10 @@ export interface TaskOptions extends AttemptOptions {
    * The queue whose limits and defaults the task shares. Define it first. By default, a task has a queue of its own, with the same name.
    */
   readonly queue?: string | undefined;
-  /** Short for the `concurrency` of the task's own queue: how many of its runs this process executes concurrently, from 1 to 10,000. */
+  /** Shorthand for the `concurrency` of the task's own queue: how many of its runs this process executes concurrently, from 1 to 10,000. */
   readonly concurrency?: number | undefined;
   /**
-   * Short for the `rate` of the task's own queue. `"10/1m"` allows at most 10 starts in any one-minute window, across all processes and
+   * Shorthand for the `rate` of the task's own queue. `"10/1m"` allows at most 10 starts in any one-minute window, across all processes and
    * workers. The count can be up to 10,000, and includes retries.
    */
   readonly rate?: string | undefined;

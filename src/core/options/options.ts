@@ -177,7 +177,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
   readonly overlap?: OverlapPolicy | undefined;
   /**
    * What to do with occurrences that came due while nothing could run them. Defaults to `"once"`, within a day. One-time timers have no
-   * cutoff by default, except that an `at` is missed if it's already more than a day old when it's declared before `start()`.
+   * cutoff by default, except that an `at` is missed if it's already more than a day old when it's first declared.
    */
   readonly misfire?: MisfirePolicy["mode"] | MisfireOptions | undefined;
   /** The maximum delay to add to each due time, so that timers don't all start at once. It can't exceed `every`. Defaults to none. */
@@ -219,7 +219,7 @@ export type OneOf<Choices> = {
 export type ScheduleOptions<Payload = unknown> = TimerOptions<Payload> &
   OneOf<Pick<TimerOptions, "cron" | "every" | "after" | "at">> & {
     /**
-     * Treat the call as a declaration, like a call before `start()`: an unchanged `after` or `at` doesn't ask for another run. Use it for
+     * Treat the call as a declaration, like a call before `start()`: an unchanged `after` or `at` doesn't request another run. Use it for
      * a job that you schedule after `start()` on every boot.
      */
     readonly declare?: boolean | undefined;

@@ -345,8 +345,10 @@ function parseMethod(value: unknown, body: unknown, labelFor: OptionLabeler): st
   throw optionError(label, `${label} can't be used with ${method}`);
 }
 
-/** Accepts only URLs that every client parses the same way. Errors don't echo the URL, since it may contain a secret. */
-/** Validates an HTTP or HTTPS URL without credentials. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Validates an HTTP or HTTPS URL without credentials, accepting only those that every client parses the same way. Throws
+ * `KRON_OPTION_INVALID`, without echoing the URL, since it may contain a secret.
+ */
 export function parseUrl(value: unknown, label: string): string {
   const text = parseNonEmptyString(value, label);
   const [, authority] = /^https?:\/\/([^/?#]*)/i.exec(text) ?? [];

@@ -1,6 +1,6 @@
 /**
- * Plans the records for pause, resume, cancel, promote, prioritize, dismiss, trigger, and remove. Single and bulk changes share these plans, so both follow the
- * tables in docs/guide/lifecycle.md.
+ * Plans the records for pause, resume, cancel, promote, prioritize, dismiss, trigger, and remove. Single and bulk changes share these
+ * plans, so both follow the tables in docs/guide/lifecycle.md.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -99,7 +99,7 @@ export function planPrioritize(priority: number): ChangePlan {
   };
 }
 
-/** Acknowledges a dead or missed job, or a recurring timer's dead, missed, or late run. `by` is who asked. */
+/** Acknowledges a dead or missed job, or a recurring timer's dead, missed, or late run. `by` is the user who dismissed it. */
 export function planDismiss(by = ""): ChangePlan {
   return ({ state, nowMs }, timerIndex) => {
     const { timers } = state;

@@ -108,7 +108,7 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
   }
   if (intent === "move" && state.isJob(timerIndex) && !hasPendingRun(state, timerIndex)) {
     const message = `Cannot move "${splitScopedId(id).name}": it has no pending run`;
-    throw new KronError("KRON_TIMER_STATE", message, { hint: "Use schedule to ask for another run" });
+    throw new KronError("KRON_TIMER_STATE", message, { hint: "Use schedule to request another run" });
   }
   const missed = planMissedOccurrences(context, timerIndex, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), missed?.[3] ?? 0);

@@ -316,7 +316,7 @@ export class RequestTable {
   }
 }
 
-// Start times for rate-limited tasks, so that the count survives a restart or failover.
+// Start times for rate-limited queues, so that the count survives a restart or failover.
 
 /** One queue's recent starts. */
 export interface Starts {
@@ -331,12 +331,12 @@ export class TaskStarts {
   /** Ordered from least to most recently started. */
   readonly #byTask = new Map<string, Starts>();
 
-  /** Returns the task's start times that were still within the window as of its latest start. */
+  /** Returns the queue's start times that were still within the window as of its latest start. */
   of(task: string): readonly number[] {
     return this.#byTask.get(task)?.timesMs ?? [];
   }
 
-  /** Iterates over the tasks, from least to most recently started. */
+  /** Iterates over the queues, from least to most recently started. */
   entries(): Iterable<readonly [task: string, starts: Starts]> {
     return this.#byTask;
   }

@@ -40,7 +40,7 @@ function isRemoval([, , settled, pending]: LoggedMark): boolean {
   return settled === "" && pending === "";
 }
 
-/** The encoded size, allowing two bytes for each string's header. */
+/** The approximate encoded size, assuming two bytes for each string's header. */
 function bytesOf(mark: LoggedMark | undefined): number {
   return mark === undefined || isRemoval(mark) ? 0 : mark.reduce((sum, text) => sum + utf8Length(text) + 2, 1);
 }
