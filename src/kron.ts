@@ -279,7 +279,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Handlers aren't stored, so define your tasks every time your app starts.
    *
    * Pass a Standard Schema as `payload` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, `grace`, `expect`,
-   * and `onDead` become the defaults for the task's jobs and timers, including existing ones. See [Background
+   * `onDead`, and `priority` become the defaults for the task's jobs and timers, including existing ones. See [Background
    * jobs](docs/guide/background-jobs.md).
    *
    * @example
@@ -359,8 +359,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is durable, not when it
-   * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled or has been pruned from
-   * the history. Pass `after` or `at` to run the job later.
+   * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled, removed, or pruned from
+   * the history, or you pass `unique: "waiting"`. Pass `after` or `at` to run the job later.
    *
    * Pass an array to enqueue up to 10,000 jobs atomically. Kron creates either all of them or none.
    *

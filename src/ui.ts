@@ -17,7 +17,7 @@ import { systemClock } from "./system/system.ts";
 import { handleFetchRequest, handleNodeRequest } from "./ui/adapters.ts";
 import { Handler, type Viewer } from "./ui/handler.ts";
 
-/** A `reader` has read-only access. An `operator` can also pause, resume, cancel, and trigger timers. */
+/** A `reader` has read-only access. An `operator` can also act on timers, jobs, and queues, such as pausing or retrying them. */
 export type DashboardRole = "reader" | "operator";
 
 /** A user who's allowed to see the dashboard. */

@@ -91,7 +91,7 @@ export class QueueRegistry {
     return declaration?.[2] ?? 0;
   }
 
-  /** The declarations in effect, by the declaring tenant. Null has the shared queues. */
+  /** The declarations in effect, by the declaring tenant. The shared queues are under the null key. */
   get declared(): ReadonlyMap<Tenant, DeclaredQueues> {
     this.#declared ??= this.#merge();
     return this.#declared;
@@ -148,7 +148,7 @@ export class QueueRegistry {
     return this.#nextResumeAtMs;
   }
 
-  /** Ends expired pauses, and logs the declarations if they've changed. Only call it on a leader that's in service. */
+  /** Ends expired pauses, and logs the declarations if they've changed. Only call it while `Engine.isInService` is true. */
   pump(nowMs: number): void {
     if (this.nextWakeMs() <= nowMs) {
       for (const [key, { untilMs }] of this.#state.queues.pauses) {

@@ -127,8 +127,8 @@ export const ERROR_CODES = {
   KRON_DIR_UNUSABLE: "the data directory is missing, owned by another user, or accessible to other users",
   /**
    * - **When**: Kron shut down or was killed between a request and its response.
-   * - **What to do**: Check the result, or retry. Every change is safe to retry except `trigger` and `retry`. An attached app retries those
-   *   two automatically, without creating a duplicate run.
+   * - **What to do**: Check the result before you retry, because repeating a call that requests a run can create a second one. See
+   *   `KRON_OUTCOME_UNKNOWN` for the list. An attached app retries automatically, without creating a duplicate run.
    */
   KRON_DISCONNECTED: "the connection was lost before the response; the request may or may not have taken effect",
   /**
@@ -172,7 +172,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: `enqueue()` uses an ID that belongs to another task's job, or to a timer that isn't a job. `schedule()` after `start()`
    *   also rejects another task's ID if either timer is a one-time job. Nothing was changed, and an outbox row stays in its table.
-   * - **What to do**: Prefix IDs with their task's name, as in `invoice:42`. To reuse an ID for another task, `cancel()` its timer first.
+   * - **What to do**: Prefix IDs with their task's name, as in `invoice:42`. To reuse an ID for another task, `remove()` its timer first.
    */
   KRON_ID_TAKEN: "the job ID belongs to another task or timer",
   /**
@@ -280,7 +280,8 @@ export const ERROR_CODES = {
   /**
    * - **When**: A cluster's leader lost its majority after receiving the change. A `Client`, an attached app, or an instance with a `store`
    *   also reports this if it gets no response, even after retrying.
-   * - **What to do**: Check the state, or retry. Every change except `trigger()` and `retry()` is safe to retry.
+   * - **What to do**: Check the state before you retry. Repeating `trigger()`, `retry()`, `schedule()` with `after`, or `enqueue()` without
+   *   an `id` or with `unique: "waiting"` can create a second run.
    */
   KRON_OUTCOME_UNKNOWN: "the change was sent but not confirmed, so it may or may not have taken effect",
   /**
@@ -290,7 +291,7 @@ export const ERROR_CODES = {
    */
   KRON_PATH_NOT_FOUND: "there is no data directory or backup at the given path",
   /**
-   * - **When**: The `payload` for `schedule()` or `trigger()`, or an `http` body, is invalid. `details.path` locates the problem. A run
+   * - **When**: A job's or timer's `payload`, or an `http` body, is invalid. `details.path` locates the problem. A run
    *   whose payload doesn't match its schema dies with this error, without retries. An invalid result isn't an error: the history has a
    *   note instead.
    * - **What to do**: Use only null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`s, arrays, and plain objects, up to 256
@@ -315,9 +316,10 @@ export const ERROR_CODES = {
   KRON_PROPOSAL_DROPPED:
     "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
-   * - **When**: `trigger()` finds that `maxWaiting` of the timer's runs are already waiting for a slot, an earlier run, or a retry. You
-   *   also get this code if 10,000 or more runs are waiting in total while the process is using over 80% of Node's heap limit, if too many
-   *   tenants are paused, or if there are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can
+   * - **When**: `trigger()` finds that `maxWaiting` of the timer's runs are already waiting for a slot, an earlier run, or a retry. The limit
+   *   is one unless `overlap` is `"allow"` or `"replace"`. You also get this code if 10,000 or more runs are waiting in total while the
+   *   process is using over 80% of Node's heap limit, if there are too many tokens, paused tenants, or paused or overridden queues, or if
+   *   there are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can
    *   retry.
    * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting`, or `node --max-old-space-size`.
    */
@@ -355,13 +357,16 @@ export const ERROR_CODES = {
   KRON_SHUTDOWN_TIMEOUT: "handlers were still running when the shutdown timed out",
   /**
    * - **When**: Logged and emitted as a `warning` event once a run has waited a minute for a slot. The message names the processes that are
-   *   full, if only some are, and says if a stalled write is the cause. The affected timers are in the `waiting` state.
+   *   full, if only some are, and says if a stalled write is the cause. The affected timers are in the `waiting` state. It's also reported
+   *   when a queue is deadlocked, because its running jobs are waiting in `finished()` for jobs that need their slots.
    * - **What to do**: Use `kron run list` to see the running attempts, and `kron run cancel` to stop one. Set a `timeout`, and pass
-   *   `context.signal` along. If the runs are meant to be long, raise `concurrency`.
+   *   `context.signal` along. If the runs are meant to be long, raise `concurrency`. To break a deadlock, move the awaited jobs to another
+   *   queue.
    */
   KRON_SLOTS_EXHAUSTED: "long runs are holding slots that other runs are waiting for",
   /**
-   * - **When**: At startup, or when a command reads the files. `retry` also reports this if it can't read the dead run's payload.
+   * - **When**: At startup, or when a command reads the files. You also get it if damaged history hides a finished job, or the payload
+   *   that `retry` needs.
    * - **What to do**: Run `kron doctor` to see which files are usable, then restore the latest backup with `kron restore`. Instead of
    *   `retry`, use `trigger` with the payload.
    */
@@ -407,7 +412,7 @@ export const ERROR_CODES = {
    */
   KRON_TASK_MISSING: "timers are waiting for a task that no process has registered",
   /**
-   * - **When**: `schedule()` would create one timer too many.
+   * - **When**: `schedule()` or `enqueue()` would exceed the limit on timers and jobs.
    * - **What to do**: Cancel the timers you no longer need. A single timer that you `trigger()` with different payloads can often replace
    *   many.
    */
@@ -420,7 +425,8 @@ export const ERROR_CODES = {
   /**
    * - **When**: For example, you `resume()` a finished timer, `trigger()` a running one that has `overlap: "skip"`, `retry()` one that
    *   hasn't failed, or trigger one whose callback is missing.
-   * - **What to do**: Check the `state` in `status(id)`. To restart a finished timer, call `schedule()`.
+   * - **What to do**: Check the `state` in `status(id)`. To run a finished job again, call `trigger()`, or `retry()` if it didn't succeed.
+   *   To restart a cancelled recurring timer, call `schedule()`.
    */
   KRON_TIMER_STATE: "the timer's state doesn't allow this change",
   /**

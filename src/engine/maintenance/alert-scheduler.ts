@@ -67,7 +67,7 @@ export class AlertScheduler {
     this.#state = logWriter.state;
     this.#deps = deps;
     this.#slowFromMs = deps.clock.nowMs() + startupGraceMs;
-    // Replace the rules first: a cancelled notification gets a follow-up as long as its rule exists.
+    // Replace the rules first: as long as its rule exists, a cancelled notification is followed by a new one.
     if (deps.notify !== undefined) this.#declare(deps.notify);
     if (deps.origin?.isCopy() === true) removeInheritedHooks(logWriter, deps.origin, deps);
     if (hasAlerts(this.#state)) this.#armAll();

@@ -352,7 +352,7 @@ export class Outbox {
       if (isJob && rawJob.after === undefined && timer.intent === undefined) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
-      if (waitedMs > timer.requestedAtMs) throw optionError("made", "The row's timestamp is before 1970");
+      if (waitedMs > timer.requestedAtMs) throw optionError("created_at", "The row's timestamp is before 1970");
       return { timer: { ...timer, requestedAtMs: timer.requestedAtMs - waitedMs, requestId: `row ${key}` }, isJob };
     } catch (error) {
       return { error };

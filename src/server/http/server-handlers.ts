@@ -131,7 +131,7 @@ const errorDescriptions: Readonly<Record<string, string>> = {
   400: "Invalid request, such as a malformed cron expression or a stale fencing token",
   401: "Missing or invalid token",
   403: "The token doesn't have the required role",
-  404: "Timer or run not found",
+  404: "Timer, run, or queue not found",
   409: "The change conflicts with the current state, or this node isn't the leader (see `leader_http`)",
   413: "Request body too large",
   415: "The request body isn't JSON",

@@ -369,7 +369,7 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
   ["X", "timer.cancel", "cancel", "cancel timer"],
 ];
 
-/** Runs an action on the selected timer. Pause and resume are immediate, and the rest ask for confirmation. */
+/** Runs an action on the selected timer. `timer.pause` toggles the pause immediately, and the rest ask for confirmation. */
 function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   const timer = selectedTimer(model);
   if (timer === undefined) return showNotice(model, "Select a timer first (press 3 to list timers)", true);
