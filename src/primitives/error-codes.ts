@@ -317,9 +317,9 @@ export const ERROR_CODES = {
     "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
    * - **When**: `trigger()` finds that `maxWaiting` of the timer's runs are already waiting for a slot, an earlier run, or a retry. The
-   *   limit is one unless `overlap` is `"allow"` or `"replace"`. You also get this code if 10,000 or more runs are waiting in total while the
-   *   process is using over 80% of Node's heap limit, if there are too many tokens, paused tenants, or paused or overridden queues, or if
-   *   there are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can
+   *   limit is one unless `overlap` is `"allow"` or `"replace"`. You also get this code if 10,000 or more runs are waiting in total
+   *   while the process is using over 80% of Node's heap limit, if there are too many tokens, paused tenants, or paused or overridden
+   *   queues, or if there are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can
    *   retry.
    * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting`, or `node --max-old-space-size`.
    */
