@@ -16,6 +16,22 @@ const compiledCommonJs = {
     })),
 };
 
+/**
+ * Kron only reads the fields that cron-parser parses, and finds due times itself. These stand in for the parts that do date arithmetic, which
+ * would be a quarter of the script. cron-parser is pinned, and the cron tester's browser test fails if it starts to need them.
+ */
+const standIns = {
+  luxon: "",
+  "./CronExpression": "exports.CronExpression = class { constructor(fields) { this.fields = fields; } };",
+};
+const parserOnly = {
+  name: "parser-only",
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^(luxon|\.\/CronExpression)$/ }, ({ path }) => ({ path, namespace: "stand-in" }));
+    onLoad({ filter: /./, namespace: "stand-in" }, ({ path }) => ({ contents: standIns[path] }));
+  },
+};
+
 const { outputFiles, metafile } = await build({
   absWorkingDir: process.cwd(),
   entryPoints: { script: "browser/main.tsx", style: "browser/style/kron.css" },
@@ -27,7 +43,7 @@ const { outputFiles, metafile } = await build({
   format: "esm",
   target: ["chrome123", "firefox121", "safari17.5"],
   logLevel: "warning",
-  plugins: [compiledCommonJs],
+  plugins: [compiledCommonJs, parserOnly],
 });
 
 const output = (extension) => outputFiles.find(({ path }) => path.endsWith(extension)).text;
