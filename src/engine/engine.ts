@@ -412,7 +412,7 @@ export class Engine implements LogWriterListener {
     if (run.state !== "running") return;
     const { cancellation } = run;
     const isPrefetched = this.dispatcher.prefetch.has(run);
-    // A job that coalesces keeps its place, so the ones behind it go back too.
+    // A coalesced job keeps its place in line, so the jobs prefetched after it must be released too.
     if (isPrefetched && cancellation?.coalescedBy !== undefined) this.scheduler.recallPrefetched();
     else if (isPrefetched) this.dispatcher.prefetch.release(run);
     else if (cancellation?.abort !== true) return;
@@ -593,7 +593,7 @@ export class Engine implements LogWriterListener {
     if (id !== undefined) this.wakeSoon();
   }
 
-  /** Schedules an immediate wake-up, such as when a task drops back below its limit. */
+  /** Schedules an immediate wake-up, such as when a queue drops back below its limit. */
   wakeSoon(): void {
     if (this.isInService) this.#wakeIn(0);
   }

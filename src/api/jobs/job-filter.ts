@@ -2,8 +2,8 @@
  * Decides which jobs a queue screen covers. `job.list`, `selection.change` and `queue.details` all use this, so a count, its list, and a
  * bulk change agree on the jobs. States follow the same rules as `counts()`.
  *
- * A job is either in the state or, once it has been evicted, only in the history. So that eviction doesn't change the results, text is matched
- * against what both have: the ID, task, tags, payload, and latest error.
+ * A job is either in the state or, once it has been evicted, only in the history. So that eviction doesn't change the results, text is
+ * matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";

@@ -119,8 +119,8 @@ export function taskOf({ target }: TimerDefinition): string | undefined {
 /**
  * Returns `KRON_ID_TAKEN` if `call` can't use the ID of a timer whose definition is `existing`.
  *
- * `enqueue` never changes a timer, so the existing one must be a job for the same task. `schedule` may also switch a recurring timer's
- * task, apply a declaration, or assign a task to a timer that had none.
+ * `enqueue` never changes a timer's kind or task, so the existing timer must be a job for the same task. `schedule` may also switch a
+ * recurring timer's task, apply a declaration, or assign a task to a timer that had none.
  */
 export function checkIdConflict(
   existing: TimerDefinition,

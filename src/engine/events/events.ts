@@ -100,7 +100,7 @@ export interface MissedEvent {
   readonly reason: string;
 }
 
-/** A timer was created, updated, paused, resumed, cancelled, promoted or removed. */
+/** A timer was created, updated, paused, resumed, cancelled, promoted, dismissed or removed. */
 export interface TimerEvent {
   readonly type: TypesOf<"timer">;
   readonly timerId: string;
@@ -195,7 +195,7 @@ export interface KronEvents {
   run: [event: RunEvent];
   /** Occurrences were missed or skipped. */
   missed: [event: MissedEvent];
-  /** A timer was created, updated, paused, resumed, cancelled, promoted or removed. */
+  /** A timer was created, updated, paused, resumed, cancelled, promoted, dismissed or removed. */
   timer: [event: TimerEvent];
   /** A worker registered, sent a heartbeat, or was lost. */
   worker: [event: WorkerEvent];
