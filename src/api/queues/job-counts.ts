@@ -72,8 +72,8 @@ export class JobCounts {
   readonly #isStale = byteColumn();
   #stale: number[] = [];
   readonly #initialCount: Promise<void>;
-  /** The number of dead tombstones when `evictedDead` was last counted. */
-  #deadTombstoneCount = 0;
+  /** The tombstones' `deadRevision` when `evictedDead` was last counted. */
+  #deadRevision: number | undefined;
   #evictedCount: Promise<void> = Promise.resolve();
 
   constructor(state: State) {
@@ -168,8 +168,8 @@ export class JobCounts {
   #countEvicted(history: HistorySource): Promise<void> {
     const count = async (): Promise<void> => {
       const { tombstones, timers } = this.#state;
-      const tombstoneCount = tombstones.counts.dead;
-      if (tombstoneCount === this.#deadTombstoneCount) return;
+      const { deadRevision } = tombstones;
+      if (deadRevision === this.#deadRevision) return;
       const found = new Map<string, { readonly task: string; readonly tenant: Tenant; count: number }>();
       for await (const rows of lastRowsOf(this.#state, history, ["dead"], {})) {
         for (const [{ task, timerId }] of rows) {
@@ -182,7 +182,7 @@ export class JobCounts {
       }
       for (const counts of this.#byTask.values()) counts.evictedDead = 0;
       for (const entry of found.values()) this.#countsOf(entry.task, entry.tenant).evictedDead = entry.count;
-      this.#deadTombstoneCount = tombstoneCount;
+      this.#deadRevision = deadRevision;
     };
     this.#evictedCount = this.#evictedCount.then(count, count);
     return this.#evictedCount;

@@ -98,6 +98,8 @@ export class Tombstones {
   /** How many tombstones are in each state. */
   readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, dismissed: 0, cancelled: 0 };
   droppedDead: DroppedDeadJobs = { count: 0, lastAtMs: 0 };
+  /** Increases whenever a dead job's tombstone is added or removed. It's for invalidating caches, so it isn't stored. */
+  deadRevision = 0;
   /** Indexed by part number. Empty until the first tombstone is added. */
   #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
@@ -300,7 +302,9 @@ export class Tombstones {
 
   #count(tombstone: Tombstone, delta: 1 | -1): void {
     this.#changedGroups.add(groupOf(tombstone.lastRow));
-    this.counts[stateOfTombstone(tombstone)] += delta;
+    const state = stateOfTombstone(tombstone);
+    this.counts[state] += delta;
+    if (state === "dead") this.deadRevision += 1;
     this.#size += delta;
   }
 }

@@ -326,4 +326,19 @@ test("job.copy enqueues one copy of an evicted job, in its tenant and with its o
   equal([shop.started.length, new Set(shop.started.map(({ key }) => key)).size], [2, 2]);
 });
 
+test("dead counts follow the evicted jobs, even if their total stays the same", async () => {
+  const shop = new Shop();
+  const deadCounts = async () => [
+    (await shop.call("queue.get", { queue: "mail", tenant: "acme" })).dead,
+    (await shop.call("queue.get", { queue: "mail", tenant: "globex" })).dead,
+  ];
+  await shop.enqueue("a", { payload: "Down" }, "acme");
+  await shop.evict();
+  equal(await deadCounts(), [1, 0]);
+  await shop.call("timer.dismiss", { id: lookupId("acme", "a") as string });
+  await shop.enqueue("b", { payload: "Down" }, "globex");
+  await shop.evict();
+  equal(await deadCounts(), [0, 1]);
+});
+
 test.run();
