@@ -29,7 +29,7 @@ import { type JobState, jobStates } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { Matcher, parseSearchFilter } from "../handlers/search.ts";
-import { phaseOf } from "../queues/job-counts.ts";
+import { phaseOf, waitingSinceMs } from "../queues/job-counts.ts";
 
 /** The conditions that select jobs. Without `tenant`, jobs of all tenants match. */
 export type JobQuery = Pick<
@@ -232,7 +232,7 @@ export function jobStatusOf({ data, dispatcher }: Engine, timerIndex: number, no
   if (phase !== "running") return [phase, dueMs];
   const run = currentRunOf(data, timerIndex) as Run;
   // A prefetched job is running in the log, but is still waiting for a slot.
-  return dispatcher.prefetch.has(run) ? ["waiting", run.scheduledAtMs] : ["running", run.startedAtMs];
+  return dispatcher.prefetch.has(run) ? ["waiting", waitingSinceMs(run)] : ["running", run.startedAtMs];
 }
 
 /** Returns a timer's running run, or else its oldest unfinished one. */
@@ -252,8 +252,12 @@ export type Position = readonly [first: number, second: number, rank: number, ti
 /** Returns the position of a job in the state. Waiting jobs are in the order in which their group starts them. */
 export function positionOf({ data, scheduler }: Engine, timerIndex: number, [state, atMs]: JobStatus): Position {
   if (isFinishedState(state)) return finishedPosition(data.timers.lastRow.get(timerIndex));
-  const priority = state === "waiting" ? scheduler.tasks.priorityOf(timerIndex) : 0;
-  return [priority, atMs, data.timers.rank.get(timerIndex), timerIndex];
+  const rank = data.timers.rank.get(timerIndex);
+  if (state !== "waiting") return [0, atMs, rank, timerIndex];
+  // A reopened run gets its original place in line.
+  const run = data.timers.liveRuns.get(timerIndex) === 0 ? undefined : currentRunOf(data, timerIndex);
+  const placeMs = run?.isManual && run.state !== "retrying" ? run.scheduledAtMs : atMs;
+  return [scheduler.tasks.priorityOf(timerIndex), placeMs, rank, timerIndex];
 }
 
 /** Returns the position of the finished job whose last history row is `seq`. It doesn't change when the job is evicted. */

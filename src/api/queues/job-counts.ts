@@ -9,7 +9,7 @@
 import type { HistorySource } from "../../core/model/history.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
-import { isBackingOff } from "../../core/model/run.ts";
+import { isBackingOff, type Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import { queueKey } from "../../core/policy/queue.ts";
@@ -209,7 +209,7 @@ export function phaseOf(state: State, timerIndex: number, nowMs: number): readon
     let dueMs = Number.POSITIVE_INFINITY;
     const runs = state.runs.ofTimer(timerIndex);
     for (const run of runs) {
-      dueMs = Math.min(dueMs, run.state === "retrying" ? run.retryAtMs : Math.min(run.scheduledAtMs, run.dueAtMs));
+      dueMs = Math.min(dueMs, run.state === "retrying" ? run.retryAtMs : waitingSinceMs(run));
     }
     return [dueMs <= nowMs ? "waiting" : runs.some(isBackingOff) ? "retrying" : "scheduled", dueMs];
   }
@@ -220,4 +220,9 @@ export function phaseOf(state: State, timerIndex: number, nowMs: number): readon
   }
   const isDead = isFinishedStatus(status) && finishedStateOf(status) === "dead";
   return [isDead ? "dead" : "none", 0];
+}
+
+/** Returns when a run's first attempt came due. A reopened run keeps its original scheduled time, but has only waited since the retry. */
+export function waitingSinceMs({ isManual, scheduledAtMs, dueAtMs }: Run): number {
+  return isManual ? dueAtMs : Math.min(scheduledAtMs, dueAtMs);
 }

@@ -341,4 +341,22 @@ test("dead counts follow the evicted jobs, even if their total stays the same", 
   equal(await deadCounts(), [0, 1]);
 });
 
+test("a retried job has been waiting since the retry, and is listed in its place in line", async () => {
+  const shop = new Shop({ concurrency: 1 });
+  await shop.enqueue("dead", { payload: "Down" });
+  await shop.rig.clock.advance(72 * hour);
+  await shop.enqueue("running", { payload: "hang" });
+  await shop.enqueue("new");
+  await shop.change("retry", { state: ["dead"] });
+  await shop.rig.clock.advance(999);
+  is((await shop.call("queue.get", { queue: "mail" })).oldestWaitingMs, 1_000);
+  const listed = await shop.ids("waiting");
+  shop.started.length = 0;
+  await shop.rig.clock.advance(hour);
+  equal(
+    shop.started.map(({ id }) => id),
+    listed,
+  );
+});
+
 test.run();
