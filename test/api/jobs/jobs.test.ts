@@ -359,4 +359,20 @@ test("a retried job has been waiting since the retry, and is listed in its place
   );
 });
 
+test("a repeated selection leaves out a timer or job that has finished a run since asOfMs", async () => {
+  const shop = new Shop();
+  await shop.call("timer.schedule", {
+    id: "cron",
+    options: { task: "mail", every: "1h", payload: "Down", retry: false },
+  });
+  await shop.enqueue("job", { after: "90m" });
+  await shop.rig.clock.advance(hour);
+  const { asOfMs } = await shop.list("scheduled");
+  await shop.rig.clock.advance(1);
+  for (const changedCount of [1, 0]) is((await shop.change("retry", { asOfMs })).changedCount, changedCount);
+  await shop.rig.clock.advance(hour);
+  await shop.enqueue("job", { at: shop.rig.clock.nowMs() + hour, unique: "waiting" });
+  is((await shop.change("cancel", { state: ["scheduled"], asOfMs })).changedCount, 0);
+});
+
 test.run();
