@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { maxTimerIdBytes } from "../../src/core/model/ids.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
@@ -81,6 +82,13 @@ test("round-trips a state with every kind of data, including the next free timer
     [...lab.state.runs.values()].map(({ id }) => id),
   );
   assert.is(loaded.timers.insert("next"), lab.state.timers.insert("next"));
+});
+
+test("round-trips a full request table whose keys hold the longest IDs", async () => {
+  const { state } = createBusyLab();
+  const id = "x".repeat(maxTimerIdBytes);
+  for (let n = 0; n < 16_384; n++) state.requests.add(`schedule ${id}\n${n}`, { atMs: state.atMs, runs: [] });
+  assert.equal([...load(await storeOf(state)).requests.entries()], [...state.requests.entries()]);
 });
 
 test("round-trips cancelled, snoozed and reopenable runs", async () => {

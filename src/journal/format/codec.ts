@@ -44,19 +44,19 @@ const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
  * Encodes a value. The result is valid until the next call. Lone surrogates become U+FFFD. `undefined` becomes null unless `allowUndefined`
  * is set, in which case the reader must set it too.
  *
- * Throws `KRON_PAYLOAD_INVALID` if the value can't be encoded, exceeds 16 MiB, or would be rejected by a reader (class instances that need
- * custom extensions, maps with non-string keys, or nesting deeper than 40).
+ * Throws `KRON_PAYLOAD_INVALID` if the value can't be encoded, exceeds `maxBytes` (a frame's 16 MiB), or would be rejected by a reader
+ * (class instances that need custom extensions, maps with non-string keys, or nesting deeper than 40).
  */
-export function packValue(value: unknown, allowUndefined = false): PackedBytes {
-  let fault = packAndScan(value, allowUndefined);
+export function packValue(value: unknown, allowUndefined = false, maxBytes = maxBodyBytes): PackedBytes {
+  let fault = packAndScan(value, allowUndefined, maxBytes);
   // msgpackr replaces lone surrogates in long strings, but writes them as invalid UTF-8 in short ones.
-  if (fault === "invalid UTF-8") fault = packAndScan(replaceLoneSurrogates(value), allowUndefined);
+  if (fault === "invalid UTF-8") fault = packAndScan(replaceLoneSurrogates(value), allowUndefined, maxBytes);
   if (fault === undefined) return packed;
   throw new KronError("KRON_PAYLOAD_INVALID", `Cannot serialize the value as plain data (${fault})`);
 }
 
 /** Encodes `value` into `packed`, and returns the reason why a reader would reject those bytes, if there is one. */
-function packAndScan(value: unknown, allowUndefined: boolean): ScanFault | undefined {
+function packAndScan(value: unknown, allowUndefined: boolean, maxBytes: number): ScanFault | undefined {
   let buffer: ReusedBuffer;
   try {
     buffer = (allowUndefined ? undefinedPackr : packr).pack(value, packMode) as unknown as ReusedBuffer;
@@ -67,10 +67,10 @@ function packAndScan(value: unknown, allowUndefined: boolean): ScanFault | undef
   packed.start = buffer.start;
   packed.end = buffer.end;
   const length = packed.end - packed.start;
-  if (length > maxBodyBytes) {
+  if (length > maxBytes) {
     throw new KronError(
       "KRON_PAYLOAD_INVALID",
-      `The serialized value is too large: ${length} bytes (limit: ${maxBodyBytes})`,
+      `The serialized value is too large: ${length} bytes (limit: ${maxBytes})`,
     );
   }
   return scanMsgpack(buffer, packed.start, packed.end, undefined, allowUndefined);
@@ -86,8 +86,8 @@ function replaceLoneSurrogates(value: unknown): unknown {
 }
 
 /** Like `packValue`, but returns a copy that's safe to retain. */
-export function packCopy(value: unknown, allowUndefined = false): Uint8Array {
-  const { bytes, start, end } = packValue(value, allowUndefined);
+export function packCopy(value: unknown, allowUndefined = false, maxBytes = maxBodyBytes): Uint8Array {
+  const { bytes, start, end } = packValue(value, allowUndefined, maxBytes);
   // `slice` would return a view of the buffer that msgpackr reuses.
   return new Uint8Array(bytes.subarray(start, end));
 }

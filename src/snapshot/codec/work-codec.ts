@@ -88,7 +88,7 @@ export function encodeWork({
 }: FrozenWork): Uint8Array | undefined {
   const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
   if (listedCount === 0 && (alerts ?? untrustedClock ?? admin ?? queueLists) === undefined) return undefined;
-  return packCopy([
+  const lists = [
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, queues, process, tags }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
       if (tags !== undefined) return [...fields, queues ?? null, process ?? null, tags];
@@ -104,7 +104,9 @@ export function encodeWork({
     ...((untrustedClock ?? admin ?? queueLists) === undefined ? [] : [untrustedClock ?? null]),
     ...((admin ?? queueLists) === undefined ? [] : [admin ?? null]),
     ...(queueLists === undefined ? [] : [queueLists]),
-  ]);
+  ];
+  // Each list has its own limit, but with long IDs they add up to more than a frame. Snapshot values aren't framed.
+  return packCopy(lists, false, Number.POSITIVE_INFINITY);
 }
 
 type WorkerFields = [
