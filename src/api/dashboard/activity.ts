@@ -5,7 +5,7 @@
 
 import type { FinishedRun } from "../../core/model/history.ts";
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { queueKey } from "../../core/policy/queue.ts";
+import { asSeenBy, queueKey } from "../../core/policy/queue.ts";
 import { minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
@@ -273,8 +273,7 @@ function recordedEvents(context: DashboardContext, tenant: Tenant, queue: string
   const addChange = (kind: "pause" | "limits", key: string, atMs: number, by: string | undefined): void => {
     const { tenant: owner, name } = splitScopedId(key);
     if ((owner !== null && owner !== tenant) || (queue !== undefined && name !== queue)) return;
-    // A tenant doesn't get to see who operates the shared queues.
-    events.push({ kind, atMs, queue: name, by: owner === tenant ? by : undefined });
+    events.push(asSeenBy(tenant, owner, { kind, atMs, queue: name, by }));
   };
   for (const [key, { sinceMs, by }] of data.queues.pauses) addChange("pause", key, sinceMs, by);
   for (const [key, { atMs, by }] of data.queues.overrides) addChange("limits", key, atMs, by);

@@ -3,6 +3,7 @@
 import type { FinishedRun } from "../../core/model/history.ts";
 import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
+import { pauseSeenBy } from "../../core/policy/queue.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { isEvicted } from "../../engine/commands/find-timer.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -169,7 +170,8 @@ function queueConditionsOf(engine: Engine, timerIndex: number, task: string, pee
   const { data, queues, clock } = engine;
   const tenant = data.timers.tenantOf(timerIndex);
   const queue = queues.of(task, tenant);
-  const { pause, rate } = queue;
+  const { rate } = queue;
+  const pause = pauseSeenBy(data.queues, queue.name, tenant);
   const workers = [...queues.processes()]
     .filter((process) => (process.tenant ?? tenant) === tenant && process.tasks.includes(task))
     .map(({ worker }) => worker);

@@ -3,7 +3,7 @@
 import { parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { Kind, type RecordsOf } from "../../core/model/record.ts";
 import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
-import { noLimits, pauseFor, queueKey, withOverride } from "../../core/policy/queue.ts";
+import { asSeenBy, noLimits, pauseSeenBy, queueKey, withOverride } from "../../core/policy/queue.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -171,7 +171,7 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, members: Member
   const declared = queues.declared.get(owner)?.limitsOf(name) ?? noLimits;
   const override = data.queues.overrideOf(key);
   const limits = formatQueueLimits(withOverride(declared, override));
-  const pause = pauseFor(data.queues, name, tenant);
+  const pause = pauseSeenBy(data.queues, name, tenant);
   const sum = (countOf: (each: TaskCounts) => number): number =>
     counts.reduce((total, each) => total + countOf(each), 0);
   const running = sum(({ running }) => running);
@@ -195,11 +195,11 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, members: Member
     limits,
     declared: formatQueueLimits(declared),
     ...(override !== undefined && {
-      override: {
+      override: asSeenBy(tenant, owner, {
         limits: formatQueueLimits(override.limits),
         atMs: override.atMs,
         ...(override.by !== undefined && { by: override.by }),
-      },
+      }),
     }),
     ...(pause !== undefined && { pause: { ...pause } }),
     processCount: workers.size,

@@ -6,6 +6,7 @@
  */
 
 import { splitScopedId } from "../../core/model/ids.ts";
+import { asSeenBy } from "../../core/policy/queue.ts";
 import {
   countPositions,
   type EventPosition,
@@ -168,7 +169,8 @@ export class EventFeeds {
       cursor.advance();
     }
     if (hasUnread(feed)) this.#wake(feed);
-    return { events, lostCount, isExact };
+    const viewer = feed.query.tenant ?? null;
+    return { events: events.map((event) => asSeenBy(viewer, event.tenant, event)), lostCount, isExact };
   }
 
   /** Replays the journal for all feeds that need it, and repeats for any that were opened in the meantime. */

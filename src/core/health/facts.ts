@@ -1,6 +1,7 @@
 /** The measurements that the health rules evaluate. `src/api/health` collects them. Times are in epoch milliseconds. */
 
 import type { Tenant } from "../model/ids.ts";
+import { asSeenBy } from "../policy/queue.ts";
 import type { HealthCheckName, IssueSubject } from "./health.ts";
 
 /** Everything that the rules need, for all tenants or for one. */
@@ -165,7 +166,7 @@ export function factsOfTenant(facts: HealthFacts, tenant: Tenant): HealthFacts {
   return {
     ...facts,
     runtime: { ...runtime, unresponsive: unresponsive.filter(isOwn) },
-    pauses: facts.pauses.filter(isShared),
+    pauses: facts.pauses.filter(isShared).map((pause) => asSeenBy(tenant, pause.tenant, pause)),
     workloads: facts.workloads?.filter(isOwn),
     tenants: facts.tenants.filter(isOwn),
     queues: facts.queues.filter(isShared),

@@ -127,6 +127,23 @@ export function pauseFor(controls: QueueControls, name: string, tenant: Tenant):
   return controls.pauseOf(name) ?? controls.pauseOf(queueKey(tenant, name));
 }
 
+/** Returns a change to `owner`'s queue as `viewer` may see it. A tenant doesn't get to see who operates the shared queues. */
+export function asSeenBy<Change extends { readonly by?: string | undefined }>(
+  viewer: Tenant,
+  owner: Tenant,
+  change: Change,
+): Change {
+  if (viewer === null || viewer === owner || change.by === undefined) return change;
+  const { by: _, ...anonymous } = change;
+  return anonymous as Change;
+}
+
+/** Like `pauseFor`, but as the tenant may see it. */
+export function pauseSeenBy(controls: QueueControls, name: string, tenant: Tenant): QueuePause | undefined {
+  const shared = controls.pauseOf(name);
+  return shared === undefined ? pauseFor(controls, name, tenant) : asSeenBy(tenant, null, shared);
+}
+
 /** Formats a pause, as in `queue "media" is paused until resumed: outage`. `formatTime` formats the end time. */
 export function formatQueuePause(
   name: string,

@@ -217,6 +217,21 @@ test("events() filters by query and tells slow or late subscribers how many even
   api.close();
 });
 
+test("events() doesn't tell a tenant who paused a shared queue", async () => {
+  const { api, rig } = open();
+  const feeds = [{}, { tenant: "acme" }].map((query) => api.events(query, () => undefined));
+  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, by: "root" }));
+  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, tenant: "acme", by: "ada" }));
+  assert.equal(
+    feeds.map((feed) => feed.take().events.map(({ by }) => by)),
+    [
+      ["root", "ada"],
+      [undefined, "ada"],
+    ],
+  );
+  api.close();
+});
+
 test("events() stops buffering once no client has been connected for the reconnect window", async () => {
   const { rig, runtime } = new ServiceRig();
   const api = openApi(runtime);

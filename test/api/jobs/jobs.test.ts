@@ -375,4 +375,24 @@ test("a repeated selection leaves out a timer or job that has finished a run sin
   is((await shop.change("cancel", { state: ["scheduled"], asOfMs })).changedCount, 0);
 });
 
+test("a tenant doesn't see who paused or updated a shared queue", async () => {
+  const shop = new Shop();
+  await shop.call("queue.pause", { queue: "mail", by: "root" });
+  await shop.call("queue.update", { queue: "mail", limits: { concurrency: 2 }, by: "root" });
+  await shop.enqueue("a", {}, "acme");
+  await shop.enqueue("a");
+  await shop.rig.clock.advance(hour);
+  for (const tenant of ["", "acme"]) {
+    const responses = [
+      await shop.call("queue.details", { queue: "mail", tenant }),
+      await shop.call("job.get", { id: lookupId(tenant || null, "a") as string }),
+      await shop.call("health", { tenant }),
+    ];
+    equal(
+      responses.map((response) => JSON.stringify(response).includes("root")),
+      responses.map(() => tenant === ""),
+    );
+  }
+});
+
 test.run();
