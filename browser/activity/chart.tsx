@@ -62,6 +62,7 @@ export function ActivityChart({ queue }: { readonly queue?: string | undefined }
     >
       <div ref={element} class={width < narrowWidth ? "activity narrow" : "activity"}>
         {hasFailed && <LoadError subject="activity" apiError={live.error.apiError} />}
+        {!hasFailed && live.value === undefined && <p class="faint below">Loading activity…</p>}
         {!hasFailed && live.value !== undefined && width > 0 && <Lanes activity={live.value} width={width} />}
       </div>
     </Section>
