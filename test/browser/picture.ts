@@ -11,6 +11,7 @@ const pictures = [
   { name: "timeline", query: "", ready: [".count", ".timeline li"], last: ".legend" },
 ];
 
+process.env.KRON_PROCESS_NAME = "shop-web";
 const shop = new Shop(true);
 await shop.open();
 await shop.grow(1_284);
