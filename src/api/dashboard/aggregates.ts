@@ -70,7 +70,7 @@ function scheduleEviction(cache: WeakRef<Cache>, cacheKey: string): CancelWait {
 
 /**
  * Runs `scan`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and `key` share the scan
- * in flight and then reuse its result until it goes stale. Failures are not cached.
+ * in flight and then reuse its result until it goes stale, which takes at most `maxTtlMs`. Failures are not cached.
  *
  * @throws `KRON_QUEUE_FULL`, synchronously, if a new shared scan would exceed the tenant's share of `maxConcurrentScans`.
  */
@@ -79,6 +79,7 @@ export function cachedScan<Result>(
   tenant: Tenant,
   key: readonly unknown[],
   scan: () => Promise<Result>,
+  maxTtlMs = Number.POSITIVE_INFINITY,
 ): Promise<Result> {
   if (engine.data.timers.size < minTimersToCacheScans) return scan();
   const entry = cached<{ result?: Promise<Result>; staleAtMs: number }>(engine, tenant, ["scan", ...key], () => ({
@@ -95,7 +96,7 @@ export function cachedScan<Result>(
   entry.result = scan();
   const onSettled = (ttlFactor: number) => (): void => {
     quota.release(tenant);
-    entry.staleAtMs = clock.monotonicMs() + ttlFactor * (clock.monotonicMs() - startMs);
+    entry.staleAtMs = clock.monotonicMs() + Math.min(maxTtlMs, ttlFactor * (clock.monotonicMs() - startMs));
   };
   entry.result.then(onSettled(scanTtlFactor), onSettled(0));
   return entry.result;

@@ -38,6 +38,8 @@ const sampleGraceMs = 150;
 /** How many of `WorkloadScan.maybeDead` to look up in the history. The rest are covered only by the `missed-runs` check. */
 const maxMaybeDeadTimers = 200;
 
+/** Keeps a result well within the 30 seconds after which the dashboard stops trusting it, however slow the scan. */
+const maxScanTtlMs = 10_000;
 /** How often open issues are rechecked if no request does it. */
 const watchMs = 60_000;
 /** Time alone doesn't clear these checks, so there's no need to repeat them until the state changes. */
@@ -86,7 +88,7 @@ class HealthMonitor {
 
   async check(context: HealthContext, tenant: Tenant | undefined, deadline: Deadline): Promise<Health> {
     const { engine } = context;
-    const pendingScan = cachedScan(engine, null, ["health"], () => this.#scan(context));
+    const pendingScan = cachedScan(engine, null, ["health"], () => this.#scan(context), maxScanTtlMs);
     const scan = await withFirstRequestDeadline(engine, null, ["health"], pendingScan, deadline);
     const areDeathsKnown = await this.#deaths.catchUp(context, deadline.halfway());
     const nowMs = scan?.nowMs ?? engine.clock.nowMs();

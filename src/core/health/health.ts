@@ -20,7 +20,7 @@ export type HealthCheckName = (typeof healthCheckNames)[number];
 
 /** The result of the nine health checks. Times are in epoch milliseconds. */
 export interface Health {
-  /** When the checks ran. With many jobs, a result is reused for a few seconds. */
+  /** When the checks ran. With many jobs, a result is reused for up to ten seconds. */
   readonly asOfMs: number;
   /** The worst issue's severity. With no issues, it's `ok` if every check passed, and `unknown` if any is pending. */
   readonly status: "ok" | "unknown" | HealthSeverity;
