@@ -297,8 +297,16 @@ const checkTexts: Readonly<
   Record<HealthCheckName, { readonly title: string; readonly rule: string; format(value: number): string }>
 > = {
   "dead-jobs": { title: "Dead jobs", rule: "Flagged until retried or dismissed", format: countOrNone },
-  "failure-rate": { title: "Failure rate", rule: "Flagged when 10% of a task's jobs die", format: formatPercent },
-  "retry-storms": { title: "Retry storms", rule: "Flagged when 25% of a task's attempts fail", format: formatPercent },
+  "failure-rate": {
+    title: "Failure rate",
+    rule: "Flagged when 10% of a task's jobs die (at least 3)",
+    format: formatPercent,
+  },
+  "retry-storms": {
+    title: "Retry storms",
+    rule: "Flagged when 10 jobs retry and 25% of attempts fail",
+    format: formatPercent,
+  },
   "hung-runs": { title: "Hung runs", rule: "Flagged when a run overruns its expected time", format: countOrNone },
   "backlog-age": {
     title: "Backlog age",
