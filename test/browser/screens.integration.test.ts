@@ -382,7 +382,7 @@ test("the activity chart switches ranges, and shows a bucket's values from the k
 
 test("a search doesn't present one page as the total", async () => {
   await open("search?q=task:mail");
-  await waitForHeading("At least 50 jobs match");
+  await waitForHeading("At least 50 runs match");
 });
 
 test("a hidden tab closes its stream and reopens it when shown", async () => {
