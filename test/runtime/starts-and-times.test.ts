@@ -60,6 +60,16 @@ for (const [name, schedule] of Object.entries(schedules)) {
   });
 }
 
+test("changing only the overlap policy doesn't restart the count", async () => {
+  const app = new App();
+  for (const overlap of ["delay", "skip", "delay", "skip"] as const) {
+    const kron = await app.boot({ every: "1h", times: 3, overlap });
+    await app.clock.advance("2h");
+    await kron.shutdown();
+  }
+  equal([app.hours, await checkDirectory(app.dataDir)], [[1, 2, 3], []]);
+});
+
 test("missed occurrences don't count, and catching up stops at the limit", async () => {
   const app = new App();
   const options = { cron: "0 * * * *", times: 2, misfire: { mode: "all", max: 4 } } as const;

@@ -22,7 +22,7 @@ import {
 } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import { noTags } from "../model/tags.ts";
-import { isOneShot, isSameRecurrence } from "../plan/recurrence.ts";
+import { isOneShot, isSameRecurrence, isSameSeries } from "../plan/recurrence.ts";
 import { isPrivilegeChange } from "../policy/privileges.ts";
 import type { State } from "../state/state.ts";
 import {
@@ -91,7 +91,7 @@ export function applyTimer(
     case Kind.TIMER_RUNS_IMPORTED: {
       const { 2: count } = record;
       if (state.isJob(timerIndex)) return scheduleChanged;
-      countRuns(state, timerIndex, count);
+      countRuns(state, timerIndex, Math.max(0, count - (state.timers.runCounts.get(timerIndex) ?? 0)));
       return { kind: "timer", timerIndex };
     }
     case Kind.TIMER_PAUSED:
@@ -201,7 +201,7 @@ function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
 function startSchedule(state: State, atMs: number, timerIndex: number, nextAtMs: number): void {
   const { timers } = state;
   reactivate(state, timerIndex);
-  timers.nextAtMs.set(timerIndex, nextAtMs);
+  timers.nextAtMs.set(timerIndex, state.runsLeftOf(timerIndex) === 0 ? 0 : nextAtMs);
   timers.rank.set(timerIndex, state.recordCount);
   ensureNextDueTime(state, timerIndex, atMs);
 }
@@ -248,6 +248,8 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
   const isEdit = nextAtMs === -1;
   // Runs that this finishes go to the history with the old definition and payload.
   const cancelledRuns = isEdit ? [] : replaceDueTime(change, record, definition);
+  const hasRunCount = timers.runCounts.has(timerIndex);
+  if (hasRunCount && !isSameSeries(state.definitionOf(timerIndex), definition)) timers.runCounts.delete(timerIndex);
   setDefinition(state, timerIndex, definition);
   setPayload(state, timerIndex, payload);
   if (tags !== undefined) {
@@ -255,7 +257,6 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
     timers.groups.set(timerIndex, group || undefined);
   }
   if (!isEdit || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
-  if (!isEdit) timers.runCounts.delete(timerIndex);
   if (!isEdit || anchorMs !== 0) timers.anchorMs.set(timerIndex, anchorMs);
   if (!isEdit && !isOneShot(definition)) startSchedule(state, atMs, timerIndex, nextAtMs);
   return cancelledRuns.length === 0 ? { kind: "timer", timerIndex } : { kind: "timer", timerIndex, cancelledRuns };

@@ -141,7 +141,7 @@ export class TimerVerifier {
       }
       case Kind.TIMER_RUNS_IMPORTED: {
         const [, , count] = record;
-        this.#runCount.add(timerIndex, count);
+        this.#runCount.set(timerIndex, Math.max(count, this.#runCount.get(timerIndex)));
         break;
       }
       case Kind.RUN_MISSED:
@@ -233,7 +233,8 @@ export class TimerVerifier {
   /** Checks the first due time of a schedule that starts at `anchorMs`. */
   #onScheduleStarted(index: number, timerIndex: number, anchorMs: number, nextMs: number): void {
     this.#zoneMismatches.delete(timerIndex);
-    this.#runCount.set(timerIndex, 0);
+    // An update that only changes the overlap policy keeps the count.
+    if (!this.#state.timers.runCounts.has(timerIndex)) this.#runCount.set(timerIndex, 0);
     this.#lastMs.set(timerIndex, 0);
     const definition = this.#state.definitionOf(timerIndex);
     const lastMs = this.#state.timers.lastScheduledAtMs.get(timerIndex);

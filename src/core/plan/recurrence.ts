@@ -27,8 +27,12 @@ export function isFixedDelay(definition: TimerDefinition): boolean {
 
 /** Whether two definitions produce the same due times from the same anchor. */
 export function isSameRecurrence(a: TimerDefinition, b: TimerDefinition): boolean {
-  const isSameSchedule = JSON.stringify(a.schedule) === JSON.stringify(b.schedule);
-  return isSameSchedule && isFixedDelay(a) === isFixedDelay(b) && a.startsMs === b.startsMs && a.times === b.times;
+  return isSameSeries(a, b) && isFixedDelay(a) === isFixedDelay(b);
+}
+
+/** Whether two definitions have the same schedule, `starts`, and `times`, so that one's runs count toward the other's limit. */
+export function isSameSeries(a: TimerDefinition, b: TimerDefinition): boolean {
+  return JSON.stringify(a.schedule) === JSON.stringify(b.schedule) && a.startsMs === b.startsMs && a.times === b.times;
 }
 
 /** Returns the first occurrence strictly after `afterMs`, or undefined if there's none or it can't be computed. */
