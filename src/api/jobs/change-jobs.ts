@@ -87,16 +87,33 @@ async function execute(context: QueryContext, input: Input, requestId: string | 
   // The log records the request with its first batch. If it's resent after a failover, it only gets the jobs that are left.
   const firstBatchAtMs = requestId === undefined ? undefined : engine.data.requests.get(requestId)?.atMs;
   const asOfMs = Math.min(input.asOfMs ?? engine.clock.nowMs(), (firstBatchAtMs ?? Number.POSITIVE_INFINITY) - 1);
-  const change = new JobChange(context, { input, asOfMs, requestId, planOf: await createPlanner(context, input) });
+  const lastRow = await lastRowAsOf(context, input, asOfMs);
+  const planOf = await createPlanner(context, input);
+  const change = new JobChange(context, { input, asOfMs, lastRow, requestId, planOf });
   // Otherwise a prefetched job could start between the check of its state and its change.
   const stopsPrefetch = dryRun !== true && change.states.includes("waiting");
   await (stopsPrefetch ? engine.dispatcher.prefetch.whileDisabled(() => change.apply(filter)) : change.apply(filter));
   return change.response();
 }
 
+/**
+ * Returns the last history row that a cancelled or missed job may have, if it's to be selected. For a job that never ran, only its row says
+ * when it finished.
+ */
+async function lastRowAsOf({ engine, history }: QueryContext, input: Input, asOfMs: number): Promise<number> {
+  let lastRow = engine.data.historyCount;
+  if (selectedStates(input)?.some((state) => state === "cancelled" || state === "missed") === false) return lastRow;
+  for await (const { rows } of history.read({ outcomes: ["CANCELLED", "MISSED"], sinceMs: asOfMs + 1 })) {
+    for (const { seq } of rows) lastRow = Math.min(lastRow, seq - 1);
+  }
+  return lastRow;
+}
+
 interface JobChangeOptions {
   readonly input: Input;
   readonly asOfMs: number;
+  /** See `lastRowAsOf`. */
+  readonly lastRow: number;
   readonly requestId: string | undefined;
   readonly planOf: (id: string) => Promise<ChangePlan>;
 }
@@ -172,9 +189,12 @@ class JobChange {
   }
 
   #isSelected(timerIndex: number, status: JobStatus): boolean {
-    return (
-      this.states.includes(status[0]) && enteredAtMs(this.#context.engine, timerIndex, status) <= this.#options.asOfMs
-    );
+    const { engine } = this.#context;
+    const { asOfMs, lastRow } = this.#options;
+    const [state] = status;
+    if ((state === "cancelled" || state === "missed") && engine.data.timers.lastRow.get(timerIndex) > lastRow)
+      return false;
+    return this.states.includes(state) && enteredAtMs(engine, timerIndex, status) <= asOfMs;
   }
 
   #addTimer(timerIndex: number, [state]: JobStatus): Promise<void> | undefined {

@@ -395,4 +395,15 @@ test("a tenant doesn't see who paused or updated a shared queue", async () => {
   }
 });
 
+test("a selection leaves out a job that was cancelled after asOfMs, without ever running", async () => {
+  const shop = new Shop();
+  await shop.enqueue(["before", "after"], { after: "1h" });
+  await shop.call("timer.cancel", { id: "before" });
+  const { asOfMs } = await shop.list("cancelled");
+  await shop.rig.clock.advance(1);
+  await shop.call("timer.cancel", { id: "after" });
+  await shop.change("retry", { state: ["cancelled"], asOfMs });
+  equal(await shop.ids("cancelled"), ["after"]);
+});
+
 test.run();
