@@ -22,7 +22,7 @@ import { WorkerTable } from "./worker-table.ts";
 
 /** Limits that affect how the log is applied. Every node in a cluster must use the same values. */
 export interface StateLimits {
-  /** How many finished timers the engine keeps in the state. Dead, cancelled, and other timers each get this many. */
+  /** How many finished timers the engine keeps in the state. Dead, missed, cancelled, and other timers each get this many. */
   readonly maxEvictable: number;
   /** The maximum number of timers, including finished ones. The default and maximum is 2^24. */
   readonly maxTimers?: number;

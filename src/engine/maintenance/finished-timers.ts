@@ -19,7 +19,7 @@ import type { LogWriter } from "../log-writer.ts";
 import { type EvictedTimer, readEvictedTimer, sourceOfView } from "./evicted-timers.ts";
 
 const maxRetainedCallbacks = 1_000;
-/** The limit on the total payload size of retained timers. Dead, cancelled, and other finished timers each get this much. */
+/** The limit on the total payload size of retained timers. Dead, missed, cancelled, and other finished timers each get this much. */
 const maxPayloadBytesPerBudget = 32 << 20;
 const checkInterval = 1_000;
 const maxExpiredPerEntry = 2_000;
@@ -262,19 +262,20 @@ export class FinishedTimers {
   }
 
   /**
-   * Returns the indexes of the finished timers beyond the retention limits, oldest last. Dead and cancelled timers have their own limits,
-   * so that successful jobs don't crowd them out.
+   * Returns the indexes of the finished timers beyond the retention limits, oldest last. Dead, missed, and cancelled timers have their own
+   * limits, so that successful jobs don't crowd them out.
    */
   #findSurplus(): number[] {
     const { timers, evictable, limits } = this.#state;
     const createBudget = () => ({ count: limits.maxEvictable, bytes: maxPayloadBytesPerBudget });
-    const [dead, cancelled, others] = [createBudget(), createBudget(), createBudget()];
+    const others = createBudget();
+    const budgets = { dead: createBudget(), missed: createBudget(), cancelled: createBudget() };
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
       if (this.#isPinned(timerIndex) || this.#wouldLoseChange(timerIndex)) continue;
       const finalState = finishedStateOf(timers.status.get(timerIndex));
-      const budget = finalState === "dead" ? dead : finalState === "cancelled" ? cancelled : others;
+      const budget = finalState === "completed" || finalState === "dismissed" ? others : budgets[finalState];
       budget.count -= 1;
       if (budget.count >= 0 && budget.bytes >= 0) budget.bytes -= this.#bytesOf(timerIndex);
       if (budget.count < 0 || budget.bytes < 0) surplus.push(timerIndex);

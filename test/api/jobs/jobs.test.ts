@@ -406,4 +406,16 @@ test("a selection leaves out a job that was cancelled after asOfMs, without ever
   equal(await shop.ids("cancelled"), ["after"]);
 });
 
+test("a missed job stays a health issue, no matter how many other jobs complete", async () => {
+  const shop = new Shop();
+  await shop.enqueue("missed", { at: shop.rig.clock.nowMs() - 120_000, misfire: "skip" });
+  const kinds = async () => (await shop.call("health", {})).issues.map(({ kind }) => kind);
+  const before = await kinds();
+  ok(before.includes("missed"));
+  // Eviction is checked once per 1,000 finished jobs.
+  await shop.enqueue(names("done", 1_100), {}, "acme");
+  ok(shop.rig.engine.data.tombstones.size > 0);
+  equal(await kinds(), before);
+});
+
 test.run();
