@@ -40,10 +40,11 @@ async function checkBatch(
   totalBytes = 1_200_000,
 ): Promise<void> {
   const longestId = `/photos/${"写".repeat(338)}/1`;
+  const longestIds = [longestId, "x".repeat(1_024)];
   const payload = "x".repeat(totalBytes / length);
   const jobs = Array.from({ length }, (_, n) => ({
     task: "thumbnail",
-    id: n === 0 ? longestId : `/${n}`,
+    id: longestIds[n] ?? `/${n}`,
     payload,
     after: "1h",
   }));
@@ -55,8 +56,10 @@ async function checkBatch(
   is((await kron.queue("media").counts()).scheduled, 0);
   is((await kron.enqueue(jobs)).length, jobs.length);
   is((await kron.queue("media").counts()).scheduled, jobs.length);
-  await kron.promote(longestId);
-  is((await kron.finished(longestId)).outcome, "SUCCEEDED");
+  for (const id of longestIds) {
+    await kron.promote(id);
+    is((await kron.finished(id)).outcome, "SUCCEEDED");
+  }
 }
 
 function recordStarts(started: string[]): Callback {

@@ -21,7 +21,8 @@ import type { RunView, TimerState } from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerOperationName } from "./operations.ts";
 
-const maxStringLength = 1_000;
+/** The default limit. It leaves room for a cursor, which can hold a sort key, a tenant, and a timer ID of 1,024 bytes. */
+const maxStringLength = 2_000;
 
 /** Rejects properties that aren't in `names`. Null counts as an empty object. */
 function parseParams(params: unknown, ...names: readonly string[]): RawOptions {
