@@ -117,7 +117,7 @@ test("events shows all tenants in log order, including new ones with -f", async 
   equal(idsIn(kron([...events, "--after", "0"]).stdout), all);
   // An app uses the same replay to catch up on events that it missed.
   const missed: JournalEvent[] = [];
-  const replay = replayInChildProcess({ url: server.url, schema: "events" });
+  const replay = replayInChildProcess({ url: `${server.url}?kron_schema=overridden`, schema: "events" });
   await replay(
     { types: ["TIMER_CREATED"], firstIndex: 1, lastIndex: 1_000 },
     (past) => void missed.push(past),

@@ -129,7 +129,7 @@ function commandOptions(log: LogLocation): {
 } {
   if ("dataDir" in log) return { flags: ["--data-dir", log.dataDir], variables: {} };
   const url = new URL(log.url);
-  url.searchParams.set("schema", log.schema);
+  url.searchParams.set("kron_schema", log.schema);
   // Other users on the machine can see a process's arguments, and the URL's parameters can hold secrets too.
   return { flags: [], variables: { KRON_REPLAY_STORE: url.href } };
 }
