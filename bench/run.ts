@@ -94,10 +94,10 @@ async function runRounds(
       try {
         const samples = await measureRow(row);
         result.samples.push(...samples);
-        const tookMs = performance.now() - startMs;
-        roundMs += tookMs;
+        const durationMs = performance.now() - startMs;
+        roundMs += durationMs;
         const values = JSON.stringify(samples, (_, value) => (Number.isFinite(value) ? +value.toPrecision(3) : value));
-        console.log(`${workload.name} ${round} ${row} (${(tookMs / 1_000).toFixed(1)} s): ${values}`);
+        console.log(`${workload.name} ${round} ${row} (${(durationMs / 1_000).toFixed(1)} s): ${values}`);
       } catch (error) {
         console.error(`${workload.name} ${round} ${row} FAILED: ${error}`);
         result.error = summarize(error);

@@ -92,7 +92,7 @@ async function serve(dataDir: string): Promise<void> {
 interface Served {
   readonly url: string;
   command(action: "stats" | "resume" | "pause"): Promise<Stats>;
-  query(name: string): Promise<{ readonly tookMs: number; readonly isComplete: boolean }>;
+  query(name: string): Promise<{ readonly durationMs: number; readonly isComplete: boolean }>;
 }
 
 async function withRuntime<Result>(dataDir: string, use: (served: Served) => Promise<Result>): Promise<Result> {
@@ -111,7 +111,7 @@ async function withRuntime<Result>(dataDir: string, use: (served: Served) => Pro
       const response = await fetch(`${url}?call=${name}`, { method: "POST", headers: { "x-kron": "1" }, body });
       if (!response.ok) throw new Error(`${name} failed: ${await response.text()}`);
       const { isComplete } = (await response.json()) as { readonly isComplete: boolean };
-      return { tookMs: performance.now() - fromMs, isComplete };
+      return { durationMs: performance.now() - fromMs, isComplete };
     },
   });
   child.disconnect();
@@ -132,11 +132,11 @@ async function measureViews(dataDir: string): Promise<void> {
   for (const screen of Object.keys(screens)) {
     const page = await browser.newPage({ viewport: { width: 1_440, height: 900 } });
     await page.addInitScript(watchFirstView);
-    const tookMs = await withRuntime(dataDir, async ({ url }) => {
+    const durationMs = await withRuntime(dataDir, async ({ url }) => {
       await page.goto(`${url}#/${screen}`);
       return page.evaluate<number>("firstViewMs").finally(() => page.close());
     });
-    rows.push([screen, formatNumber(tookMs)]);
+    rows.push([screen, formatNumber(durationMs)]);
   }
   await browser.close();
   printTable("Time to first render in Chromium", ["screen", "ms"], rows);
@@ -146,12 +146,14 @@ async function measureQueries(name: string, { command, query }: Served): Promise
   await command("stats");
   const responses = [await query(name)];
   while (responses.at(-1)?.isComplete === false) responses.push(await query(name));
-  const completeMs = responses.reduce((sum, { tookMs }) => sum + tookMs, 0);
+  const completeMs = responses.reduce((sum, { durationMs }) => sum + durationMs, 0);
   const again = await query(name);
   const { maxStallMs } = await command("stats");
   return [
     name,
-    ...[responses[0]?.tookMs ?? 0, completeMs, responses.length, again.tookMs, maxStallMs].map((n) => formatNumber(n)),
+    ...[responses[0]?.durationMs ?? 0, completeMs, responses.length, again.durationMs, maxStallMs].map((n) =>
+      formatNumber(n),
+    ),
   ];
 }
 

@@ -101,19 +101,19 @@ test("waits for slow real work, even after a virtual wait", async () => {
   ];
   const clock = new VirtualClock(undefined, { workTimeout: 50_000 });
   const kron = new Kron({ clock, dataDir: directory() });
-  const tookMs: number[] = [];
+  const durationMs: number[] = [];
   await kron.schedule("slow", { after: 0 }, async () => {
     for (const work of workloads) {
       // After this, the clock only waits for work that it can detect.
       await new Promise<void>((done) => void clock.wakeAfter(1_000, done));
       const startedMs = clock.nowMs();
       await work();
-      tookMs.push(clock.nowMs() - startedMs);
+      durationMs.push(clock.nowMs() - startedMs);
     }
   });
   await kron.start();
   await clock.advance("2d");
-  assert.equal(tookMs, [0, 0, 0, 0]);
+  assert.equal(durationMs, [0, 0, 0, 0]);
   await kron.shutdown();
   database.destroy();
   server.close();

@@ -87,12 +87,12 @@ function versionOf(program: string): string | undefined {
 
 function measureSyncMs(path: string): number {
   const file = openSync(path, "w");
-  const tookMs = Array.from({ length: 201 }, () => {
+  const durationMs = Array.from({ length: 201 }, () => {
     const startMs = performance.now();
     writeSync(file, new Uint8Array(512), 0, 512, 0);
     fdatasyncSync(file);
     return performance.now() - startMs;
   });
   closeSync(file);
-  return median(tookMs);
+  return median(durationMs);
 }

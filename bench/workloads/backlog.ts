@@ -44,7 +44,7 @@ async function measureFullGroup(context: Context, count: number): Promise<Sample
 }
 
 async function medianMs(count: number, action: () => Promise<unknown>): Promise<number> {
-  const tookMs: number[] = [];
-  while (tookMs.length < count) tookMs.push(await timeMs(action));
-  return median(tookMs);
+  const durationMs: number[] = [];
+  while (durationMs.length < count) durationMs.push(await timeMs(action));
+  return median(durationMs);
 }

@@ -30,8 +30,8 @@ Memory is the app's resident set at the end, and leaves out Redis and PostgreSQL
         let count = 0;
         // Don't use a timer, because plainjob never yields to the event loop while it has work.
         onCall = () => {
-          const tookMs = performance.now() - startMs;
-          if (++count >= maxJobs * scale || tookMs > maxMs) resolve((count * 1_000) / tookMs);
+          const durationMs = performance.now() - startMs;
+          if (++count >= maxJobs * scale || durationMs > maxMs) resolve((count * 1_000) / durationMs);
         };
       });
     const started = perSecond(1, Number.POSITIVE_INFINITY);

@@ -30,6 +30,6 @@ async function enqueuePerSecond(peer: Peer, callers: number, forMs: number): Pro
   const caller = async (): Promise<void> => {
     while (performance.now() < endMs) await peer.add(createPayload(count++));
   };
-  const tookMs = await timeMs(() => Promise.all(Array.from({ length: callers }, caller)));
-  return (count * 1_000) / tookMs;
+  const durationMs = await timeMs(() => Promise.all(Array.from({ length: callers }, caller)));
+  return (count * 1_000) / durationMs;
 }

@@ -27,8 +27,8 @@ speed up empty jobs, because one leader records every start and result. Here the
       for (;;) {
         await sleep(25);
         const count = (await callCount()) - before;
-        const tookMs = performance.now() - startMs;
-        if (count >= maxJobs * scale || tookMs > maxMs) return (count * 1_000) / tookMs;
+        const durationMs = performance.now() - startMs;
+        if (count >= maxJobs * scale || durationMs > maxMs) return (count * 1_000) / durationMs;
       }
     };
     const backlog = 30_000 + 60_000 * scale;

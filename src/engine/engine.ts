@@ -374,7 +374,7 @@ export class Engine implements LogWriterListener {
 
   #recordLost(run: Run): void {
     const error: LoggedError = ["Error", "The process exited before the attempt finished", "", null];
-    const failure = this.results.failure(run, { kind: Kind.RUN_LOST, token: run.token, tookUs: 0, error });
+    const failure = this.results.failure(run, { kind: Kind.RUN_LOST, token: run.token, durationUs: 0, error });
     this.logWriter.propose(failure, undefined, 512);
   }
 

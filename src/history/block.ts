@@ -60,7 +60,7 @@ const column = {
   span: 8 * stride,
   createdAgo: 9 * stride,
   anchorAgo: 10 * stride,
-  tookUs: 11 * stride,
+  durationUs: 11 * stride,
   count: 12 * stride,
   missedCount: 13 * stride,
   ageMs: 14 * stride,
@@ -241,7 +241,7 @@ export class OpenBlock {
     numbers[column.span + at] = row.lastScheduledAtMs - row.scheduledAtMs;
     numbers[column.createdAgo + at] = isOneTime ? row.scheduledAtMs - timers.createdAtMs.get(timerIndex) : 0;
     numbers[column.anchorAgo + at] = isOneTime ? row.scheduledAtMs - timers.anchorMs.get(timerIndex) : 0;
-    numbers[column.tookUs + at] = row.tookUs;
+    numbers[column.durationUs + at] = row.durationUs;
     numbers[column.count + at] = row.count;
     numbers[column.missedCount + at] = row.missedCount;
     numbers[column.ageMs + at] = definition.history?.ageMs ?? 0;
@@ -551,7 +551,7 @@ class Row implements FinishedRun {
   readonly lastScheduledAtMs: number;
   readonly createdAtMs: number;
   readonly anchorMs: number;
-  readonly tookUs: number;
+  readonly durationUs: number;
   readonly count: number;
   readonly missedCount: number;
   readonly #rows: BlockRows;
@@ -583,7 +583,7 @@ class Row implements FinishedRun {
     this.lastScheduledAtMs = this.scheduledAtMs + get(column.span);
     this.createdAtMs = this.isOneShot ? this.scheduledAtMs - get(column.createdAgo) : 0;
     this.anchorMs = this.isOneShot ? this.scheduledAtMs - get(column.anchorAgo) : 0;
-    this.tookUs = get(column.tookUs);
+    this.durationUs = get(column.durationUs);
     this.count = get(column.count);
     this.missedCount = get(column.missedCount);
     this.#rows = rows;

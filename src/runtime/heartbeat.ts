@@ -15,7 +15,7 @@ import type { Logger } from "../ports.ts";
 import type { ThreadConnection } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
-import { leaveDeletedDirectory, ownFile } from "../system/process/package-files.ts";
+import { leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
 import { startTicking } from "./event-loop-ticks.ts";
 
 /** How the thread reaches a runtime, as plain data. */
@@ -65,13 +65,13 @@ export function startLeaderHeartbeat(
     hasWarned = true;
   };
   const { leaseMs } = lease.shared;
-  lease.onStall((blockedMs, byThread) => {
-    if (connection === undefined || byThread === "failed") {
+  lease.onStall((blockedMs, threadOutcome) => {
+    if (connection === undefined || threadOutcome === "failed") {
       warnOnce(
         { blockedMs, leaseMs, hint: `Pass store.url instead of a pool, or raise store.lease. ${moduleHint}` },
         "The event loop was blocked for over half the lease, and the heartbeat thread can't reach the database. A handler that blocks past the lease will run again",
       );
-    } else if (byThread === "renewed" && blockedMs > leaseMs) {
+    } else if (threadOutcome === "renewed" && blockedMs > leaseMs) {
       warnOnce(
         { blockedMs, leaseMs, hint: moduleHint },
         "The leader's event loop was blocked for longer than its lease, so no runs started in any process",
@@ -101,7 +101,7 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
     if (thread === undefined) thread = startThread();
     else thread.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   } catch (error) {
-    warnOfFailure(logger, error);
+    warnAboutFailure(logger, error);
   }
   return () => {
     if (!active.delete(key)) return;
@@ -114,7 +114,7 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
 
 /** Starts a thread with every active heartbeat, including any that an earlier thread dropped when it crashed. */
 function startThread(): Worker {
-  const entry = ownFile("./heartbeat-thread.js", () => import.meta.url);
+  const entry = packageFile("./heartbeat-thread.js", () => import.meta.url);
   if (entry === undefined) {
     throw new Error("Cannot find heartbeat-thread.js. If you bundle your app, mark kron-scheduler as external");
   }
@@ -124,14 +124,14 @@ function startThread(): Worker {
   worker.on("error", (error) => {
     if (thread !== worker) return;
     thread = undefined;
-    for (const logger of new Set([...active.values()].map((entry) => entry.logger))) warnOfFailure(logger, error);
+    for (const logger of new Set([...active.values()].map((entry) => entry.logger))) warnAboutFailure(logger, error);
   });
   worker.unref();
   for (const [key, { heartbeat }] of active) worker.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   return worker;
 }
 
-function warnOfFailure(logger: Logger, err: unknown): void {
+function warnAboutFailure(logger: Logger, err: unknown): void {
   const message =
     "The heartbeat thread isn't running, so a handler that blocks the event loop past its lease will run again";
   logger.warn({ err }, message);

@@ -283,9 +283,12 @@ export class Checkpointer {
     const { writeCheckpoint } = await loadCheckpointWriter();
     // Prune the history even if the checkpoint fails, since the cause may be a full disk.
     const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#pruneHistory());
-    const tookMs = Math.round(clock.monotonicMs() - startedAtMs);
+    const durationMs = Math.round(clock.monotonicMs() - startedAtMs);
     const entries = meta.appliedIndex - this.#lastIndex;
-    logger?.debug({ snapshotIndex: meta.appliedIndex, entries, bytes: backend.bytes, tookMs }, "Wrote a checkpoint");
+    logger?.debug(
+      { snapshotIndex: meta.appliedIndex, entries, bytes: backend.bytes, durationMs },
+      "Wrote a checkpoint",
+    );
     this.#serial = meta.serial;
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;

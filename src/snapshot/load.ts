@@ -77,7 +77,7 @@ function restoreDefinitionRefCounts(state: State): void {
   const { timers, definitions } = state;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     if (!timers.has(timerIndex)) continue;
-    if (!definitions.restoreUser(timers.definition.get(timerIndex)))
+    if (!definitions.restoreReference(timers.definition.get(timerIndex)))
       throw incompleteSnapshotError(`the definition for timer index ${timerIndex}`);
   }
 }

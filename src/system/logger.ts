@@ -12,7 +12,7 @@ import type { Logger } from "../ports.ts";
 import { quote, unsafeOnTerminal } from "../primitives/describe.ts";
 import { backgroundOf, colorDepth, toneCode } from "../text/palette.ts";
 import { runInRootContext } from "./async-context.ts";
-import { ownFile } from "./process/package-files.ts";
+import { packageFile } from "./process/package-files.ts";
 import { writeStandard } from "./process/standard-streams.ts";
 import { systemClock } from "./system.ts";
 
@@ -129,7 +129,7 @@ export const journalPriorities: Readonly<Record<LogLine["level"], string>> = {
 
 function lineFormat(environment: Readonly<Record<string, string | undefined>>): LineFormat {
   const format = logFormat(environment);
-  const kron = ownFile("../", () => import.meta.url) ?? "/kron-scheduler/";
+  const kron = packageFile("../", () => import.meta.url) ?? "/kron-scheduler/";
   if (format === "json") return (line) => jsonLine(line, kron);
   const isJournal = format === "journal";
   const depth = isJournal ? "none" : colorDepth(environment, isatty(stderr), undefined);

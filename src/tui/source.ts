@@ -170,7 +170,7 @@ export interface HistoryInfo {
   readonly outcome: string;
   readonly isManual: boolean;
   readonly finishedAtMs: number;
-  readonly tookMs: number | undefined;
+  readonly durationMs: number | undefined;
   readonly attempts: number;
   readonly count: number;
   /** A one-line reason, result, or error. */
@@ -178,7 +178,7 @@ export interface HistoryInfo {
   readonly failures: readonly {
     readonly attempt: number;
     readonly outcome: string;
-    readonly tookMs: number;
+    readonly durationMs: number;
     readonly error: string;
   }[];
 }

@@ -13,7 +13,7 @@ import type { JsonOutputs } from "./json-outputs.ts";
 const app = `
 import { kron } from ${JSON.stringify(repositoryPath("dist/lib/index.js"))};
 await kron.schedule("quick", { every: "1h" }, ({ log, progress, payload }) => {
-  log.info("begun", { payload });
+  log.info("started", { payload });
   progress(0.5, "half");
   return { payload };
 });

@@ -157,17 +157,17 @@ const examples = {
   },
 };
 
-const begun = new Map();
+const started = new Map();
 
 /** Calls `call` and counts the invocation under `name`. */
 function counted(name, call) {
-  begun.set(name, (begun.get(name) ?? 0) + 1);
+  started.set(name, (started.get(name) ?? 0) + 1);
   return call();
 }
 
 /** Returns the invocation counts, under the field names that peers.test.ts expects. */
 function counts() {
-  return { attempts: begun.get("bad"), finalAttempts: begun.get("final"), runsOfOneId: begun.get("once") };
+  return { attempts: started.get("bad"), finalAttempts: started.get("final"), runsOfOneId: started.get("once") };
 }
 
 /** Imports dynamically, since none of these packages is a dependency of Kron. */

@@ -10,7 +10,7 @@ const [dataDir = "", role = "leader"] = process.argv.slice(2);
 const kron = new Kron({ dataDir, snapshot: "file" });
 kron.task(role, async () => {
   const signalled = once(process, "SIGUSR2");
-  console.log("begun");
+  console.log("started");
   await signalled;
 });
 await kron.start({ attach: role === "attach" });

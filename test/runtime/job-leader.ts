@@ -1,6 +1,6 @@
 /**
  * A process that enqueues jobs and waits to be killed: `node job-leader.js DATA_DIR [once]`. It prints `enqueued` once the jobs are
- * durable. With `once`, it instead prints `begun` when a job with no retries has started.
+ * durable. With `once`, it instead prints `started` when a job with no retries has started.
  */
 
 import { Kron } from "../support/shipped.ts";
@@ -13,7 +13,7 @@ await kron.start();
 if (process.argv[3] === "once") {
   await kron.enqueue("once", undefined, { id: "charge" });
   kron.task("once", { retry: false }, () => {
-    console.log("begun");
+    console.log("started");
     return endless();
   });
 } else {

@@ -44,9 +44,9 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   await second.kron.shutdown();
   const [start, stop, ...rest] = second.lines.filter(({ level }) => level === "info");
   assert.deepEqual(rest, []);
-  assert.equal(typeof start?.tookMs, "number");
+  assert.equal(typeof start?.durationMs, "number");
   assert.deepEqual(
-    { ...start, tookMs: 0 },
+    { ...start, durationMs: 0 },
     {
       level: "info",
       message: "The engine has started",
@@ -56,7 +56,7 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
       timers: 2,
       afterCrash: true,
       interruptedRuns: 1,
-      tookMs: 0,
+      durationMs: 0,
     },
   );
   assert.deepEqual([stop?.message, stop?.entries, stop?.interruptedRuns], ["The engine has stopped", 0, 0]);

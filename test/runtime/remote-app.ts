@@ -25,7 +25,7 @@ kron.task(poolOption ?? "compute", ({ payload }) => {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(payload));
 });
 kron.task("wait", async ({ signal }) => {
-  process.stdout.write("begun\n");
+  process.stdout.write("started\n");
   await once(signal, "abort");
   process.stdout.write(`${signal.reason.code}\n`);
 });

@@ -82,14 +82,14 @@ test("createDefaultLogger() writes plain text with a priority on each line under
     const { fstatSync } = await import("node:fs");
     const { dev, ino } = fstatSync(2);
     const logger = createDefaultLogger({ JOURNAL_STREAM: dev + ":" + ino, KRON_LOG_LEVEL: "info" });
-    logger.info({}, "begun");
+    logger.info({}, "started");
     logger.warn({ timerId: "a", error: "Error: boom\\n    at f (/srv/a.js:1:2)" }, "a: failed");
     logger.error({}, "over");
     createDefaultLogger({ JOURNAL_STREAM: "1:2" }).error({}, "elsewhere");
     process.exit(0);`);
   const lines = output.split("\n");
   assert.equal(lines.slice(0, 4), [
-    ...["<6>kron: begun", "<4>a: failed: Error: boom (a.js:1)", "<4>    at f (/srv/a.js:1:2)", "<3>kron: over"],
+    ...["<6>kron: started", "<4>a: failed: Error: boom (a.js:1)", "<4>    at f (/srv/a.js:1:2)", "<3>kron: over"],
   ]);
   assert.match(lines[4] ?? "", /^\{.*"msg":"elsewhere"\}$/);
 });

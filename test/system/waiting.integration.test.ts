@@ -12,24 +12,24 @@ const after = (clock: VirtualClock, ms: number): Promise<void> =>
   });
 
 test("resolvesWithin() reports whether a promise settles in time", async () => {
-  for (const [tookMs, isInTime] of [
+  for (const [durationMs, isInTime] of [
     [999, true],
     [1_001, false],
   ] as const) {
     const clock = new VirtualClock();
-    const result = resolvesWithin(clock, after(clock, tookMs), 1_000);
+    const result = resolvesWithin(clock, after(clock, durationMs), 1_000);
     await clock.advance("2s");
     assert.is(await result, isInTime);
   }
 });
 
 test("resolvesWithin() allows time for pending results after an event loop stall past the deadline", async () => {
-  for (const [tookMs, isInTime] of [
+  for (const [durationMs, isInTime] of [
     [1_500, true],
     [2_500, false],
   ] as const) {
     const clock = new VirtualClock();
-    const result = resolvesWithin(clock, after(clock, tookMs), 1_000);
+    const result = resolvesWithin(clock, after(clock, durationMs), 1_000);
     const monotonicMs = clock.monotonicMs.bind(clock);
     clock.monotonicMs = () => monotonicMs() + 30_000;
     await clock.advance("3s");
@@ -38,13 +38,13 @@ test("resolvesWithin() allows time for pending results after an event loop stall
 });
 
 test("pollUntil() allows time for pending messages after an event loop stall past the deadline", async () => {
-  for (const [tookMs, isInTime] of [
+  for (const [durationMs, isInTime] of [
     [1_000, true],
     [2_000, false],
   ] as const) {
     const clock = new VirtualClock();
     let isDone = false;
-    void after(clock, tookMs).then(() => {
+    void after(clock, durationMs).then(() => {
       isDone = true;
     });
     const result = pollUntil(clock, () => isDone, 1_000);

@@ -320,12 +320,12 @@ export const detail: TimerDetail = {
   history: Array.from({ length: 30 }, (_, at) => {
     const isDead = at === 0;
     const hasFailed = isDead || at === 4;
-    const failure = (attempt: number) => ({ attempt, outcome: "FAILED", tookMs: 10_021, error: boom });
+    const failure = (attempt: number) => ({ attempt, outcome: "FAILED", durationMs: 10_021, error: boom });
     return {
       outcome: isDead ? "DEAD" : "SUCCEEDED",
       isManual: at === 2,
       finishedAtMs: nowMs - (at + 1) * 24 * hour + 1_400,
-      tookMs: 900 + 37 * at,
+      durationMs: 900 + 37 * at,
       attempts: isDead ? 3 : hasFailed ? 2 : 1,
       count: 1,
       note: isDead ? boom : '{"rates":31}',

@@ -12,7 +12,7 @@ import type { Runtime } from "../../../src/runtime/runtime.ts";
 import { reserve } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
-import { preloadOwnFiles } from "../../../src/system/process/package-files.ts";
+import { preloadPackageFiles } from "../../../src/system/process/package-files.ts";
 import { exitSoon } from "../../../src/system/process/stop-signals.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { pluralize } from "../../../src/text/format.ts";
@@ -131,7 +131,7 @@ class RuntimeService {
         return await this.#close(await this.#stopRequested);
       }
       this.#isStarted = true;
-      void preloadOwnFiles(linkedDirectory(""));
+      void preloadPackageFiles(linkedDirectory(""));
       const view = await this.#kron.runtime();
       if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isEnabled ? "kron runtime start" : undefined);
       logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "Kron is ready");

@@ -37,7 +37,7 @@ export async function fetchJobs(
 }
 
 /** Returns the labeled lines in a job's Details section. */
-export function jobFacts(
+export function jobDetailRows(
   { job, timer, idempotencyKey, history, snoozeCount }: JobDetails,
   zone: DisplayZone,
 ): (readonly [name: string, value: string])[] {

@@ -50,7 +50,7 @@ import {
   scopedIdOf,
 } from "../../format/timer-text.ts";
 import { type DisplayZone, formatLocalTime } from "../../format/times.ts";
-import { changeJob, changeJobs, fetchJobs, jobFacts } from "./tui-queues.ts";
+import { changeJob, changeJobs, fetchJobs, jobDetailRows } from "./tui-queues.ts";
 
 const nextRunCount = 10;
 const historyLimit = 50;
@@ -179,7 +179,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
       timed(async () => {
         const details = await client.call("job.get", { id }, { signal });
         const error = details.job.error && (details.timer.lastError ?? details.job.error);
-        return { ...details, facts: jobFacts(details, zone), errorLines: errorLines(error) };
+        return { ...details, facts: jobDetailRows(details, zone), errorLines: errorLines(error) };
       }),
     async upcoming(limit, signal) {
       const query = { sort: "next", state: ["scheduled", "running"], omitJobs: true, limit } as const;
@@ -394,14 +394,14 @@ function toHistoryInfo(entry: HistoryEntry): HistoryInfo {
     outcome,
     isManual,
     finishedAtMs,
-    tookMs: durationMs,
+    durationMs,
     attempts,
     count,
     note: historyNote(entry),
     failures: failures.map((failure) => ({
       attempt: failure.attempt,
       outcome: failure.outcome,
-      tookMs: failure.durationMs,
+      durationMs: failure.durationMs,
       error:
         errorSummary(failure.error, maxNoteLength) +
         (failure.termination === undefined ? "" : ` (${failure.termination})`),

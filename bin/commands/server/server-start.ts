@@ -12,7 +12,7 @@ import { replayInChildProcess } from "../../../src/runtime/storage/replay-events
 import type { UnavailableServer } from "../../../src/server/http/node-server.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
-import { preloadOwnFiles } from "../../../src/system/process/package-files.ts";
+import { preloadPackageFiles } from "../../../src/system/process/package-files.ts";
 import { exitSoon } from "../../../src/system/process/stop-signals.ts";
 import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
 import type { CommandContext } from "../../context.ts";
@@ -104,7 +104,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   try {
     const incarnation = await open();
     announce(context, incarnation.server);
-    void preloadOwnFiles(linkedDirectory(""));
+    void preloadPackageFiles(linkedDirectory(""));
     if (config.timers.length > 0)
       logger.info(
         { file: config.file },

@@ -1001,7 +1001,9 @@ export const operations = {
     ...serverAdmin,
     summary: "Set the initial access tokens, unless any token has ever been created",
     input: object({ tokens: array(loggedToken, "As in `token.create`", maxTokens) }),
-    output: typed<{ readonly isImported: boolean }>("`{ isImported }`, which is true if the stored tokens now match these"),
+    output: typed<{ readonly isImported: boolean }>(
+      "`{ isImported }`, which is true if the stored tokens now match these",
+    ),
   },
   "cluster.status": {
     ...read,
@@ -1162,9 +1164,9 @@ export function takesRequestId(name: MethodName): boolean {
 }
 
 /**
- * Describes each `TimerOperationName` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, `does` is the lowercased summary,
- * and `options` lists the flags with their descriptions. `needsMore` is true if the command requires more than a timer ID, in which case
- * `example` has sample arguments.
+ * Describes each `TimerOperationName` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, and `options` lists the flags
+ * with their descriptions. `requiresArguments` is true if the command requires more than a timer ID, in which case `example` has sample
+ * arguments.
  */
 export const timerChanges = (Object.keys(operations) as OperationName[])
   .filter((name): name is TimerOperationName => "messages" in operations[name])
@@ -1175,9 +1177,17 @@ export const timerChanges = (Object.keys(operations) as OperationName[])
       const flag = `--${property.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
       return [type === "boolean" ? flag : `${flag} <${property}>`, lowerFirst(String(description))] as const;
     });
-    const needsMore = input.json.required.length > 1;
+    const requiresArguments = input.json.required.length > 1;
     const verb = name.slice("timer.".length) as VerbOf<TimerOperationName>;
-    return { name, verb, summary, does: lowerFirst(summary), options, needsMore, example: example?.split(" ") ?? [] };
+    return {
+      name,
+      verb,
+      summary,
+      description: lowerFirst(summary),
+      options,
+      requiresArguments,
+      example: example?.split(" ") ?? [],
+    };
   });
 
 /** Returns the input properties that users pass as options, with their schemas. */

@@ -160,6 +160,6 @@ function newTally(): Tally {
   return new Tally();
 }
 
-function startOf({ endedAtMs, tookUs }: AttemptRecord): number {
-  return endedAtMs - tookUs / 1_000;
+function startOf({ endedAtMs, durationUs }: AttemptRecord): number {
+  return endedAtMs - durationUs / 1_000;
 }

@@ -117,14 +117,14 @@ class TaskLedgers implements Aggregate {
 }
 
 /** The unfinished work at one moment, and how much history there was then. */
-interface Present {
+interface UnfinishedScan {
   readonly atMs: number;
   readonly historyCount: number;
   readonly ledgers: TaskLedgers;
 }
 
 /** Counts by the minute, so that one scan serves every range. */
-function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promise<Present> {
+function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promise<UnfinishedScan> {
   const { engine, history } = context;
   const { data, clock } = engine;
   return cachedScan(engine, tenant ?? null, ["activity", tenant === undefined], async () => {
@@ -160,7 +160,7 @@ async function loadRange(
   context: DashboardContext,
   tenant: TenantFilter,
   range: ActivityRange,
-  present: Present,
+  present: UnfinishedScan,
   deadline: Deadline,
 ): Promise<LoadedRange> {
   const { engine, history } = context;

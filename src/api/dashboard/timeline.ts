@@ -138,7 +138,9 @@ function headingOf(tags: readonly string[]): string | undefined {
 
 function firstStartOf(run: FinishedRun): number {
   const first = run.attempts > 1 ? run.detail?.failures?.[0] : undefined;
-  return first === undefined ? run.startedAtMs || run.finishedAtMs : Math.round(first.endedAtMs - first.tookUs / 1_000);
+  return first === undefined
+    ? run.startedAtMs || run.finishedAtMs
+    : Math.round(first.endedAtMs - first.durationUs / 1_000);
 }
 
 /** The current state of a row's timers. */

@@ -28,7 +28,7 @@ export function isFollower(context: ForwardingContext): boolean {
  * Forwards a read to the leader's `serveForwardedRead`. Resolves to its response, or to undefined if this node should respond itself.
  * Rejects with the read's own errors.
  */
-export async function askLeader<Result>(
+export async function queryLeader<Result>(
   context: ForwardingContext,
   name: string,
   input: unknown,
@@ -38,7 +38,7 @@ export async function askLeader<Result>(
   return (await context.cluster?.()?.readFromLeader(read, signal)) as { readonly result: Result } | undefined;
 }
 
-/** Like `askLeader`, but falls back to `readLocally`. Calls that synchronously unless this node is a follower. */
+/** Like `queryLeader`, but falls back to `readLocally`. Calls that synchronously unless this node is a follower. */
 export function readFromLeader<Result>(
   context: ForwardingContext,
   name: string,
@@ -47,7 +47,7 @@ export function readFromLeader<Result>(
   readLocally: () => Promise<Result>,
 ): Promise<Result> {
   if (!isFollower(context)) return readLocally();
-  return askLeader<Result>(context, name, input, signal).then((response) =>
+  return queryLeader<Result>(context, name, input, signal).then((response) =>
     response === undefined ? readLocally() : response.result,
   );
 }
@@ -71,7 +71,7 @@ export function listReaderOf<Name extends ListName>(runtime: ServedRuntime, sign
   return async function* (context, name, wholeInput, onGaps) {
     const listId = randomId(systemRandom());
     for (let input = wholeInput; ; ) {
-      const response = await askLeader<ListPart>(runtime, "list.part", { name, input, listId }, signal);
+      const response = await queryLeader<ListPart>(runtime, "list.part", { name, input, listId }, signal);
       if (response === undefined) return yield* readList(context, name, input, onGaps);
       const { chunk, gaps } = response.result;
       yield chunk as Chunk<OutputOf<Name>>;

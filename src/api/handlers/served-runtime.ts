@@ -15,7 +15,7 @@ import { packageVersion } from "../../system/version.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
 import type { DirectorySizes, ProcessView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
 import type { AppService, AppServiceOptions, TaskProcess } from "../workers/app-service.ts";
-import { askLeader } from "./leader-reads.ts";
+import { queryLeader } from "./leader-reads.ts";
 
 /** A runtime's lifecycle state, as in `kron.state`. */
 export type RuntimePhase = RuntimeView["state"];
@@ -105,7 +105,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
 
 /** Like `runtimeStatus`, but a follower includes what only the leader knows. */
 export async function clusterWideStatus(runtime: ServedRuntime, signal?: AbortSignal): Promise<RuntimeStatus> {
-  const leader = await askLeader<RuntimeStatus>(runtime, "runtime.status", {}, signal);
+  const leader = await queryLeader<RuntimeStatus>(runtime, "runtime.status", {}, signal);
   return leader === undefined ? runtimeStatus(runtime) : withLeaderStatus(runtimeStatus(runtime), leader.result);
 }
 

@@ -37,7 +37,7 @@ export class RunSample {
     for await (const { rows } of history.read({ ...this.#filter, above: this.rowCount, below: rowCount + 1 })) {
       for (const row of rows.slice(0, thresholds.maxSample - runs.length)) {
         runs.push(toRecentRun(row));
-        if (row.outcome === "SUCCEEDED") longestMs = Math.max(longestMs ?? 0, Math.ceil(row.tookUs / 1_000));
+        if (row.outcome === "SUCCEEDED") longestMs = Math.max(longestMs ?? 0, Math.ceil(row.durationUs / 1_000));
         const failure = row.outcome === "DEAD" && error === undefined ? row.detail?.failures?.at(-1) : undefined;
         if (failure !== undefined) error = summarizeError(failure.error);
       }

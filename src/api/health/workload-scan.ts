@@ -206,7 +206,7 @@ export class WorkloadScan {
     const firstFailure = failures?.find(({ outcome }) => outcome !== "CANCELLED");
     if (task !== undefined)
       task.workload.lastActiveMs = Math.max(task.workload.lastActiveMs, startedAtMs, failures?.at(-1)?.endedAtMs ?? 0);
-    if (firstFailure !== undefined && !run.isSnoozed && !this.#state.isHeld(timerIndex)) {
+    if (firstFailure !== undefined && !run.isSnoozed && !this.#state.isJobPaused(timerIndex)) {
       const isStuck = this.nowMs - firstFailure.endedAtMs >= thresholds.stuckRetryMs;
       const draft = task ?? (isStuck ? this.#timerOf(timerIndex, "retry-storms") : undefined);
       if (draft !== undefined) this.#addRetrying(draft, run, firstFailure.endedAtMs, isStuck);

@@ -183,7 +183,7 @@ function queueConditionsOf(engine: Engine, timerIndex: number, task: string, pee
     limit: limit || undefined,
   });
   const windowStartMs = clock.nowMs() - (rate?.withinMs ?? 0);
-  const startCount = data.taskStarts.of(queue.key).filter((atMs) => atMs > windowStartMs).length;
+  const startCount = data.queueStarts.of(queue.key).filter((atMs) => atMs > windowStartMs).length;
   return [
     { kind: "queuePause", isBlocking: pause !== undefined, pause },
     { kind: "process", isBlocking: workers.length === 0, processes: nameProcesses(engine, workers) },

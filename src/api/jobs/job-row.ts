@@ -70,12 +70,12 @@ function identityOf({ queues }: Engine, timerId: string, task: string | undefine
   return { id, tenant, task, queue: task === undefined ? undefined : queues.of(task, tenant).name };
 }
 
-function lastRunOf({ finishedAtMs, attempts, process, detail, startedAtMs, tookUs }: FinishedRun) {
+function lastRunOf({ finishedAtMs, attempts, process, detail, startedAtMs, durationUs }: FinishedRun) {
   return {
     atMs: finishedAtMs,
     attempt: attempts,
     process: detail?.worker === undefined ? parseProcess(process)?.name : splitScopedId(detail.worker).name,
-    durationMs: startedAtMs === 0 ? undefined : tookUs / 1_000,
+    durationMs: startedAtMs === 0 ? undefined : durationUs / 1_000,
   };
 }
 

@@ -123,7 +123,9 @@ async function readDurations(
     const durations: number[] = [];
     const filter = { task, tenant: tenant === "" ? null : tenant, outcomes: ["SUCCEEDED"] } as const;
     for await (const { rows } of history.read(filter)) {
-      durations.push(...rows.slice(0, durationSampleSize - durations.length).map(({ tookUs }) => tookUs / 1_000));
+      durations.push(
+        ...rows.slice(0, durationSampleSize - durations.length).map(({ durationUs }) => durationUs / 1_000),
+      );
       if (durations.length === durationSampleSize || deadline.isExpired) break;
     }
     return { task, medianMs: median(durations) };

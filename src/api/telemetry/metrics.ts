@@ -17,8 +17,7 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import { packageVersion } from "../../system/version.ts";
 import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts";
 import type { Metric, Sample } from "../contract/results.ts";
-import { askLeader } from "../handlers/leader-reads.ts";
-import { readFromLeader } from "../handlers/leader-reads.ts";
+import { queryLeader, readFromLeader } from "../handlers/leader-reads.ts";
 import { type QueryContext, scanTimers } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { checkHealth } from "../health/health-monitor.ts";
@@ -46,7 +45,7 @@ type MetricsContext = QueryContext & Pick<ServedRuntime, "cluster">;
 export async function collectMetrics(context: MetricsContext, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
   // Start counting now, not once the leader has responded.
   statsOf(context);
-  const leader = await askLeader<readonly Metric[]>(context, "runtime.metrics", input);
+  const leader = await queryLeader<readonly Metric[]>(context, "runtime.metrics", input);
   if (leader === undefined) return collectOwnMetrics(context, input);
   await context
     .cluster?.()

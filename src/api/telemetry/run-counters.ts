@@ -12,7 +12,7 @@ interface TimingListeners {
   /** Receives a scheduled run's start delay in milliseconds, excluding jitter. */
   readonly onStart: (lateMs: number) => void;
   /** Receives an attempt's duration in microseconds. */
-  readonly onFinish?: (tookUs: number) => void;
+  readonly onFinish?: (durationUs: number) => void;
 }
 
 /** Cumulative run counts since the instance was created. */

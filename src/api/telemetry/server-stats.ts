@@ -152,7 +152,7 @@ export class Stats {
     this.#runtime = runtime;
     this.#counters = new RunCounters(runtime.engine.data, {
       onStart: (lateMs) => this.#lateness.add(Math.max(0, lateMs) / 1_000),
-      onFinish: (tookUs) => this.#attempts.add(tookUs / 1_000_000),
+      onFinish: (durationUs) => this.#attempts.add(durationUs / 1_000_000),
     });
     this.#stop = runtime.events.tapRecords((atMs, record, outcome) => this.#onRecord(atMs, record, outcome));
   }

@@ -14,7 +14,7 @@ import type { CancelWait } from "../../ports.ts";
 import { diskSpace } from "../../system/disk-space.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "../contract/results.ts";
-import { askLeader, isFollower } from "../handlers/leader-reads.ts";
+import { isFollower, queryLeader } from "../handlers/leader-reads.ts";
 import { directorySizes, runtimeStatus, type ServedRuntime, withLeaderStatus } from "../handlers/served-runtime.ts";
 import { DelayHistogram, RunCounters } from "./run-counters.ts";
 
@@ -140,7 +140,7 @@ class StatsPublisher {
   async #refreshLeaderSample(): Promise<void> {
     if (this.#isQueryingLeader) return;
     this.#isQueryingLeader = true;
-    const response = await askLeader<RuntimeStats>(this.#runtime, "stats.sample", {}).catch(() => undefined);
+    const response = await queryLeader<RuntimeStats>(this.#runtime, "stats.sample", {}).catch(() => undefined);
     this.#leaderSample = response?.result;
     this.#isQueryingLeader = false;
   }

@@ -236,7 +236,7 @@ class ReportRecorder {
   #recordOf(lease: WorkerLease, report: Report): Omit<PendingResult, "at"> {
     const { spec, stopReason } = lease;
     const { run, fencingToken: token } = spec;
-    const tookUs = this.#engine.workerRegistry.leases.elapsedUs(lease);
+    const durationUs = this.#engine.workerRegistry.leases.elapsedUs(lease);
     try {
       recordOutput(this.#engine, run, report);
     } catch (error) {
@@ -247,7 +247,7 @@ class ReportRecorder {
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
       return this.#resultRecorder.recordFor(run, token, {
         kind: "succeeded",
-        tookUs,
+        durationUs,
         result: report.result,
         note: undefined,
       });
@@ -256,7 +256,7 @@ class ReportRecorder {
     const isFinal = report.outcome === "failed" && report.noRetry === true;
     return this.#resultRecorder.recordFor(run, token, {
       kind: "failed",
-      tookUs,
+      durationUs,
       error,
       abortReason: stopReason ?? (report.outcome === "interrupted" ? "shutdown" : undefined),
       isFinal,

@@ -156,7 +156,7 @@ function onRetry(context: ApplyContext, { timerIndex }: Run): void {
   if (context.state.alerts.incidents.size > 0) cancelRecovering(context, subjectAt(context.state, timerIndex, 0).timer);
 }
 
-function onSuccess(context: ApplyContext, { timerIndex, token }: Run, tookUs: number): void {
+function onSuccess(context: ApplyContext, { timerIndex, token }: Run, durationUs: number): void {
   const { state, atMs } = context;
   const { timers, alerts } = state;
   // The success can reach the log before `DEADLINES_PASSED` does, for example if the handler blocked the event loop.
@@ -165,11 +165,11 @@ function onSuccess(context: ApplyContext, { timerIndex, token }: Run, tookUs: nu
   if (isSuccessExpected && state.pauseOf(timerIndex) === undefined && expectedByMs(state, timerIndex) < atMs)
     reportLate(context, timerIndex);
   timers.expectedMs.set(timerIndex, 0);
-  const tookMs = Math.floor(tookUs / 1_000) + 1;
-  if (alerts.subscribesTo("slow") && tookMs > longestMsOf(state, timerIndex)) {
+  const durationMs = Math.floor(durationUs / 1_000) + 1;
+  if (alerts.subscribesTo("slow") && durationMs > longestMsOf(state, timerIndex)) {
     const task = taskOfJob(state, timerIndex);
-    if (task === undefined) timers.longestMs.set(timerIndex, tookMs);
-    else alerts.recordLongest(task, tookMs);
+    if (task === undefined) timers.longestMs.set(timerIndex, durationMs);
+    else alerts.recordLongest(task, durationMs);
   }
   if (alerts.incidents.size === 0) return;
   if (alerts.slowRuns.size > 0 && state.runs.ofTimer(timerIndex).some(({ id }) => alerts.slowRuns.has(id))) return;

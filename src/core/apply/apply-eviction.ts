@@ -51,7 +51,7 @@ function detach({ timers, changes, evictable, definitions }: State, timerIndex: 
   changes.touch(timerIndex);
   if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
   evictable.delete(timerIndex);
-  definitions.dropUser(timers.definition.get(timerIndex));
+  definitions.release(timers.definition.get(timerIndex));
 }
 
 function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDefinition): NamedTombstone {

@@ -202,7 +202,7 @@ function checkCanStart(
   { worker, isPrefetched }: Omit<AttemptStart, "attempt">,
 ): Rejection | undefined {
   if (state.pauseOf(timerIndex) !== undefined) return rejected("KRON_CONFLICT", "all timers and jobs are paused");
-  if (state.isHeld(timerIndex)) return rejected("KRON_CONFLICT", "the job is paused");
+  if (state.isJobPaused(timerIndex)) return rejected("KRON_CONFLICT", "the job is paused");
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
     const { kind } = definition.target;
@@ -331,14 +331,14 @@ export function leaseToWorker(state: State, run: Run, number: number): void {
 }
 
 function succeed(state: State, atMs: number, record: RunSucceeded, applied: Applied): Run | Rejection {
-  const { 1: id, 2: token, 3: tookUs, 4: nextAtMs, 5: result, 6: resultOmittedReason } = record;
+  const { 1: id, 2: token, 3: durationUs, 4: nextAtMs, 5: result, 6: resultOmittedReason } = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   state.changes.touch(run.timerIndex, run);
   state.timers.succeededCount.add(run.timerIndex, 1);
   const isPlain = run.failures === null && result === null && resultOmittedReason === null;
   const detail = isPlain ? undefined : successDetail(run, result, resultOmittedReason);
-  return finishRun(state, atMs, run, { outcome: "SUCCEEDED", tookUs, nextAtMs, detail }, applied);
+  return finishRun(state, atMs, run, { outcome: "SUCCEEDED", durationUs, nextAtMs, detail }, applied);
 }
 
 function successDetail(run: Run, result: unknown, resultOmittedReason: string | null): HistoryDetail {
@@ -357,7 +357,7 @@ const failureOutcomes: Readonly<Record<RunFailed[0], AttemptOutcome>> = {
 };
 
 function fail(state: State, atMs: number, record: RunFailed, applied: Applied): Run | Rejection {
-  const [kind, id, token, tookUs, retryAtMs, nextAtMs, error, termination = null, interrupted = 0] = record;
+  const [kind, id, token, durationUs, retryAtMs, nextAtMs, error, termination = null, interrupted = 0] = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   const { timers } = state;
@@ -370,7 +370,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     attempt: run.attempt,
     outcome,
     endedAtMs: atMs,
-    tookUs,
+    durationUs,
     error,
     worker,
     termination,
@@ -379,17 +379,17 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   });
   if (run.failures.length > maxStoredFailures) run.failures.splice(retainedFirstFailures, 1);
   run.interruptions += interrupted;
-  if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { tookUs, nextAtMs });
+  if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs });
   const { retry } = state.definitionOf(run.timerIndex);
   const mayRetry =
     interrupted === 1 ? run.interruptions <= maxInterruptionsOf(retry) : run.attempt < lastAttemptOf(run, retry);
   if (retryAtMs === 0 || !mayRetry) {
     timers.deadCount.add(run.timerIndex, 1);
     const detail = { failures: run.failures };
-    return finishRun(state, atMs, run, { outcome: "DEAD", tookUs, nextAtMs, detail }, applied);
+    return finishRun(state, atMs, run, { outcome: "DEAD", durationUs, nextAtMs, detail }, applied);
   }
   timers.recordRetry(run.timerIndex, atMs);
-  timers.lastTookUs.set(run.timerIndex, tookUs);
+  timers.lastTookUs.set(run.timerIndex, durationUs);
   return waitUntil(state, run, retryAtMs);
 }
 

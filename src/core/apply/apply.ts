@@ -392,7 +392,7 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection 
   const { target } = state.definitionOf(run.timerIndex);
   const outcome = startAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
   if (rateWindowMs > 0 && outcome === run && target.kind === "task") {
-    state.taskStarts.add(queueKey ?? target.task, atMs, rateWindowMs);
+    state.queueStarts.add(queueKey ?? target.task, atMs, rateWindowMs);
   }
   return outcome;
 }

@@ -8,8 +8,8 @@ export function setDefinition(state: State, timerIndex: number, definition: Time
   const { timers, definitions } = state;
   const before = timers.definition.get(timerIndex);
   // Add before dropping: both may be the same definition, with this timer as its last user.
-  timers.definition.set(timerIndex, definitions.addUser(definition));
-  if (before !== 0) definitions.dropUser(before);
+  timers.definition.set(timerIndex, definitions.retain(definition));
+  if (before !== 0) definitions.release(before);
   timers.revision.set(timerIndex, state.recordCount);
   if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
 }

@@ -12,7 +12,7 @@ import type { Applied } from "./applied.ts";
 /** How a run finished. */
 export interface RunEnd {
   readonly outcome: RunOutcome;
-  readonly tookUs: number;
+  readonly durationUs: number;
   /** The next due time of a fixed-delay timer, or 0 for other schedules. */
   readonly nextAtMs: number;
   readonly detail: HistoryDetail | undefined;
@@ -21,7 +21,7 @@ export interface RunEnd {
 /** Moves a run to the history. The caller must already have called `changes.touch` for it. */
 export function finishRun(state: State, atMs: number, run: Run, end: RunEnd, applied: Applied): Run {
   const { timers } = state;
-  const { outcome, tookUs } = end;
+  const { outcome, durationUs } = end;
   const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
   const { timerIndex } = run;
   const worker = state.workers.displayIdOf(run.worker);
@@ -32,7 +32,7 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunEnd, app
   state.runs.remove(run);
   timers.lastFinishedAtMs.set(timerIndex, atMs);
   if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
-  timers.lastTookUs.set(timerIndex, tookUs);
+  timers.lastTookUs.set(timerIndex, durationUs);
   // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run instead.
   const isSuperseded = run.payload !== null && state.isJob(timerIndex);
   if (outcome !== "SUCCEEDED" && !isSuperseded) setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
@@ -46,7 +46,7 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunEnd, app
     dueAtMs: run.dueAtMs,
     startedAtMs: run.startedAtMs,
     finishedAtMs: atMs,
-    tookUs,
+    durationUs,
     count: 1,
     missedCount: run.missedCount,
     process: run.process,
@@ -120,10 +120,10 @@ export function finishCancelled(
   attempt?: Partial<Omit<RunEnd, "outcome">>,
 ): Run {
   assert(run.cancellation !== undefined, "only a cancelled run finishes as cancelled");
-  const { tookUs = 0, nextAtMs = 0 } = attempt ?? {};
+  const { durationUs = 0, nextAtMs = 0 } = attempt ?? {};
   const failures = run.failures === null ? {} : { failures: run.failures };
   const detail = { reason: run.cancellation.reason, ...failures, ...attempt?.detail };
-  return finishRun(state, atMs, run, { outcome: "CANCELLED", tookUs, nextAtMs, detail }, applied);
+  return finishRun(state, atMs, run, { outcome: "CANCELLED", durationUs, nextAtMs, detail }, applied);
 }
 
 /** Adjusts the number of running attempts. */
@@ -194,7 +194,7 @@ export function addUnstarted(state: State, atMs: number, timerIndex: number, uns
     dueAtMs: atMs,
     startedAtMs: 0,
     finishedAtMs: atMs,
-    tookUs: 0,
+    durationUs: 0,
     count,
     missedCount: 0,
     process: "",

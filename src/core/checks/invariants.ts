@@ -49,7 +49,7 @@ function checkDefinitions(state: State, problems: string[]): void {
     users.set(number, (users.get(number) ?? 0) + 1);
   }
   for (const [number, count] of users) {
-    const counted = definitions.usersOf(number);
+    const counted = definitions.referenceCountOf(number);
     if (counted !== count)
       problems.push(`definition ${number} has a reference count of ${counted}, but should have ${count}`);
   }
@@ -83,7 +83,8 @@ function checkTimer(state: State, timerIndex: number, runCounts: RunCounts | und
     problems.push(`${name} was defined by a record that doesn't exist yet`);
   if (timers.lastOutcome.get(timerIndex) > 5) problems.push(`${name} has an unknown last outcome`);
   checkStatus(state, timerIndex, name, problems);
-  if (state.definitions.usersOf(timers.definition.get(timerIndex)) === 0) problems.push(`${name} has no definition`);
+  if (state.definitions.referenceCountOf(timers.definition.get(timerIndex)) === 0)
+    problems.push(`${name} has no definition`);
   else checkSchedule(state, timerIndex, name, problems);
 }
 
@@ -252,7 +253,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
   const { timers, definitions } = state;
   const number = timers.definition.get(run.timerIndex);
   // An earlier definition may have allowed more attempts.
-  if (definitions.usersOf(number) === 0 || timers.revision.get(run.timerIndex) > run.id) return;
+  if (definitions.referenceCountOf(number) === 0 || timers.revision.get(run.timerIndex) > run.id) return;
   const maxAttempts = lastAttemptOf(run, definitions.get(number).retry);
   const committedAttempt = run.state === "retrying" ? run.attempt + 1 : run.attempt;
   if (committedAttempt > maxAttempts) problems.push(`run ${run.id} has attempt ${committedAttempt} of ${maxAttempts}`);
@@ -272,7 +273,7 @@ function countRun(state: State, countsByTimer: Map<number, RunCounts>, run: Run)
 function checkOverlap(state: State, timerIndex: number, runCounts: RunCounts, problems: string[]): void {
   const { timers, definitions } = state;
   const number = timers.definition.get(timerIndex);
-  if (definitions.usersOf(number) === 0 || runCounts.runningSinceUpdate === 0) return;
+  if (definitions.referenceCountOf(number) === 0 || runCounts.runningSinceUpdate === 0) return;
   const { overlap, concurrency } = definitions.get(number);
   // Prefetched attempts count as running, which allows up to twice the limit.
   const maxRunning = overlap === "allow" ? 2 * concurrency : 1;

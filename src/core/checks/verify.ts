@@ -266,7 +266,7 @@ export class RunVerifier {
     if (run.attempt > live.maxAttempts) {
       this.#problem("attempts-exceeded", index, run, `started attempt ${run.attempt} (limit: ${live.maxAttempts})`);
     }
-    if (live.isCancelled || this.#state.isHeld(run.timerIndex)) {
+    if (live.isCancelled || this.#state.isJobPaused(run.timerIndex)) {
       this.#problem("attempt-not-allowed", index, run, "started an attempt although it was cancelled or paused");
     }
     this.#lastToken = run.token;

@@ -49,7 +49,7 @@ export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant
   const facts = tenant === undefined ? allFacts : factsOfTenant(allFacts, tenant);
   const { nowMs, workloads = [] } = facts;
   const { checks, findings, issues } = evaluate(facts, memory);
-  const failing = findings.filter(({ isExcused }) => !isExcused);
+  const failing = findings.filter(({ isSuppressed }) => !isSuppressed);
   const queues = new Set([
     ...facts.queues.map(({ name }) => name),
     ...[...workloads, ...facts.pauses].flatMap(({ queue }) => queue ?? []),
@@ -66,7 +66,7 @@ export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant
     checks,
     issues: issues
       .slice(0, maxListed)
-      .map(({ isExcused, ...issue }) => ({ ...issue, message: formatIssue(issue, nowMs) }) as HealthIssue),
+      .map(({ isSuppressed, ...issue }) => ({ ...issue, message: formatIssue(issue, nowMs) }) as HealthIssue),
     issueCount: issues.length,
     resolved: resolved.slice(0, maxListed),
     queueCount: queues.size,
@@ -132,12 +132,12 @@ function evaluate(facts: HealthFacts, memory: HealthMemory): Evaluation {
     const omittedCount = facts.tenants.reduce((total, { omitted }) => total + (omitted.get(name) ?? 0), 0);
     if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
     const value = result.value + (name === "retry-storms" ? 0 : omittedCount);
-    if (omittedCount > 0 || result.findings.some(({ isExcused }) => !isExcused))
+    if (omittedCount > 0 || result.findings.some(({ isSuppressed }) => !isSuppressed))
       return { name, status: "failed", value };
     return complete.has(name) ? { name, status: "passed", value } : { name, status: "pending" };
   });
-  const causes = withoutEffects(
-    findings.filter(({ isExcused }) => !isExcused),
+  const causes = rootCauses(
+    findings.filter(({ isSuppressed }) => !isSuppressed),
     facts,
   );
   return { checks, complete, findings, issues: foldTimers(causes, facts).sort(byUrgency) };
@@ -154,7 +154,7 @@ function encodeKeyPart(part: string | number): string {
 }
 
 /** Drops the findings that are symptoms of another finding, so that each root cause is reported once. */
-function withoutEffects(findings: readonly KeyedFinding[], { runtime }: HealthFacts): KeyedFinding[] {
+function rootCauses(findings: readonly KeyedFinding[], { runtime }: HealthFacts): KeyedFinding[] {
   const keys = new Set(findings.map(({ key }) => key));
   const uncovered = new Set(findings.flatMap(({ kind, task }) => (kind === "no-process" ? (task ?? []) : [])));
   return findings.filter((finding) => {

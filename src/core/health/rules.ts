@@ -17,7 +17,7 @@ export type Finding = IssueSubject &
     readonly sinceMs: number;
     readonly filter?: IssueFilter | undefined;
     /** Set if the condition is expected, like a backlog during a pause. It isn't an issue, but it doesn't resolve one either. */
-    readonly isExcused?: boolean;
+    readonly isSuppressed?: boolean;
   };
 
 /** What a rule measured. See `HealthCheck.value`. */
@@ -54,7 +54,7 @@ export function needsRecentRuns(workload: Workload, nowMs: number): boolean {
   if (longAttempts.some(hasNoLimit)) return true;
   if (timerId !== undefined) return false;
   const isBehind = waiting !== undefined && nowMs - waiting.sinceMs >= backlogLimitMs(workload) / 2;
-  return retrying !== undefined || isBehind || isDying(workload, nowMs);
+  return retrying !== undefined || isBehind || hasRecentDeaths(workload, nowMs);
 }
 
 function checkDeadJobs({ workloads, runtime, nowMs }: RuleInput): RuleResult {
@@ -78,7 +78,7 @@ function checkDeadJobs({ workloads, runtime, nowMs }: RuleInput): RuleResult {
 }
 
 /** Whether one of the task's jobs has died recently, or none has completed since the last one did. */
-function isDying({ lastDeathMs, lastSuccessMs }: Workload, nowMs: number): boolean {
+function hasRecentDeaths({ lastDeathMs, lastSuccessMs }: Workload, nowMs: number): boolean {
   if (lastDeathMs === 0 || nowMs - lastDeathMs > thresholds.maxWindowMs) return false;
   return nowMs - lastDeathMs < thresholds.failureRate.windowMs || lastSuccessMs < lastDeathMs;
 }
@@ -88,7 +88,7 @@ function checkFailureRate({ workloads, nowMs, areDeathsKnown, openSinceMs }: Rul
   const result = { findings: [] as Finding[], value: 0, isComplete: areDeathsKnown };
   for (const workload of workloads) {
     const { recent, dead } = workload;
-    if (workload.timerId !== undefined || !isDying(workload, nowMs)) continue;
+    if (workload.timerId !== undefined || !hasRecentDeaths(workload, nowMs)) continue;
     result.isComplete &&= recent !== undefined;
     const jobs = recent?.runs.filter(({ isJob }) => isJob) ?? [];
     const sample = inWindow(jobs, ({ finishedAtMs }) => finishedAtMs, nowMs, windowMs);
@@ -146,7 +146,7 @@ function checkRetryStorms({ workloads, nowMs, openSinceMs }: RuleInput): RuleRes
       rate,
       ...(group && { group }),
       ...(error && { error }),
-      isExcused: workload.isPaused && !isStorm,
+      isSuppressed: workload.isPaused && !isStorm,
     });
   }
   return result;
@@ -262,7 +262,7 @@ function checkBacklogAge({ workloads, nowMs, runtime, openSinceMs }: RuleInput):
       count: sum(tasks, waitingCountOf),
       ...(oldest.waiting?.reason && { reason: oldest.waiting.reason }),
       ...(decrease > 0 && { drainsInMs: Math.round(drainsInMs) }),
-      isExcused: startable.length === 0,
+      isSuppressed: startable.length === 0,
     });
   }
   return result;
@@ -319,10 +319,10 @@ function checkTaskCoverage({ workloads, nowMs, runtime }: RuleInput): RuleResult
       sinceMs,
       count: waiting.count,
       names: holders.slice(0, maxNames).map(({ name }) => name),
-      isExcused: workload.isPaused,
+      isSuppressed: workload.isPaused,
     });
   }
-  return { findings, value: findings.filter(({ isExcused }) => !isExcused).length, isComplete };
+  return { findings, value: findings.filter(({ isSuppressed }) => !isSuppressed).length, isComplete };
 }
 
 function checkMissedRuns({ workloads, runtime }: RuleInput): RuleResult {
@@ -334,9 +334,9 @@ function checkMissedRuns({ workloads, runtime }: RuleInput): RuleResult {
     if (missed !== undefined) return [{ ...common, kind: "missed", ...missed }];
     if (late === undefined || !isComplete) return [];
     const { sinceMs, limitMs } = late;
-    return [{ ...common, kind: "late", sinceMs, ...(limitMs && { limitMs }), isExcused: isPaused }];
+    return [{ ...common, kind: "late", sinceMs, ...(limitMs && { limitMs }), isSuppressed: isPaused }];
   });
-  return { findings, value: findings.filter(({ isExcused }) => !isExcused).length, isComplete };
+  return { findings, value: findings.filter(({ isSuppressed }) => !isSuppressed).length, isComplete };
 }
 
 function checkRuntime({ runtime, nowMs, openSinceMs }: RuleInput): RuleResult {

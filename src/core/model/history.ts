@@ -38,7 +38,7 @@ export interface HistoryRow {
   readonly startedAtMs: number;
   readonly finishedAtMs: number;
   /** The duration of the last attempt, in microseconds. */
-  readonly tookUs: number;
+  readonly durationUs: number;
   /** How many occurrences this row covers. Always 1 for a run. */
   readonly count: number;
   readonly missedCount: number;

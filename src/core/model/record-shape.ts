@@ -91,7 +91,7 @@ type FieldSpecs<Tuple> = Tuple extends readonly [unknown, ...infer Fields]
 const failure = [
   "run: count",
   "token: count",
-  "tookUs: count",
+  "durationUs: count",
   "retryAtMs: time",
   "nextAtMs: time",
   "error: error",
@@ -175,7 +175,7 @@ const format1Shapes = parseShapes({
   RUN_SUCCEEDED: [
     "run: count",
     "token: count",
-    "tookUs: count",
+    "durationUs: count",
     "nextAtMs: time",
     "result: value",
     "resultOmittedReason: note",

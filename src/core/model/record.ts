@@ -338,14 +338,14 @@ export type RunStarted = readonly [
   waitedFor?: number,
 ];
 /**
- * An attempt succeeded after `tookUs` microseconds. `nextAtMs` is a fixed-delay timer's next due time, or 0. `result` comes from
+ * An attempt succeeded after `durationUs` microseconds. `nextAtMs` is a fixed-delay timer's next due time, or 0. `result` comes from
  * `toLoggedPayload`.
  */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,
   run: number,
   token: number,
-  tookUs: number,
+  durationUs: number,
   nextAtMs: number,
   result: unknown,
   resultOmittedReason: string | null,
@@ -358,7 +358,7 @@ export type RunFailed = readonly [
   kind: typeof Kind.RUN_FAILED | typeof Kind.RUN_TIMED_OUT | typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED,
   run: number,
   token: number,
-  tookUs: number,
+  durationUs: number,
   retryAtMs: number,
   nextAtMs: number,
   error: LoggedError,

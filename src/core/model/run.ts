@@ -17,7 +17,7 @@ export interface AttemptRecord {
   readonly attempt: number;
   readonly outcome: AttemptOutcome;
   readonly endedAtMs: number;
-  readonly tookUs: number;
+  readonly durationUs: number;
   readonly error: LoggedError;
   /** The tenant-scoped ID of the worker that ran it, or null if the runtime ran it itself. */
   readonly worker: string | null;

@@ -11,7 +11,7 @@ interface InternedDefinition {
   readonly number: number;
   readonly definition: TimerDefinition;
   readonly key: string;
-  users: number;
+  referenceCount: number;
 }
 
 /** The definitions that a checkpoint has to write. */
@@ -68,9 +68,9 @@ export class DefinitionTable {
   }
 
   /** Increments a definition's reference count, interning it if it's new, and returns its number. */
-  addUser(definition: TimerDefinition): number {
+  retain(definition: TimerDefinition): number {
     const entry = this.#byDefinition.get(definition) ?? this.#intern(definition);
-    entry.users += 1;
+    entry.referenceCount += 1;
     return entry.number;
   }
 
@@ -80,7 +80,7 @@ export class DefinitionTable {
     if (existing !== undefined) return existing;
     this.#lastNumber += 1;
     this.#added.add(this.#lastNumber);
-    return this.#insert({ number: this.#lastNumber, definition, key, users: 0 });
+    return this.#insert({ number: this.#lastNumber, definition, key, referenceCount: 0 });
   }
 
   #insert(entry: InternedDefinition): InternedDefinition {
@@ -93,11 +93,11 @@ export class DefinitionTable {
     return entry;
   }
 
-  dropUser(number: number): void {
+  release(number: number): void {
     const entry = this.#entryOf(number);
-    assert(entry !== undefined && entry.users > 0, "the definition has a user");
-    entry.users -= 1;
-    if (entry.users > 0) return;
+    assert(entry !== undefined && entry.referenceCount > 0, "the definition is referenced");
+    entry.referenceCount -= 1;
+    if (entry.referenceCount > 0) return;
     this.#latest = undefined;
     this.#byNumber.delete(number);
     this.#byKey.delete(entry.key);
@@ -123,16 +123,16 @@ export class DefinitionTable {
     for (const number of removed) this.#removed.push(number);
   }
 
-  /** Restores a definition from a snapshot, with no users yet. */
+  /** Restores a definition from a snapshot, with no references yet. */
   restore(number: number, definition: TimerDefinition): void {
-    this.#insert({ number, definition, key: definitionKey(definition), users: 0 });
+    this.#insert({ number, definition, key: definitionKey(definition), referenceCount: 0 });
   }
 
   /** Increments a restored definition's reference count. Returns false if it doesn't exist. */
-  restoreUser(number: number): boolean {
+  restoreReference(number: number): boolean {
     const entry = this.#entryOf(number);
     if (entry === undefined) return false;
-    entry.users += 1;
+    entry.referenceCount += 1;
     return true;
   }
 
@@ -157,8 +157,8 @@ export class DefinitionTable {
   }
 
   /** Returns how many timers share a definition, or 0 if it doesn't exist. */
-  usersOf(number: number): number {
-    return this.#byNumber.get(number)?.users ?? 0;
+  referenceCountOf(number: number): number {
+    return this.#byNumber.get(number)?.referenceCount ?? 0;
   }
 
   /** Returns every definition's number, in ascending order. */

@@ -45,7 +45,7 @@ function hashDefinitions(hasher: Hasher, state: State): void {
   for (const number of definitions.numbers()) {
     hasher.number(number);
     hasher.text(definitions.keyOf(number));
-    hasher.number(definitions.usersOf(number));
+    hasher.number(definitions.referenceCountOf(number));
   }
 }
 
@@ -76,11 +76,11 @@ function hashRuns(hasher: Hasher, state: State): void {
   for (const run of runs) hashRun(hasher, run);
 }
 
-function hashWorkersAndRequests(hasher: Hasher, { workers, requests, taskStarts, pauses }: State): void {
+function hashWorkersAndRequests(hasher: Hasher, { workers, requests, queueStarts, pauses }: State): void {
   for (const pause of pauses.all) hasher.value(pause);
   for (const { queues, process, tags, ...worker } of workers.values()) hasher.value([worker, queues, process, tags]);
   for (const [id, request] of requests.entries()) hasher.value([id, request.atMs, request.runs]);
-  for (const [task, { withinMs, timesMs }] of taskStarts.entries()) hasher.value([task, withinMs, timesMs]);
+  for (const [queueKey, { withinMs, timesMs }] of queueStarts.entries()) hasher.value([queueKey, withinMs, timesMs]);
 }
 
 function hashRun(hasher: Hasher, run: Run): void {
@@ -97,9 +97,9 @@ function hashRun(hasher: Hasher, run: Run): void {
 
 function hashFailures(hasher: Hasher, failures: readonly AttemptRecord[] | null | undefined): void {
   hasher.number(failures?.length ?? 0);
-  for (const { attempt, outcome, endedAtMs, tookUs, error, worker, termination, process } of failures ?? []) {
+  for (const { attempt, outcome, endedAtMs, durationUs, error, worker, termination, process } of failures ?? []) {
     hasher.text(outcome);
-    hasher.value([attempt, endedAtMs, tookUs, error, termination, worker, process]);
+    hasher.value([attempt, endedAtMs, durationUs, error, termination, worker, process]);
   }
 }
 

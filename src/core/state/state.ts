@@ -39,7 +39,7 @@ export class State {
   readonly runs = new RunTable();
   readonly workers = new WorkerTable();
   readonly requests = new RequestTable();
-  readonly taskStarts = new TaskStarts();
+  readonly queueStarts = new QueueStarts();
   readonly clockHistory = new ClockHistory();
   untrustedClock: UntrustedClock | undefined;
   readonly restarts = new Restarts();
@@ -93,7 +93,7 @@ export class State {
   }
 
   /** Whether this is a paused job, whose runs start no attempts. Pausing a recurring timer doesn't affect the runs it already has. */
-  isHeld(timerIndex: number): boolean {
+  isJobPaused(timerIndex: number): boolean {
     return this.timers.status.get(timerIndex) === Status.PAUSED && this.isJob(timerIndex);
   }
 
@@ -327,38 +327,38 @@ export interface Starts {
 }
 
 /** Recent starts by queue key, which defaults to the task's name. Only `apply` modifies this. */
-export class TaskStarts {
+export class QueueStarts {
   /** Ordered from least to most recently started. */
-  readonly #byTask = new Map<string, Starts>();
+  readonly #byQueue = new Map<string, Starts>();
 
   /** Returns the queue's start times that were still within the window as of its latest start. */
-  of(task: string): readonly number[] {
-    return this.#byTask.get(task)?.timesMs ?? [];
+  of(queueKey: string): readonly number[] {
+    return this.#byQueue.get(queueKey)?.timesMs ?? [];
   }
 
   /** Iterates over the queues, from least to most recently started. */
-  entries(): Iterable<readonly [task: string, starts: Starts]> {
-    return this.#byTask;
+  entries(): Iterable<readonly [queueKey: string, starts: Starts]> {
+    return this.#byQueue;
   }
 
   /** Records a start that counts for `withinMs`, and evicts the expired ones. */
-  add(task: string, atMs: number, withinMs: number): void {
-    const timesMs = this.#byTask.get(task)?.timesMs ?? [];
+  add(queueKey: string, atMs: number, withinMs: number): void {
+    const timesMs = this.#byQueue.get(queueKey)?.timesMs ?? [];
     // Times in the future come from a clock that was ahead.
     for (let i = timesMs.length - 1; i >= 0 && (timesMs[i] as number) > atMs; i--) timesMs[i] = atMs;
     timesMs.push(atMs);
     const expiredCount = timesMs.findIndex((timeMs) => timeMs > atMs - withinMs);
     timesMs.splice(0, Math.max(expiredCount, timesMs.length - maxQueueLimit));
-    this.restore(task, { withinMs, timesMs });
-    for (const [oldest, starts] of this.#byTask) {
+    this.restore(queueKey, { withinMs, timesMs });
+    for (const [oldest, starts] of this.#byQueue) {
       if ((starts.timesMs.at(-1) as number) > atMs - starts.withinMs) return;
-      this.#byTask.delete(oldest);
+      this.#byQueue.delete(oldest);
     }
   }
 
   /** Restores the result of `entries`, in the same order. */
-  restore(task: string, starts: Starts): void {
-    this.#byTask.delete(task);
-    this.#byTask.set(task, starts);
+  restore(queueKey: string, starts: Starts): void {
+    this.#byQueue.delete(queueKey);
+    this.#byQueue.set(queueKey, starts);
   }
 }

@@ -10,8 +10,8 @@
  *                [PING]                                    reply with PONG once all earlier attempts have started
  *                [CONFIRMED]                               the response to CONFIRM
  *
- * app → engine   [SUCCEEDED, run, token, tookUs, result?, note?]
- *                [FAILED, run, token, tookUs, error, reason, isLost, termination]     reason: why it was aborted, or null
+ * app → engine   [SUCCEEDED, run, token, durationUs, result?, note?]
+ *                [FAILED, run, token, durationUs, error, reason, isLost, termination]     reason: why it was aborted, or null
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a slot
  *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it no longer is
  *                [ABANDONED, token, isExecuting, timerId, task, group]     an abandoned handler is still running, or has returned
@@ -158,31 +158,31 @@ export class ReceivedAttemptSpec implements StoppableSpec {
 
 /** Encodes an attempt's result. The handler's return value is copied. */
 export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report: ResultReport): Message {
-  const { tookUs } = report;
+  const { durationUs } = report;
   if (report.kind !== "succeeded") {
     const { error, abortReason = null, kind, termination = null } = report;
-    return [FromApp.FAILED, runNumber, fencingToken, tookUs, error, abortReason, kind === "lost", termination];
+    return [FromApp.FAILED, runNumber, fencingToken, durationUs, error, abortReason, kind === "lost", termination];
   }
   const stored = toStoredResult(report.result);
-  if (stored === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs];
+  if (stored === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs];
   const fields = "note" in stored ? [null, stored.note] : [stored.value];
-  return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs, ...fields];
+  return [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs, ...fields];
 }
 
 /** The inverse of `resultMessage`. Throws `KRON_IPC_PROTOCOL`. */
 export function parseResultMessage(message: Message): ResultReport {
   const { 0: kind, 3: rawTookUs } = message;
-  const tookUs = parseIntegerField(rawTookUs);
+  const durationUs = parseIntegerField(rawTookUs);
   if (kind === FromApp.SUCCEEDED) {
     const { 4: result, 5: note } = message;
-    return { kind: "succeeded", tookUs, result, note: parseOptionalStringField(note) };
+    return { kind: "succeeded", durationUs, result, note: parseOptionalStringField(note) };
   }
   const { 4: rawError, 5: rawAbortReason, 6: isLost, 7: rawTermination = null } = message;
   const error = parseErrorField(rawError);
   const abortReason = rawAbortReason === null ? undefined : parseAbortReason(rawAbortReason);
   const termination = parseOptionalStringField(rawTermination);
   if (termination !== undefined && !isTermination(termination)) throw malformedMessageError("a termination method");
-  return { kind: isLost === true ? "lost" : "failed", tookUs, error, abortReason, termination };
+  return { kind: isLost === true ? "lost" : "failed", durationUs, error, abortReason, termination };
 }
 
 /** Parses a non-negative integer. Like the other parsers here, it throws `KRON_IPC_PROTOCOL`. */

@@ -282,7 +282,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
   #toReport(attempt: Attempt<Spec>, result: AttemptResult): ResultReport {
     if (result.kind === "succeeded") {
       if (attempt.abortReason === "timeout") return this.#failure(attempt, "failed", attempt.abortError);
-      return { kind: "succeeded", tookUs: this.#tookUs(attempt), result: result.result, note: result.note };
+      return { kind: "succeeded", durationUs: this.#durationUs(attempt), result: result.result, note: result.note };
     }
     return this.#failure(attempt, result.kind, result.error, result.termination);
   }
@@ -292,10 +292,10 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     // Combine the abort reason with the details from the runner that terminated the attempt.
     const isForced = termination !== undefined && abortCause !== undefined;
     const error = isForced ? withDetailsOf(toLoggedError(abortCause), toLoggedError(thrown)) : toLoggedError(thrown);
-    return { kind, tookUs: this.#tookUs(attempt), error, termination, abortReason };
+    return { kind, durationUs: this.#durationUs(attempt), error, termination, abortReason };
   }
 
-  #tookUs({ startedMonotonicMs }: Attempt): number {
+  #durationUs({ startedMonotonicMs }: Attempt): number {
     return Math.max(0, Math.round((this.#clock.monotonicMs() - startedMonotonicMs) * 1_000));
   }
 

@@ -209,7 +209,7 @@ export class Dispatcher {
     slots.free(slot);
     if (attempt.phase === "abandoned") this.#trackAbandoned(attempt);
     if (canPrefetch(spec.definition)) {
-      const durationMs = Math.max(report.tookUs, 1) / 1_000;
+      const durationMs = Math.max(report.durationUs, 1) / 1_000;
       this.prefetch.recordDuration(slot?.own, durationMs);
       this.prefetch.recordDuration(slot?.shared, durationMs);
     }

@@ -10,15 +10,15 @@ const unstorableError: LoggedError = ["Error", "The error could not be stored", 
 export function fallbackResult(record: LogRecord): LogRecord {
   switch (record[0]) {
     case Kind.RUN_SUCCEEDED: {
-      const [kind, run, token, tookUs, nextAtMs] = record;
-      return [kind, run, token, clamp(tookUs), clamp(nextAtMs), null, "The result could not be stored"];
+      const [kind, run, token, durationUs, nextAtMs] = record;
+      return [kind, run, token, clamp(durationUs), clamp(nextAtMs), null, "The result could not be stored"];
     }
     case Kind.RUN_FAILED:
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED: {
-      const [kind, run, token, tookUs, retryAtMs, nextAtMs, , ...rest] = record;
-      return [kind, run, token, clamp(tookUs), clamp(retryAtMs), clamp(nextAtMs), unstorableError, ...rest];
+      const [kind, run, token, durationUs, retryAtMs, nextAtMs, , ...rest] = record;
+      return [kind, run, token, clamp(durationUs), clamp(retryAtMs), clamp(nextAtMs), unstorableError, ...rest];
     }
     case Kind.RUN_SNOOZED: {
       const [kind, run, token, untilMs] = record;

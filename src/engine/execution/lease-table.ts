@@ -160,10 +160,10 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
    * interrupted.
    */
   revoke(lease: Lease<Holder, Reason>, error: Error, termination?: Termination): void {
-    const tookUs = this.elapsedUs(lease);
+    const durationUs = this.elapsedUs(lease);
     this.complete(lease, {
       kind: "lost",
-      tookUs,
+      durationUs,
       error: toLoggedError(error),
       abortReason: lease.stopReason,
       termination,

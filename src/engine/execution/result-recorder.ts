@@ -32,10 +32,15 @@ export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
 /** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
 export type ResultReport =
   /** `note` explains why a returned value was discarded. */
-  | { readonly kind: "succeeded"; readonly tookUs: number; readonly result: unknown; readonly note: string | undefined }
+  | {
+      readonly kind: "succeeded";
+      readonly durationUs: number;
+      readonly result: unknown;
+      readonly note: string | undefined;
+    }
   | {
       readonly kind: "failed" | "lost";
-      readonly tookUs: number;
+      readonly durationUs: number;
       readonly error: LoggedError;
       readonly termination?: Termination | undefined;
       readonly abortReason: AbortReason | undefined;
@@ -50,7 +55,7 @@ export type LostKind = typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED;
 export interface Failure {
   readonly kind: RunFailed[0];
   readonly token: number;
-  readonly tookUs: number;
+  readonly durationUs: number;
   readonly error: LoggedError;
   readonly termination?: Termination | undefined;
   /** True if retrying can't help. */
@@ -78,8 +83,8 @@ export class ResultRecorder {
     report: ResultReport,
     lostKind: LostKind = Kind.RUN_LOST,
   ): { record: LogRecord; weight: number } {
-    if (report.kind === "succeeded") return this.#success(run, token, report.tookUs, report.result, report.note);
-    const { tookUs, error, termination, abortReason, isFinal } = report;
+    if (report.kind === "succeeded") return this.#success(run, token, report.durationUs, report.result, report.note);
+    const { durationUs, error, termination, abortReason, isFinal } = report;
     if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
       return { record: this.#cancellation(run, abortReason, termination), weight: 64 };
     }
@@ -93,7 +98,7 @@ export class ResultRecorder {
     const record = this.failure(run, {
       kind,
       token,
-      tookUs,
+      durationUs,
       error,
       termination,
       isFinal,
@@ -106,7 +111,7 @@ export class ResultRecorder {
   #success(
     run: Run,
     token: number,
-    tookUs: number,
+    durationUs: number,
     result: unknown,
     runnerNote?: string,
   ): { record: RunSucceeded; weight: number } {
@@ -116,23 +121,23 @@ export class ResultRecorder {
     const hasValue = stored !== undefined && "value" in stored;
     const value = hasValue ? (stored.value ?? toLoggedPayload(null)) : null;
     return {
-      record: [Kind.RUN_SUCCEEDED, run.id, token, tookUs, this.#nextFixedDelayAtMs(run), value, note],
+      record: [Kind.RUN_SUCCEEDED, run.id, token, durationUs, this.#nextFixedDelayAtMs(run), value, note],
       weight: 64 + (hasValue ? stored.bytes : (note?.length ?? 0)),
     };
   }
 
   /** Schedules a retry if the policy allows another attempt, and otherwise marks the run dead. A lost attempt counts as an interruption. */
   failure(run: Run, failure: Failure): RunFailed {
-    const { kind, token, tookUs, error, termination, isFinal } = failure;
+    const { kind, token, durationUs, error, termination, isFinal } = failure;
     this.#output.write(run);
     const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
     const waitMs = isInterrupted ? this.#interruptionBackoffMs(run, failure) : this.#backoffMs(run, error);
     const isLast = isFinal === true || waitMs === undefined;
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
-    if (isInterrupted) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, termination ?? null, 1];
-    if (termination === undefined) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error];
-    return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, termination];
+    if (isInterrupted) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination ?? null, 1];
+    if (termination === undefined) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error];
+    return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination];
   }
 
   /** Returns the backoff after a failure, or undefined if there are no attempts left or the error isn't retriable. */

@@ -73,7 +73,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
       ...rows.flatMap((row) => (row.isManual || row.scheduledAtMs > row.dueAtMs + 1 ? [] : row.scheduledAtMs)),
     ),
     lastRun?.finishedAtMs ?? 0,
-    lastRun?.tookUs ?? 0,
+    lastRun?.durationUs ?? 0,
     Math.max(...rows.map(({ detail }) => detail?.token ?? 0)),
     countOf("SUCCEEDED"),
     countOf("DEAD"),

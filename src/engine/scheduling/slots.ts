@@ -384,7 +384,7 @@ export class Slots {
     if (window === undefined) {
       const { state, clock } = this.#deps;
       const toMonotonicMs = (atMs: number): number => clock.monotonicMs() - Math.max(0, clock.nowMs() - atMs);
-      window = new RateWindow(state.taskStarts.of(key).map(toMonotonicMs));
+      window = new RateWindow(state.queueStarts.of(key).map(toMonotonicMs));
       this.#rateWindows.set(key, window);
     }
     return window;

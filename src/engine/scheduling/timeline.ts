@@ -257,7 +257,7 @@ export class Timeline {
     if (liveRuns.get(timerIndex) !== 1 || runningRuns.get(timerIndex) !== 0) return;
     const [run] = this.#state.runs.ofTimer(timerIndex);
     if (run === undefined || this.#parts.lanes.laneOf(timerIndex, run) === undefined) return;
-    if (this.#state.isHeld(timerIndex)) this.onRunChanged(run);
+    if (this.#state.isJobPaused(timerIndex)) this.onRunChanged(run);
     else this.#addRunToLane(run);
   }
 

@@ -11,7 +11,7 @@ import type { ModuleTarget } from "../../core/model/definition.ts";
 import { doubledMs } from "../../core/model/retry.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { ownFile } from "../../system/process/package-files.ts";
+import { packageFile } from "../../system/process/package-files.ts";
 import { ownGroup, type Reaper, signalTree } from "../../system/process/reaper.ts";
 import { IdleTimeout } from "../../system/waiting.ts";
 import { inheritableEnvironment } from "../environment.ts";
@@ -33,7 +33,7 @@ export interface HostReport {
 
 const entryName = "./module-host-main.js";
 /** The fallback path while a deploy has the file deleted. Hosts then fail to start, and their attempts are interrupted. */
-const initialEntryPath = ownFile(entryName, () => import.meta.url);
+const initialEntryPath = packageFile(entryName, () => import.meta.url);
 const maxHosts = 64;
 const readyTimeoutMs = 60_000;
 const defaultUnresponsiveTimeoutMs = 30_000;

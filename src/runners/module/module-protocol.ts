@@ -10,7 +10,7 @@ import type { LoggedError } from "../../core/model/record.ts";
 import type { OutputFile } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
-import { ownFile } from "../../system/process/package-files.ts";
+import { packageFile } from "../../system/process/package-files.ts";
 import type { ContextSpec, LogLevel } from "../callback-context.ts";
 
 /** Executes tasks. Never delivers a task's result synchronously from `send`. */
@@ -101,7 +101,7 @@ export function loadFailure({ url }: Task, reason: string, hint?: string): TaskR
 
 /** Returns the path of a thread's or host's entry point, or else `fallback`. Throws `KRON_MODULE_UNUSABLE` if a bundler left it out. */
 export function entryPath(name: string, fallback?: string): string {
-  const path = ownFile(name, () => import.meta.url) ?? fallback;
+  const path = packageFile(name, () => import.meta.url) ?? fallback;
   if (path !== undefined) return path;
   throw new KronError("KRON_MODULE_UNUSABLE", "Cannot run modules because Kron was bundled into this app", {
     hint: "Exclude kron-scheduler from the bundle, for example with esbuild --external:kron-scheduler",

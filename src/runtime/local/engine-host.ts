@@ -206,7 +206,10 @@ export class EngineHost {
     snapshots.pruneHistory();
     const host = new EngineHost(directory, opened, snapshots, deps);
     listeners.recreated = () => host.#onRecreated();
-    host.#log({ ...startupFields, tookMs: Math.round(realClock.monotonicMs() - startMs) }, "The engine has started");
+    host.#log(
+      { ...startupFields, durationMs: Math.round(realClock.monotonicMs() - startMs) },
+      "The engine has started",
+    );
     return host;
   }
 

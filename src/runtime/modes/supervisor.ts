@@ -24,7 +24,7 @@ import type { ChildReport } from "../../supervisor/child/child.ts";
 import { formatReport, reportLevel } from "../../supervisor/child/child-driver.ts";
 import type { SuperviseSettings } from "../../supervisor/supervise-options.ts";
 import { formatFields, type LogFormat } from "../../system/logger.ts";
-import { preloadOwnFiles } from "../../system/process/package-files.ts";
+import { preloadPackageFiles } from "../../system/process/package-files.ts";
 import { hasOrphans, maxOrphanLifetimeMs, poll, type Reaper } from "../../system/process/reaper.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import { systemZones } from "../../system/zone-source.ts";
@@ -266,7 +266,7 @@ export class Supervisor {
    */
   async #startApp(previousPid: number | undefined): Promise<void> {
     // A deploy could replace our files as soon as the app is ready.
-    await preloadOwnFiles(this.#deps.app.workingDirectory);
+    await preloadPackageFiles(this.#deps.app.workingDirectory);
     const isDoneWaiting = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
     if (!isDoneWaiting()) {
       this.#deps.print("waiting for the previous supervisor's app to exit");

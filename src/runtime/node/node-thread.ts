@@ -12,7 +12,7 @@ import { optionError } from "../../core/options/option-parser.ts";
 import { parseErrorFrame } from "../../ipc/protocol.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
-import { ownFile } from "../../system/process/package-files.ts";
+import { packageFile } from "../../system/process/package-files.ts";
 import { maxWaitMs } from "../../system/system.ts";
 import { startTicking } from "../event-loop-ticks.ts";
 import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
@@ -44,7 +44,7 @@ export class NodeThread {
 
   /** Starts the node. Throws `KRON_OPTION_INVALID` if Kron is bundled into the app. */
   constructor(dataDir: string, cluster: EmbeddedNodeSettings, deps: LocalRuntimeDeps, listener: NodeThreadListener) {
-    const entry = ownFile("./node-thread-main.js", () => import.meta.url);
+    const entry = packageFile("./node-thread-main.js", () => import.meta.url);
     if (entry === undefined) {
       const message = "Cannot start the cluster node, because Kron is bundled into this application";
       throw optionError("cluster", message, "Mark kron-scheduler as external in your bundler");

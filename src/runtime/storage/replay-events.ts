@@ -16,7 +16,7 @@ import { type EventSink, emitEntry } from "../../engine/events/events.ts";
 import { ignoreErrors } from "../../journal/fs/files.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inheritableEnvironment } from "../../runners/environment.ts";
-import { ownFile } from "../../system/process/package-files.ts";
+import { packageFile } from "../../system/process/package-files.ts";
 import type { DirectoryReadResult, OnApplied, ReadDirectoryOptions } from "./read-directory.ts";
 
 /** Selects the events to replay. An undefined filter matches everything. */
@@ -137,7 +137,7 @@ function commandOptions(log: LogLocation): {
 /** Finds the `kron` program, in the package or next to the sources. */
 function programPath(): string {
   const here = (): string => import.meta.url;
-  const path = ownFile("./kron.js", here) ?? ownFile("../../../bin/kron.js", here);
+  const path = packageFile("./kron.js", here) ?? packageFile("../../../bin/kron.js", here);
   if (path !== undefined) return path;
   throw new KronError("KRON_STOPPED", "Cannot replay past events, because Kron is bundled into this application");
 }

@@ -7,7 +7,7 @@
 
 import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { ownFile } from "../../system/process/package-files.ts";
+import { packageFile } from "../../system/process/package-files.ts";
 import { corruptError, readError } from "../errors.ts";
 import { type Database, loadLmdb, openDatabase } from "./lmdb-database.ts";
 import { readHeader, validateHeader } from "./lmdb-header.ts";
@@ -57,7 +57,7 @@ export function openVerified(disk: Disk, path: string): Database {
 }
 
 function verifierPath(snapshotPath: string): string {
-  const script = ownFile("./lmdb-verify-process.js", () => import.meta.url);
+  const script = packageFile("./lmdb-verify-process.js", () => import.meta.url);
   if (script === undefined) throw unavailableError(snapshotPath, bundledReason);
   return script;
 }

@@ -5,7 +5,7 @@ import { Worker } from "node:worker_threads";
 import { createFile, ignoreErrors, removeIfExists } from "../../journal/fs/files.ts";
 import type { Disk } from "../../ports.ts";
 import { messageOf } from "../../primitives/errors.ts";
-import { leaveDeletedDirectory, ownFile } from "../../system/process/package-files.ts";
+import { leaveDeletedDirectory, packageFile } from "../../system/process/package-files.ts";
 import { isDiskError, lmdbWriteError, writeError } from "../errors.ts";
 import { emptyLmdbFile } from "./lmdb-header.ts";
 import {
@@ -96,7 +96,7 @@ export const bundledReason = "Kron is bundled into this application";
 const bundledResult: LmdbResult = { kind: "unavailable", reason: bundledReason };
 
 async function runInWorker(job: LmdbJob): Promise<LmdbResult> {
-  const entry = ownFile("./lmdb-thread.js", () => import.meta.url);
+  const entry = packageFile("./lmdb-thread.js", () => import.meta.url);
   if (entry === undefined) return bundledResult;
   leaveDeletedDirectory();
   return new Promise((resolve) => {
@@ -158,7 +158,7 @@ export function runProbe(path: string): Promise<LmdbResult> {
 
 /** Runs the probe in a child process. A crash means LMDB is unavailable. */
 async function spawnProbe(path: string): Promise<LmdbResult> {
-  const script = ownFile("./lmdb-probe-process.js", () => import.meta.url);
+  const script = packageFile("./lmdb-probe-process.js", () => import.meta.url);
   if (script === undefined) return bundledResult;
   const { report, exit } = await runChild<LmdbResult>(script, path, maxProbeMs);
   return report !== undefined && exit === 0

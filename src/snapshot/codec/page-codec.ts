@@ -341,8 +341,8 @@ function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[]
 
 /** Encodes a run's failed attempts as positional arrays. */
 function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
-  return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, termination, token, process }) => {
-    const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, tookUs, error];
+  return failures.map(({ attempt, outcome, endedAtMs, durationUs, error, worker, termination, token, process }) => {
+    const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, durationUs, error];
     if (process !== undefined) return [...fields, termination, worker, token, process];
     if (token !== 0) return [...fields, termination, worker, token];
     if (worker !== null) return [...fields, termination, worker];
@@ -353,12 +353,8 @@ function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
 /** The inverse of `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
 function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
   return asArray(value, undefined, reader).map((failure) => {
-    const [attempt, code, endedAtMs, tookUs, error, termination = null, worker = null, token = 0, process] = asArray(
-      failure,
-      5,
-      reader,
-      9,
-    );
+    const [attempt, code, endedAtMs, durationUs, error, termination = null, worker = null, token = 0, process] =
+      asArray(failure, 5, reader, 9);
     const outcome = attemptOutcomeOf(code as number);
     if (outcome === undefined) throw reader.corrupt("has an attempt with an unknown outcome");
     if (termination !== null && !isTermination(termination))
@@ -367,7 +363,7 @@ function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
       attempt: attempt as number,
       outcome,
       endedAtMs: endedAtMs as number,
-      tookUs: tookUs as number,
+      durationUs: durationUs as number,
       error: asArray(error, 4, reader, 5) as unknown as LoggedError,
       worker: worker as string | null,
       termination,

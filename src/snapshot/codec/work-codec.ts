@@ -45,7 +45,7 @@ export interface FrozenWork {
   readonly workers: readonly Readonly<Worker>[];
   readonly requests: readonly (readonly [id: string, request: AppliedRequest])[];
   readonly spans: readonly Span[];
-  readonly starts: readonly (readonly [task: string, starts: Starts])[];
+  readonly starts: readonly (readonly [queueKey: string, starts: Starts])[];
   readonly pauses: readonly Pause[];
   readonly alerts: AlertLists | undefined;
   readonly restarts: readonly [stoppedAtMs: number, ...all: Restart[]];
@@ -56,7 +56,7 @@ export interface FrozenWork {
 
 /** Copies that state, so it can be encoded later while the engine keeps running. */
 export function freezeWork(state: State): FrozenWork {
-  const { workers, requests, clockHistory, taskStarts, pauses, alerts, restarts, untrustedClock } = state;
+  const { workers, requests, clockHistory, queueStarts, pauses, alerts, restarts, untrustedClock } = state;
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
     requests: [...requests.entries()],
@@ -67,8 +67,8 @@ export function freezeWork(state: State): FrozenWork {
     restarts: [restarts.stoppedAtMs, ...restarts.all],
     untrustedClock: untrustedClock && untrustedClockFields(untrustedClock),
     admin: adminListsOf(state),
-    starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
-      return [task, { withinMs, timesMs: [...timesMs] }];
+    starts: Array.from(queueStarts.entries(), ([queueKey, { withinMs, timesMs }]) => {
+      return [queueKey, { withinMs, timesMs: [...timesMs] }];
     }),
   };
 }
@@ -97,7 +97,7 @@ export function encodeWork({
     }),
     requests.map(([id, { atMs, runs }]) => [id, atMs, runs]),
     spans.map(({ fromMs, toMs }) => [fromMs, toMs]),
-    starts.map(([task, { withinMs, timesMs }]) => [task, withinMs, timesMs]),
+    starts.map(([queueKey, { withinMs, timesMs }]) => [queueKey, withinMs, timesMs]),
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
     alerts ?? null,
     restarts,
@@ -169,7 +169,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     }),
   );
   for (const [id, atMs, runs] of requests) state.requests.add(id, { atMs, runs });
-  for (const [task, withinMs, timesMs] of starts) state.taskStarts.restore(task, { withinMs, timesMs });
+  for (const [queueKey, withinMs, timesMs] of starts) state.queueStarts.restore(queueKey, { withinMs, timesMs });
   for (const fields of pauses) state.pauses.set(pauseOf(...fields));
   if (alerts) state.alerts.restore(alerts);
   [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;

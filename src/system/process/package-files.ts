@@ -14,7 +14,7 @@ const loaders = new Set<() => Promise<unknown>>([async () => loadCronParser()]);
 let appDirectory: string | undefined;
 
 /** Resolves `name` relative to the module at `here()`. Returns undefined if a bundler left the file out, or it has been deleted. */
-export function ownFile(name: string, here: () => string): string | undefined {
+export function packageFile(name: string, here: () => string): string | undefined {
   try {
     const path = fileURLToPath(new URL(name, here()));
     return [path, appDirectory && join(appDirectory, installedPath, name)].find(
@@ -41,13 +41,13 @@ export function lazily<Module>(load: () => Promise<Module>): () => Promise<Modul
  * For a process that outlives deployments: preloads every `lazily` module. If Kron's directory is deleted later, new threads and processes
  * use the copy of Kron installed in `directory`. Never rejects.
  */
-export async function preloadOwnFiles(directory: string): Promise<void> {
+export async function preloadPackageFiles(directory: string): Promise<void> {
   appDirectory = directory;
   // The first real use retries and reports the error.
   for (const loader of loaders) await loader().catch(() => undefined);
 }
 
-/** A thread can't start in a deleted working directory. If `preloadOwnFiles` was called, this moves the process to the latest release. */
+/** A thread can't start in a deleted working directory. If `preloadPackageFiles` was called, this moves the process to the latest release. */
 export function leaveDeletedDirectory(): void {
   if (appDirectory === undefined) return;
   try {

@@ -83,12 +83,12 @@ function historySection(model: Model, { history }: TimerDetail, columns: number,
 }
 
 function entryRows({ zone }: Model, entry: HistoryInfo): Row[] {
-  const { outcome, finishedAtMs, tookMs, attempts, failures, note, isManual, count } = entry;
+  const { outcome, finishedAtMs, durationMs, attempts, failures, note, isManual, count } = entry;
   const countLabel = count > 1 ? `${formatCount(count)} times` : attempts > 1 ? `${attempts} attempts` : "";
   const first = row(
     [`  ${dayTime(finishedAtMs, zone)} `, "dim"],
     [cell(outcome, 16), toneOf(outcome)],
-    cell(tookMs === undefined ? "" : formatElapsed(tookMs), 8, "right"),
+    cell(durationMs === undefined ? "" : formatElapsed(durationMs), 8, "right"),
     [` ${cell(isManual ? "manual" : "", 7)} ${cell(countLabel, 11)} `, "dim"],
     [note, outcome === "DEAD" ? "bad" : "dim"],
   );
@@ -96,7 +96,7 @@ function entryRows({ zone }: Model, entry: HistoryInfo): Row[] {
     row(
       [`${" ".repeat(17)}└ ${cell(`attempt ${failure.attempt}`, 11)}`, "dim"],
       [cell(failure.outcome, 10), toneOf(failure.outcome)],
-      [`${cell(formatElapsed(failure.tookMs), 8, "right")}  ${failure.error}`, "dim"],
+      [`${cell(formatElapsed(failure.durationMs), 8, "right")}  ${failure.error}`, "dim"],
     ),
   );
   return [first, ...others];

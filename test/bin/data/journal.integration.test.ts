@@ -85,7 +85,7 @@ test("dump prints one line per entry, with named fields", () => {
     "Europe/Riga",
   );
   const failed = entries.flatMap(({ records }) => records).find(({ kind }) => kind === "RUN_FAILED");
-  assert.equal(Object.keys(failed ?? {}), ["kind", "run", "token", "tookUs", "retryAtMs", "nextAtMs", "error"]);
+  assert.equal(Object.keys(failed ?? {}), ["kind", "run", "token", "durationUs", "retryAtMs", "nextAtMs", "error"]);
   const raw = kron(["journal", "dump", "--data-dir", example]).stdout;
   assert.not.match(raw, /[\u202e\u009b]/);
   assert.not.ok(raw.includes("\u001b"));

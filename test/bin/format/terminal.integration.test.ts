@@ -30,12 +30,12 @@ test("OutputQueue drops the oldest complete lines when full and reports the coun
   const harness = new QueueHarness();
   const third = (letter: string): string => `${letter.repeat(maxQueueBytes / 3)}\n`;
   harness.capacity = 2;
-  for (const piece of ["begun\n", "a\nb\n", third("c"), third("d"), third("e"), "reason\n"])
+  for (const piece of ["started\n", "a\nb\n", third("c"), third("d"), third("e"), "reason\n"])
     harness.queue.add(Buffer.from(piece));
   assert.equal(harness.dropped, []);
   harness.capacity = maxQueueBytes;
   await harness.clock.advance("100ms");
-  assert.equal([harness.text.replace(/(.)\1+/g, "$1"), harness.dropped], ["begun\nd\ne\nreason\n", [3]]);
+  assert.equal([harness.text.replace(/(.)\1+/g, "$1"), harness.dropped], ["started\nd\ne\nreason\n", [3]]);
 });
 
 test("OutputQueue.finish() waits up to 5 s for a slow reader and 1 s for a stalled one", () => {
@@ -171,7 +171,7 @@ else {
   test("a server and a worker keep running in stopped terminals, and exit when they close", async () => {
     const directory = scratchDirectory();
     const dataDir = join(directory, ".kron");
-    const task = `export const talk = () => { console.log("begun"); console.error("done"); writeFileSync("ran", ""); };`;
+    const task = `export const talk = () => { console.log("started"); console.error("done"); writeFileSync("ran", ""); };`;
     writeFileSync(join(directory, "tasks.mjs"), `import { writeFileSync } from "node:fs"; ${task}`);
     const server = inStoppedTerminal(["server", "start", "--http", "127.0.0.1:0"], directory);
     await until(() => existsSync(join(dataDir, httpFileName)), "the server is listening");

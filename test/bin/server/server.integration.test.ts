@@ -74,7 +74,10 @@ test("a signal during shutdown doesn't shorten the drain timeout", async () => {
   const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(script)}` };
   const { dataDir, run, port } = await serveWith(env, "--allow", "command");
   const token = readFileSync(join(dataDir, "kron.cluster-token"), "utf8").trim();
-  const [startedPath, releasePath] = ["begun", "end"].map((name) => join(scratchDirectory(), name)) as [string, string];
+  const [startedPath, releasePath] = ["started", "end"].map((name) => join(scratchDirectory(), name)) as [
+    string,
+    string,
+  ];
   const command = ["sh", "-c", `touch ${startedPath}; until test -e ${releasePath}; do sleep 0.1; done`];
   const created = await send(port, "POST", "/v1/timers", { token, body: { name: "slow", command, after: "0s" } });
   assert.is(created.status, 200, created.text);

@@ -107,7 +107,7 @@ test("-f follows every attempt until the run finishes", async () => {
   const gate = join(dataDir, "..", "gate");
   const runtime = createKron({ dataDir });
   await runtime.start();
-  const text = `echo "begun $KRON_ATTEMPT"; while [ ! -e "${gate}" ]; do sleep 0.05; done; echo over; exit $((2 - KRON_ATTEMPT))`;
+  const text = `echo "started $KRON_ATTEMPT"; while [ ! -e "${gate}" ]; do sleep 0.05; done; echo over; exit $((2 - KRON_ATTEMPT))`;
   await runtime.schedule("t", { after: "1h", command: text, shell: true, retry: { base: 1 } });
   const follower = spawn(process.execPath, [programPath, "run", "logs", "t", "-f", "--data-dir", dataDir], {
     env: { ...process.env, TZ: "UTC" },
@@ -123,12 +123,12 @@ test("-f follows every attempt until the run finishes", async () => {
   await until(() => messages.includes("waiting for a run"), "the follower is waiting");
   const succeeded = nextRun(runtime, "RUN_SUCCEEDED");
   await runtime.trigger("t");
-  await until(() => printed.includes("begun 1"), "the output so far is shown");
+  await until(() => printed.includes("started 1"), "the output so far is shown");
   assert.not.match(printed, /over/);
   writeFileSync(gate, "");
   await succeeded;
   assert.is(await closed, 0);
-  assert.is(printed.replace(/\n+/g, "\n"), "begun 1\nover\nbegun 2\nover\n");
+  assert.is(printed.replace(/\n+/g, "\n"), "started 1\nover\nbegun 2\nover\n");
   assert.match(messages, /attempt 2,/);
   await runtime.shutdown();
 });

@@ -150,7 +150,7 @@ class Model {
     if (outcome.token === sequence) {
       assert.ok(sequence > this.#latestToken, "fencing tokens increase");
       this.#latestToken = sequence;
-      this.#expect(!this.state.isHeld(outcome.timerIndex), "a paused job starts no attempts");
+      this.#expect(!this.state.isJobPaused(outcome.timerIndex), "a paused job starts no attempts");
     }
     assert.not.ok(this.#finished.has(outcome.id), "a finished run never changes again");
     const isTerminal = record[0] === Kind.RUN_SUCCEEDED || record[0] === Kind.RUN_CANCELLED;

@@ -176,7 +176,7 @@ test("records a success with its result, result note, and earlier failures", () 
   assert.is(retried?.detail?.failures?.length, 1);
   assert.equal(withNote?.detail, { resultOmittedReason: "too large" });
   assert.equal(plain?.detail, { result: { ok: true } });
-  assert.is(plain?.tookUs, 7);
+  assert.is(plain?.durationUs, 7);
   const timerIndex = lab.timerIndex("a");
   assert.is(lab.state.timers.succeededCount.get(timerIndex), 3);
   assert.is(outcomeOf(lab.state.timers.lastOutcome.get(timerIndex)), "SUCCEEDED");

@@ -101,7 +101,7 @@ test("detects runs whose state contradicts their attempts", () => {
   assertDetects(/is retrying but has no valid failure/, ({ retrying }) => overwrite(retrying, { retryAtMs: 0 }));
   assertDetects(/is finished but still listed as live/, ({ waiting }) => overwrite(waiting, { state: "finished" }));
   assertDetects(/failures out of order/, ({ retrying }) => {
-    const failure = { attempt: 2, outcome: "FAILED", endedAtMs: 1, tookUs: 1, error: boom } as const;
+    const failure = { attempt: 2, outcome: "FAILED", endedAtMs: 1, durationUs: 1, error: boom } as const;
     overwrite(retrying, { failures: [failure] });
   });
 });
@@ -109,8 +109,8 @@ test("detects runs whose state contradicts their attempts", () => {
 test("detects attempts beyond the retry limit, unless an earlier policy allowed them", () => {
   const fixture = scene();
   const { timers, timerIndex, state } = fixture;
-  const number = state.definitions.addUser(definitionOf({ overlap: "allow", retry: noRetry }));
-  state.definitions.dropUser(timers.definition.get(timerIndex));
+  const number = state.definitions.retain(definitionOf({ overlap: "allow", retry: noRetry }));
+  state.definitions.release(timers.definition.get(timerIndex));
   timers.definition.set(timerIndex, number);
   assert.match(checkState(state)[0] ?? "", /has attempt 2 of 1/);
   timers.revision.set(timerIndex, state.recordCount);
@@ -119,8 +119,8 @@ test("detects attempts beyond the retry limit, unless an earlier policy allowed 
 
 test("detects running attempts beyond the concurrency limit, unless the limit changed after they started", () => {
   assertDetects(/has 2 running attempts \(limit: 1\)/, ({ timers, timerIndex, state, retrying }) => {
-    const number = state.definitions.addUser(definitionOf({ overlap: "skip" }));
-    state.definitions.dropUser(timers.definition.get(timerIndex));
+    const number = state.definitions.retain(definitionOf({ overlap: "skip" }));
+    state.definitions.release(timers.definition.get(timerIndex));
     timers.definition.set(timerIndex, number);
     overwrite(retrying, { state: "running", attempt: 2, retryAtMs: 0 });
     state.runningCount += 1;
@@ -145,8 +145,8 @@ test("detects broken timer lookups and an incorrect timer count", () => {
 });
 
 test("detects miscounted, unused, and missing definitions", () => {
-  assertDetects(/reference count of 2, but should have 1/, ({ state }) => state.definitions.addUser(onceOf()));
-  assertDetects(/isn't used by any timer/, ({ state }) => state.definitions.addUser(cronOf("* * * * *")));
+  assertDetects(/reference count of 2, but should have 1/, ({ state }) => state.definitions.retain(onceOf()));
+  assertDetects(/isn't used by any timer/, ({ state }) => state.definitions.retain(cronOf("* * * * *")));
   assertDetects(/timer "a" has no definition/, ({ timers, timerIndex }) => timers.definition.set(timerIndex, 77));
 });
 

@@ -8,25 +8,25 @@ const test = suite("definition table");
 
 test("equal definitions share a reference-counted number that's never reused", () => {
   const table = new DefinitionTable();
-  const first = table.addUser(definitionOf());
-  assert.is(table.addUser(definitionOf()), first);
-  const second = table.addUser(onceOf());
+  const first = table.retain(definitionOf());
+  assert.is(table.retain(definitionOf()), first);
+  const second = table.retain(onceOf());
   assert.equal(table.numbers(), [first, second]);
-  assert.is(table.usersOf(first), 2);
+  assert.is(table.referenceCountOf(first), 2);
   assert.is(table.numberOf(definitionKey(definitionOf())), first);
   assert.is(table.keyOf(first), definitionKey(definitionOf()));
-  table.dropUser(first);
-  table.dropUser(first);
+  table.release(first);
+  table.release(first);
   assert.is(table.size, 1);
-  assert.is(table.usersOf(first), 0);
+  assert.is(table.referenceCountOf(first), 0);
   assert.is(table.numberOf(definitionKey(definitionOf())), 0);
-  assert.is(table.addUser(definitionOf()), second + 1);
+  assert.is(table.retain(definitionOf()), second + 1);
   assert.is(table.lastNumber, second + 1);
 });
 
 test("read() decodes a record's definition without storing it", () => {
   const table = new DefinitionTable();
-  const number = table.addUser(onceOf());
+  const number = table.retain(onceOf());
   assert.equal(table.read(encodeDefinition(definitionOf())), definitionOf());
   assert.equal(table.read(number), onceOf());
   assert.is(table.read(number + 1), undefined);
@@ -41,41 +41,41 @@ test("asserts on an unknown definition number", () => {
   const table = new DefinitionTable();
   assert.throws(() => table.get(1), /the definition exists/);
   assert.throws(() => table.keyOf(1), /the definition exists/);
-  assert.throws(() => table.dropUser(1), /the definition has a user/);
+  assert.throws(() => table.release(1), /the definition has a user/);
 });
 
 test("changes from a failed checkpoint carry over to the next, minus definitions no longer in use", () => {
   const table = new DefinitionTable();
-  const [retained, written] = [table.addUser(definitionOf()), table.addUser(onceOf())];
+  const [retained, written] = [table.retain(definitionOf()), table.retain(onceOf())];
   table.takeChanges();
-  table.dropUser(written);
-  const [fresh, dropped] = [table.addUser(cronOf("* * * * *")), table.addUser(cronOf("@reboot"))];
+  table.release(written);
+  const [fresh, dropped] = [table.retain(cronOf("* * * * *")), table.retain(cronOf("@reboot"))];
   const taken = table.takeChanges();
   assert.equal([taken.added.map(([number]) => number), taken.removed], [[fresh, dropped], [written]]);
-  table.dropUser(dropped);
+  table.release(dropped);
   table.returnChanges(taken);
   const nextChanges = table.takeChanges();
   assert.equal([nextChanges.added.map(([number]) => number), nextChanges.removed], [[fresh], [dropped, written]]);
-  assert.is(table.usersOf(retained), 1);
+  assert.is(table.referenceCountOf(retained), 1);
 });
 
-test("restoreUser() succeeds only for a restored definition", () => {
+test("restoreReference() succeeds only for a restored definition", () => {
   const table = new DefinitionTable();
   table.restore(7, definitionOf());
-  assert.equal([table.restoreUser(7), table.restoreUser(8), table.usersOf(7)], [true, false, 1]);
+  assert.equal([table.restoreReference(7), table.restoreReference(8), table.referenceCountOf(7)], [true, false, 1]);
   table.restoreLastNumber(9);
-  assert.is(table.addUser(onceOf()), 10);
+  assert.is(table.retain(onceOf()), 10);
 });
 
 test("hasReboot is true while any @reboot definition is in use", () => {
   const table = new DefinitionTable();
-  table.addUser(definitionOf());
+  table.retain(definitionOf());
   assert.not.ok(table.hasReboot);
-  const number = table.addUser(cronOf("@reboot"));
+  const number = table.retain(cronOf("@reboot"));
   assert.ok(table.hasReboot);
   assert.ok(isReboot(table.get(number)));
   assert.not.ok(isReboot(cronOf("* * * * *")));
-  table.dropUser(number);
+  table.release(number);
   assert.not.ok(table.hasReboot);
 });
 

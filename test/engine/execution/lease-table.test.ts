@@ -10,7 +10,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("lease table");
 
-const success: ResultReport = { kind: "succeeded", tookUs: 1, result: undefined, note: undefined };
+const success: ResultReport = { kind: "succeeded", durationUs: 1, result: undefined, note: undefined };
 const lostError = new Error("gone");
 
 /** A table whose proposals are collected instead of committed. */

@@ -77,7 +77,7 @@ test("jitter and retry backoff don't count as lateness", async () => {
 test("records who started a run and which process ran each attempt", async () => {
   const rig = new EngineRig({ hasNames: true });
   await rig.add("t", { every: "1d" }, ({ log }) => {
-    log.info("begun");
+    log.info("started");
     return rig.sleep(60_000);
   });
   await rig.settle(rig.commands.trigger("t", undefined, 0, undefined, "ada@laptop"));
@@ -90,7 +90,7 @@ test("records who started a run and which process ran each attempt", async () =>
   assert.equal([entry?.startedBy, entry?.failures[0]?.process?.pid, entry?.process?.pid], ["ada@laptop", 1, 2]);
   assert.equal(
     entry?.log?.map(({ attempt, level, message }) => `${attempt} ${level} ${message}`),
-    ["1 info begun", "2 warn again"],
+    ["1 info started", "2 warn again"],
   );
 });
 

@@ -15,15 +15,15 @@ class Threads {
   readonly startedAtMs = new Map<string, number>();
   readonly abortedAtMs = new Map<string, number>();
   readonly #rig: EngineRig;
-  readonly #tookMs: (attempt: RigAttempt) => number;
+  readonly #durationMs: (attempt: RigAttempt) => number;
   #freeCount: number;
   #waiting: RigAttempt[] = [];
 
-  /** Attempts finish after `tookMs`, or immediately when aborted. */
-  constructor(rig: EngineRig, count: number, tookMs: (attempt: RigAttempt) => number) {
+  /** Attempts finish after `durationMs`, or immediately when aborted. */
+  constructor(rig: EngineRig, count: number, durationMs: (attempt: RigAttempt) => number) {
     this.#rig = rig;
     this.#freeCount = count;
-    this.#tookMs = tookMs;
+    this.#durationMs = durationMs;
     rig.targets.onStart = (attempt) => this.#onStart(attempt);
   }
 
@@ -54,7 +54,7 @@ class Threads {
       this.#freeCount += 1;
       this.#startNext();
     };
-    const cancel = this.#rig.clock.wakeAfter(this.#tookMs(attempt), () => finish("succeeded"));
+    const cancel = this.#rig.clock.wakeAfter(this.#durationMs(attempt), () => finish("succeeded"));
     const { onAbort } = attempt;
     attempt.onAbort = () => {
       onAbort?.();
@@ -119,13 +119,13 @@ test("a timeout never fires early, and is at most one wakeup late", async () => 
   for (let round = 0; round < 20; round++) {
     const rig = new EngineRig();
     const timeouts = Array.from({ length: 12 }, () => 1 + below(500));
-    const tookMs = timeouts.map(() => below(600) + below(1_000) / 1_000);
+    const durationMs = timeouts.map(() => below(600) + below(1_000) / 1_000);
     const indexOf = (id: string): number => Number(id.slice(1));
-    const threads = new Threads(rig, 1 + below(3), ({ spec }) => tookMs[indexOf(spec.timerId)] ?? 0);
+    const threads = new Threads(rig, 1 + below(3), ({ spec }) => durationMs[indexOf(spec.timerId)] ?? 0);
     const ids = await schedule(rig, 12, (n) => ({ timeout: timeouts[n], after: below(300) }));
     await rig.clock.advance("1m");
     for (const id of ids) {
-      const [timeout, took] = [timeouts[indexOf(id)] ?? 0, tookMs[indexOf(id)] ?? 0];
+      const [timeout, took] = [timeouts[indexOf(id)] ?? 0, durationMs[indexOf(id)] ?? 0];
       const executedMs = (threads.abortedAtMs.get(id) ?? Number.NaN) - (threads.startedAtMs.get(id) ?? Number.NaN);
       const label = `round ${round}, ${id}: timeout ${timeout}, took ${took}, stopped after ${executedMs}`;
       if (threads.abortedAtMs.has(id)) assert.ok(executedMs >= timeout && executedMs <= timeout + 2, label);

@@ -15,7 +15,7 @@ test.afterEach(async () => {
 });
 test.after(() => files.remove());
 
-const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('begun'); for (;;); };");
+const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('started'); for (;;); };");
 const waits = files.write(
   "waits.mjs",
   "export default ({ signal, log }) => new Promise((_, reject) => { log.info('waiting'); signal.addEventListener('abort', () => reject(signal.reason)); });",
@@ -177,7 +177,7 @@ test("terminate() kills only the thread that's stuck in a loop", async () => {
   files.logged.length = 0;
   const loop = startAttempt(pool, files.spec(endless));
   const other = startAttempt(pool, files.spec(waits));
-  await Promise.all([files.waitForLog("begun"), files.waitForLog("waiting")]);
+  await Promise.all([files.waitForLog("started"), files.waitForLog("waiting")]);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
   assert.is(formatResult(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
@@ -190,7 +190,7 @@ test("close() interrupts both running and waiting attempts", async () => {
   const pool = files.pool();
   files.logged.length = 0;
   const loop = startAttempt(pool, files.spec(endless));
-  await files.waitForLog("begun");
+  await files.waitForLog("started");
   const waiting = startAttempt(pool, files.spec(quick));
   await pool.close();
   assert.match(formatResult(await loop.end), "lost KRON_STOPPED");
@@ -292,7 +292,7 @@ test("one thread loads a new module, and an attempt aborted during the load neve
     `import { existsSync } from "node:fs";
      console.log("at the gate");
      while (!existsSync(new URL("gate", import.meta.url)));
-     export default () => "begun";`,
+     export default () => "started";`,
   );
   const pool = files.pool({ threads: 2 });
   const [first, second] = [startAttempt(pool, files.spec("gated.mjs")), startAttempt(pool, files.spec("gated.mjs"))];
@@ -301,7 +301,7 @@ test("one thread loads a new module, and an attempt aborted during the load neve
   first.handle.abort(timeout);
   files.write("gate", "");
   assert.is(formatResult(await first.end), "failed KRON_RUN_TIMEOUT: Took too long");
-  assert.is(formatResult(await second.end), 'succeeded "begun"');
+  assert.is(formatResult(await second.end), 'succeeded "started"');
 });
 
 test("a long attempt doesn't delay the others while a thread is free", async () => {
@@ -325,11 +325,11 @@ test("retries a module that failed to load while one of its earlier attempts is 
     "mended.mjs",
     `export default ({ signal, log }) => new Promise((resolve) => {
        signal.addEventListener("abort", () => resolve("old"));
-       log.info("the old one has begun");
+       log.info("the old one has started");
      });`,
   );
   const old = startAttempt(pool, files.spec("mended.mjs"));
-  await files.waitForLog("the old one has begun");
+  await files.waitForLog("the old one has started");
   for (const [source, end] of [
     ["throw new Error('broken');", /^failed KRON_MODULE_UNUSABLE/],
     ["export default () => 'mended';", /^succeeded "mended"/],

@@ -87,7 +87,7 @@ test("killing the leader interrupts only its own runs", async () => {
   await leader.line(/^ready$/);
   const [second, third] = [createKron({ dataDir }), createKron({ dataDir })];
   const runs = [new LongRun(), new LongRun()] as const;
-  await leader.line(/^begun$/);
+  await leader.line(/^started$/);
   second.task("second", runs[0].callback);
   second.task("leader", () => "again");
   await attachAsStandby((options) => second.start(options));
@@ -133,7 +133,7 @@ test("the new leader completes calls that were in flight when the old one was ki
 test("a leader that starts after a crash doesn't interrupt runs in attached apps", async () => {
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
-  await leader.line(/^begun$/);
+  await leader.line(/^started$/);
   await leader.line(/^ready$/);
   const [worker, next] = [createKron({ dataDir }), createKron({ dataDir })];
   const run = new LongRun();
@@ -234,7 +234,7 @@ test("an app keeps its runs when two leaders are killed before it reconnects", a
   const first = spawnApp(dataDir);
   await first.line(/^ready$/);
   const slow = spawnApp(dataDir, "attach");
-  await slow.line(/^begun$/);
+  await slow.line(/^started$/);
   slow.child.kill("SIGSTOP");
   await first.kill();
   const second = spawnApp(dataDir);

@@ -30,7 +30,7 @@ async function checkBusyVersusSuspended(kron: Kron, options: KronOptions, start:
   const computed = await (await kron.enqueue("compute", appLeaseMs * 1.5, { retry: false })).finished();
   is(computed.outcome, "SUCCEEDED");
   const job = await kron.enqueue("wait");
-  await app.line(/^begun$/);
+  await app.line(/^started$/);
   app.child.kill("SIGSTOP");
   kron.task("wait", () => "here");
   is((await job.finished()).result, "here");

@@ -21,7 +21,7 @@ function spawnScript(dataDir: string, script: string): LiveProcess {
 function app(dataDir = scratchDirectory(), attach = false): LiveProcess {
   const script = `
     await kron.schedule("slow", { after: 0 }, async () => {
-      console.log("begun");
+      console.log("started");
       await new Promise((resolve) => process.stdin.once("data", resolve));
       console.log("done");
     });
@@ -31,18 +31,18 @@ function app(dataDir = scratchDirectory(), attach = false): LiveProcess {
 
 test("start({ signals: true }) drains runs on Ctrl-C, then exits", async () => {
   const running = app();
-  await running.line(/begun/);
+  await running.line(/started/);
   const closed = once(running.child, "close");
   running.child.kill("SIGINT");
   await running.waitForStderr(/Waiting for 1 run to finish/);
   running.child.stdin?.write("end");
   equal(await closed, [0, null]);
-  equal(running.lines, ["begun", "done"]);
+  equal(running.lines, ["started", "done"]);
 });
 
 test("a second signal exits immediately", async () => {
   const running = app();
-  await running.line(/begun/);
+  await running.line(/started/);
   const closed = once(running.child, "close");
   running.child.kill("SIGTERM");
   await running.waitForStderr(/Waiting for 1 run/);
@@ -146,18 +146,18 @@ test("runs still drain when a listener re-raises the signal, as NestJS does", as
     process.on("SIGTERM", close);
     setInterval(() => undefined, 1000);
     await kron.schedule("slow", { after: 0 }, async () => {
-      console.log("begun");
+      console.log("started");
       await new Promise((resolve) => process.stdin.once("data", resolve));
       console.log("done");
     });
     await kron.start({ signals: true });`,
   );
-  await running.line(/begun/);
+  await running.line(/started/);
   running.child.kill("SIGTERM");
   await running.line(/sent again/);
   running.child.stdin?.write("end");
   equal(await running.exited(), 0);
-  equal(running.lines, ["begun", "closed", "sent again", "done"]);
+  equal(running.lines, ["started", "closed", "sent again", "done"]);
 });
 
 test("a second signal exits immediately even if a listener was removed after the first", async () => {
@@ -171,12 +171,12 @@ test("a second signal exits immediately even if a listener was removed after the
     };
     process.on("SIGINT", close);
     await kron.schedule("slow", { after: 0 }, () => {
-      console.log("begun");
+      console.log("started");
       return new Promise(() => undefined);
     });
     await kron.start({ signals: true });`,
   );
-  await running.line(/begun/);
+  await running.line(/started/);
   running.child.kill("SIGINT");
   await running.waitForStderr(/Waiting for 1 run/);
   running.child.stdin?.write("close");
@@ -225,14 +225,14 @@ test("an attached process drains its runs even after losing the leader", async (
   const leader = spawnScript(dataDir, `await kron.start(); console.log("holds");`);
   await leader.line(/holds/);
   const attached = app(dataDir, true);
-  await attached.line(/begun/);
+  await attached.line(/started/);
   leader.child.kill("SIGKILL");
   await attached.waitForStderr(/The leader has exited/);
   const closed = once(attached.child, "close");
   attached.child.kill("SIGTERM");
   attached.child.stdin?.write("end");
   equal(await closed, [0, null]);
-  equal(attached.lines, ["begun", "done"]);
+  equal(attached.lines, ["started", "done"]);
 });
 
 test("a signal during startup doesn't cut short other instances or listeners", async () => {
