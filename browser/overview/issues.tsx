@@ -154,6 +154,7 @@ function linkOf(issue: HealthIssue): { readonly label: string; readonly url: str
   if (filter !== undefined)
     return { label: "View jobs", url: queueHref(filter.queue, { state: filter.state, q: queryOf(issue) }) };
   if (queue !== undefined) return { label: "View queue", url: queueHref(queue) };
+  if (kind === "tenant-issues") return { label: "View tenant", url: href("overview", { tenant: issue.tenant ?? "" }) };
   if (kind === "more-timers") return { label: "View timers", url: href("timers") };
   if (kind === "notifications-failing") return { label: "View deliveries", url: searchHref("prefix:kron:notify:") };
   const isAboutProcesses = kind === "node-down" || kind === "no-leader" || kind === "process-unresponsive";

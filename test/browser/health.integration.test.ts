@@ -73,6 +73,26 @@ test.skipRest(chromiumPath === undefined ? "Chromium is not installed" : undefin
 for (const scenario of scenarios)
   test(`on files, ${scenario.name}`, () => playInBrowser(scenario, { dataDir: freshDirectory() }));
 
+test("a tenant's issues show up when no tenant is selected, with a link to them", async () => {
+  const kron = new Kron({ logger: quiet, dataDir: freshDirectory() });
+  kron.task("mail", { retry: false }, () => Promise.reject(new Error("Bounced")));
+  const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
+  try {
+    await Promise.all([kron.start(), once(server, "listening")]);
+    await (await kron.tenant("acme").enqueue("mail")).finished();
+    await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/#/overview`);
+    await page.locator("main h1", { hasText: "1 issue needs attention." }).waitFor();
+    await page.getByRole("link", { name: "View tenant" }).click();
+    await page.getByText("Bounced").waitFor();
+    assert.equal((await kron.tenant("globex").health()).issues, []);
+    await page.goto("about:blank");
+  } finally {
+    server.close();
+    server.closeAllConnections();
+    await kron.shutdown();
+  }
+});
+
 test.skipRest(postgresMissing);
 
 for (const [position, scenario] of scenarios.entries()) {

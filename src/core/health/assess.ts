@@ -48,7 +48,8 @@ interface Evaluation {
 export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant?: Tenant): Health {
   const facts = tenant === undefined ? allFacts : factsOfTenant(allFacts, tenant);
   const { nowMs, workloads = [] } = facts;
-  const { checks, findings, issues } = evaluate(facts, memory);
+  const { checks, findings, issues: ownIssues } = evaluate(facts, memory);
+  const issues = tenant === null ? [...ownIssues, ...summarizeTenants(allFacts, memory)].sort(byUrgency) : ownIssues;
   const failing = findings.filter(({ isSuppressed }) => !isSuppressed);
   const queues = new Set([
     ...facts.queues.map(({ name }) => name),
@@ -111,6 +112,19 @@ export function healthWithoutLeader(nowMs: number): Health {
     { ...none, nowMs, runtime: { ...runtime, downNodes: [], unresponsive: [], failingRules: [] } },
     emptyHealthMemory,
   );
+}
+
+/** Returns one issue for each tenant that has any, so that an operator's default view can't look healthy while a tenant's jobs are dead. */
+function summarizeTenants(facts: HealthFacts, memory: HealthMemory): KeyedFinding[] {
+  const summaries = new Map<string, KeyedFinding & { count: number }>();
+  for (const { tenant, check, severity, sinceMs } of evaluate(facts, memory).issues) {
+    if (tenant === null) continue;
+    const subject = { kind: "tenant-issues", tenant } as const;
+    const summary = summaries.get(tenant) ?? { ...subject, key: keyOf(subject), check, severity, sinceMs, count: 0 };
+    summary.count += 1;
+    summaries.set(tenant, summary);
+  }
+  return [...summaries.values()];
 }
 
 function evaluate(facts: HealthFacts, memory: HealthMemory): Evaluation {

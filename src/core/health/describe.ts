@@ -171,6 +171,13 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: "Only the oldest issues of this kind are listed individually.",
         nextStep: "Look for a common cause.",
       };
+    case "tenant-issues":
+      return {
+        label: "Tenant issues",
+        title: `Tenant ${issue.tenant} has ${pluralize(issue.count, "issue")}`,
+        cause: `The most urgent one comes from the ${checkTexts[issue.check].title} check.`,
+        nextStep: "Switch to that tenant for details.",
+      };
     case "stopped":
       return {
         label: "Stopped",
@@ -247,6 +254,7 @@ export function describeResolved(issue: ResolvedIssue): string {
     late: `${name} stopped being late`,
     missed: `Missed ${name} runs were cleared`,
     "more-timers": "Timers recovered",
+    "tenant-issues": "A tenant recovered",
     stopped: "Kron started",
     "no-leader": "Kron found a leader",
     "disk-full": "Kron could write again",

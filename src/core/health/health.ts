@@ -122,6 +122,8 @@ export type IssueDetails =
   | { readonly kind: "missed"; readonly count: number; readonly reason: "late" | "orphaned" }
   /** Summarizes `count` more timers that fail the same check. */
   | { readonly kind: "more-timers"; readonly count: number }
+  /** Summarizes one tenant's issues in a view that leaves tenants out. Its check and severity are those of the most urgent one. */
+  | { readonly kind: "tenant-issues"; readonly count: number }
   | { readonly kind: "stopped" | "no-leader" | "disk-full" }
   | { readonly kind: "disk-low"; readonly freeBytes: number }
   | { readonly kind: "node-down" | "process-unresponsive"; readonly names: readonly string[] }
