@@ -697,7 +697,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * changed or none. The result lists any timers that the action didn't apply to. If one of `ids` doesn't exist, this rejects with
    * `KRON_TIMER_NOT_FOUND` and changes nothing.
    *
-   * If you select jobs by `queue`, `query`, or `asOfMs`, there's no size limit, and they're changed in batches instead.
+   * If you select jobs by `queue`, `query`, or `asOf`, there's no size limit, and they're changed in batches instead.
    */
   async changeSelection(
     action: SelectionAction,

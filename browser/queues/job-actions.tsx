@@ -34,7 +34,7 @@ export async function changeJobs(
   options: { readonly timezone: string } & ({ readonly dryRun: true } | { readonly requestId: string }),
 ): Promise<number> {
   // Passing a `query`, even an empty one, makes the server skip a job that's gone instead of rejecting the request.
-  const filter = ids === undefined ? { query, asOfMs } : { query: "", ids: [...ids] };
+  const filter = ids === undefined ? { query, asOf: asOfMs } : { query: "", ids: [...ids] };
   const input = { ...jobActions[action].change, queue, state: [state], ...filter, ...options };
   return (await callApi("selection.change", input)).changedCount;
 }

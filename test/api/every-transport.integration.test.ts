@@ -225,9 +225,9 @@ test("changeSelection() affects only the caller's tenant on every transport", as
       await codeOf(() => transport.changeSelection("cancel", { prefix: "s:", task: null as never })),
       "KRON_OPTION_INVALID",
     );
-    const jobs = { queue: "t", query: "id:s:*", asOfMs: Date.now() + 60_000 };
+    const jobs = { queue: "t", query: "id:s:*", asOf: Date.now() + 60_000 };
     is((await transport.changeSelection("dismiss", jobs, { dryRun: true })).matchedCount, 2);
-    is((await transport.changeSelection("dismiss", { ...jobs, asOfMs: 1 })).matchedCount, 0);
+    is((await transport.changeSelection("dismiss", { ...jobs, asOf: 1 })).matchedCount, 0);
     equal(await transport.dismiss("s:1"), { timerId: "s:1", changed: false });
   }
   await embedded.shutdown();

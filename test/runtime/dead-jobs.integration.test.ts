@@ -62,11 +62,15 @@ for (const mode of modes) {
       is((await kron.dismiss("a")).changed, true);
       const { stdout } = await kronAsync(["job", "dismiss", "--query", "id:b", "--json", ...cliFlags]);
       equal([JSON.parse(stdout).changedCount, await deadCount()], [1, 1]);
-      const { asOfMs, rows, totals } = await page.call<JobPage>("job.list", { queue: "mail", state: "dismissed" });
+      const {
+        asOfMs: asOf,
+        rows,
+        totals,
+      } = await page.call<JobPage>("job.list", { queue: "mail", state: "dismissed" });
       equal([rows.map(({ id }) => id).sort(), totals.dead], [["a", "b"], 1]);
 
       const { idempotencyKey } = await page.call<JobDetails>("job.get", { id: "a" });
-      const selection = { action: "retry", queue: "mail", state: ["dismissed"], asOfMs, requestId: "1" };
+      const selection = { action: "retry", queue: "mail", state: ["dismissed"], asOf, requestId: "1" };
       is((await page.call<SelectionResult>("selection.change", selection)).changedCount, 2);
       await until(async () => keys.length === 5, "the retries");
       equal([keys.filter((key) => key === idempotencyKey).length, await deadCount()], [2, 1]);

@@ -74,8 +74,8 @@ export async function changeJobs(
   zone: DisplayZone,
 ): Promise<string | Confirmation> {
   const { action, state, jobs, confirmedCount } = change;
-  const { queue, query, tenant } = jobs;
-  const selection = { ...jobs, query: query || undefined, timezone: zone.name, state: [state] };
+  const { queue, query, tenant, asOfMs: asOf } = jobs;
+  const selection = { queue, tenant, asOf, query: query || undefined, timezone: zone.name, state: [state] };
   const input = { ...jobActions[action].change, ...selection, dryRun: confirmedCount === undefined, by: userName() };
   const { changedCount } = await client.call("selection.change", input, { deadlineMs });
   if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, changedCount);

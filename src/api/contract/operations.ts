@@ -387,7 +387,7 @@ export const operations = {
         string("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
       ),
       ...jobFilter,
-      asOfMs: optional(
+      asOf: optional(
         integer(
           "Select only jobs that were already in their state at this time, in epoch milliseconds. With this, `queue` or `query`, any number of jobs are changed, in batches. Otherwise, up to 10,000 timers are changed atomically",
         ),

@@ -81,14 +81,14 @@ export interface Selection {
   /** A case-insensitive substring of the name, message or code of the timer's last error. */
   readonly error?: string | undefined;
   /**
-   * Selects a queue's jobs. With this, `query`, or `asOfMs`, any number of jobs are changed in batches rather than atomically, and states
+   * Selects a queue's jobs. With this, `query`, or `asOf`, any number of jobs are changed in batches rather than atomically, and states
    * are the ones that `counts()` uses. Recurring timers are only retried or dismissed, unless they're listed in `ids`.
    */
   readonly queue?: string | undefined;
   /** Selects jobs by search terms, such as `"group:acme error:timeout"`. Dates are in UTC. */
   readonly query?: string | undefined;
   /** Selects only jobs that were already in their state at this time, in epoch milliseconds. Defaults to the time of the call. */
-  readonly asOfMs?: number | undefined;
+  readonly asOf?: number | undefined;
 }
 
 /** The action to apply to each selected timer. */
@@ -155,7 +155,7 @@ export interface SelectedTimer {
 
 const selectionNames: ReadonlySet<string> = new Set([
   ...["ids", "all", "prefix", "tags", "task", "state", "error"],
-  ...["queue", "query", "asOfMs"],
+  ...["queue", "query", "asOf"],
 ]);
 const selectionOptionNames: ReadonlySet<string> = new Set([
   "dryRun",

@@ -73,7 +73,7 @@ export const handlers = {
     runCommands(context).retry(id, timerRequestKey("retry", id, requestId), by),
   async "selection.change"(context, input) {
     const requestId = requestKey(`${input.action} selection`, input.tenant, input.requestId);
-    if ((input.queue ?? input.query ?? input.asOfMs) === undefined)
+    if ((input.queue ?? input.query ?? input.asOf) === undefined)
       return (await loadSelection()).changeSelection(context, input, requestId);
     return (await loadChangeJobs()).changeJobs(context, input, requestId);
   },

@@ -1,8 +1,8 @@
 /**
- * Implements `selection.change` for jobs that are selected by queue, search terms, or `asOfMs`: the ones that `job.list` shows.
+ * Implements `selection.change` for jobs that are selected by queue, search terms, or `asOf`: the ones that `job.list` shows.
  *
  * There may be a million of them, so they're changed in batches of one log entry each, with the same plans as any other selection. That
- * isn't atomic, but it's safe to repeat. A job only matches if it has been in its state since `asOfMs`, so one that was retried and has
+ * isn't atomic, but it's safe to repeat. A job only matches if it has been in its state since `asOf`, so one that was retried and has
  * died again isn't retried a second time.
  */
 
@@ -57,7 +57,7 @@ export async function changeJobs(
 ): Promise<Response> {
   validateSelection(input);
   if ((input.limit ?? input.cursor) !== undefined) {
-    throw optionError("limit", "limit and cursor don't apply to jobs that are selected by queue, query or asOfMs");
+    throw optionError("limit", "limit and cursor don't apply to jobs that are selected by queue, query or asOf");
   }
   if (input.state?.includes("orphaned")) {
     throw optionError("state", "Jobs in a queue are never orphaned", "Select waiting or scheduled jobs instead");
@@ -86,7 +86,7 @@ async function execute(context: QueryContext, input: Input, requestId: string | 
   await commands.settled();
   // The log records the request with its first batch. If it's resent after a failover, it only gets the jobs that are left.
   const firstBatchAtMs = requestId === undefined ? undefined : engine.data.requests.get(requestId)?.atMs;
-  const asOfMs = Math.min(input.asOfMs ?? engine.clock.nowMs(), (firstBatchAtMs ?? Number.POSITIVE_INFINITY) - 1);
+  const asOfMs = Math.min(input.asOf ?? engine.clock.nowMs(), (firstBatchAtMs ?? Number.POSITIVE_INFINITY) - 1);
   const lastRow = await lastRowAsOf(context, input, asOfMs);
   const planOf = await createPlanner(context, input);
   const change = new JobChange(context, { input, asOfMs, lastRow, requestId, planOf });
@@ -304,7 +304,8 @@ function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: JobSta
   const isDelayed = data.definitionOf(timerIndex).schedule.kind === "after";
   const requestedAtMs = Math.max(timers.createdAtMs.get(timerIndex), isDelayed ? timers.anchorMs.get(timerIndex) : 0);
   const endedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), run?.failures?.at(-1)?.endedAtMs ?? 0);
-  const changedAtMs = Math.max(requestedAtMs, run?.isManual ? run.dueAtMs : 0, endedAtMs);
+  const dismissedAtMs = state === "dismissed" ? timers.dismissedAtMs.get(timerIndex) : 0;
+  const changedAtMs = Math.max(requestedAtMs, run?.isManual ? run.dueAtMs : 0, endedAtMs, dismissedAtMs);
   // In these states, `atMs` is a future due time.
   const isPendingLater = state === "retrying" || state === "scheduled" || state === "paused";
   return Math.max(changedAtMs, isPendingLater ? (run?.startedAtMs ?? 0) : atMs);

@@ -329,7 +329,8 @@ function dismiss({ state, atMs, timerIndex }: TimerChange): TimerOutcome | Rejec
   if (status === Status.DEAD || status === Status.MISSED) timers.status.set(timerIndex, Status.DISMISSED);
   else if (state.isJob(timerIndex) || status === Status.CANCELLED) {
     return rejected("KRON_TIMER_STATE", "there's nothing to dismiss");
-  } else timers.dismissedAtMs.set(timerIndex, Math.max(1, atMs));
+  }
+  timers.dismissedAtMs.set(timerIndex, Math.max(1, atMs));
   return { kind: "timer", timerIndex };
 }
 

@@ -206,11 +206,11 @@ test("a bulk retry covers evicted jobs and several batches, keeps their keys, an
   await shop.evict();
   await shop.enqueue(names("new", 3), { payload: "Down" });
   await shop.enqueue("other tenant", { payload: "Down" }, "other");
-  const { asOfMs, totals } = await shop.list("dead");
+  const { asOfMs: asOf, totals } = await shop.list("dead");
   await shop.rig.clock.advance(1);
   await shop.enqueue("after the list", { payload: "Down" });
   const keys = shop.started.splice(0).slice(0, 603);
-  const selection = { state: ["dead"], asOfMs, requestId: "one" } as const;
+  const selection = { state: ["dead"], asOf, requestId: "one" } as const;
   equal([totals.dead, (await shop.change("retry", { ...selection, dryRun: true })).changedCount], [603, 603]);
   is(shop.started.length, 0);
   const concurrent = shop.start("selection.change", { action: "retry", queue: "mail", tenant: "", ...selection });
@@ -220,7 +220,7 @@ test("a bulk retry covers evicted jobs and several batches, keeps their keys, an
   // They've all died again. Neither a second click nor a resend after a failover may retry them.
   is((await shop.change("retry", { ...selection, requestId: "two" })).matchedCount, 0);
   shop.restart();
-  is((await shop.change("retry", { ...selection, query: "old", asOfMs: undefined })).matchedCount, 0);
+  is((await shop.change("retry", { ...selection, query: "old", asOf: undefined })).matchedCount, 0);
   equal(shop.started.map(({ key }) => key).sort(), keys.map(({ key }) => key).sort());
   assertLogVerifies(shop.rig.store.entries());
 });
@@ -249,14 +249,14 @@ test("bulk changes recheck each job, and leave recurring timers alone", async ()
   assertLogVerifies(shop.rig.store.entries());
 });
 
-test("a selection leaves out a job that was enqueued again after asOfMs", async () => {
+test("a selection leaves out a job that was enqueued again after asOf", async () => {
   const shop = new Shop();
   await shop.enqueue("again");
   await shop.enqueue("old", { after: "1h" });
-  const { asOfMs } = await shop.list("scheduled");
+  const { asOfMs: asOf } = await shop.list("scheduled");
   await shop.rig.clock.advance(1);
   await shop.enqueue("again", { after: "1h", unique: "waiting" });
-  is((await shop.change("cancel", { state: ["scheduled"], asOfMs })).changedCount, 1);
+  is((await shop.change("cancel", { state: ["scheduled"], asOf })).changedCount, 1);
   equal(await shop.ids("scheduled"), ["again"]);
 });
 
@@ -359,7 +359,7 @@ test("a retried job has been waiting since the retry, and is listed in its place
   );
 });
 
-test("a repeated selection leaves out a timer or job that has finished a run since asOfMs", async () => {
+test("a repeated selection leaves out a timer or job that has finished a run since asOf", async () => {
   const shop = new Shop();
   await shop.call("timer.schedule", {
     id: "cron",
@@ -367,12 +367,12 @@ test("a repeated selection leaves out a timer or job that has finished a run sin
   });
   await shop.enqueue("job", { after: "90m" });
   await shop.rig.clock.advance(hour);
-  const { asOfMs } = await shop.list("scheduled");
+  const { asOfMs: asOf } = await shop.list("scheduled");
   await shop.rig.clock.advance(1);
-  for (const changedCount of [1, 0]) is((await shop.change("retry", { asOfMs })).changedCount, changedCount);
+  for (const changedCount of [1, 0]) is((await shop.change("retry", { asOf })).changedCount, changedCount);
   await shop.rig.clock.advance(hour);
   await shop.enqueue("job", { at: shop.rig.clock.nowMs() + hour, unique: "waiting" });
-  is((await shop.change("cancel", { state: ["scheduled"], asOfMs })).changedCount, 0);
+  is((await shop.change("cancel", { state: ["scheduled"], asOf })).changedCount, 0);
 });
 
 test("a tenant doesn't see who paused or updated a shared queue", async () => {
@@ -395,15 +395,26 @@ test("a tenant doesn't see who paused or updated a shared queue", async () => {
   }
 });
 
-test("a selection leaves out a job that was cancelled after asOfMs, without ever running", async () => {
+test("a selection leaves out a job that was cancelled after asOf, without ever running", async () => {
   const shop = new Shop();
   await shop.enqueue(["before", "after"], { after: "1h" });
   await shop.call("timer.cancel", { id: "before" });
-  const { asOfMs } = await shop.list("cancelled");
+  const { asOfMs: asOf } = await shop.list("cancelled");
   await shop.rig.clock.advance(1);
   await shop.call("timer.cancel", { id: "after" });
-  await shop.change("retry", { state: ["cancelled"], asOfMs });
+  await shop.change("retry", { state: ["cancelled"], asOf });
   equal(await shop.ids("cancelled"), ["after"]);
+});
+
+test("a selection leaves out a job that was dismissed after asOf", async () => {
+  const shop = new Shop();
+  await shop.enqueue(["before", "after"], { payload: "Down" });
+  await shop.call("timer.dismiss", { id: "before" });
+  const { asOfMs: asOf } = await shop.list("dismissed");
+  await shop.rig.clock.advance(1);
+  await shop.call("timer.dismiss", { id: "after" });
+  await shop.change("retry", { state: ["dismissed"], asOf });
+  equal(await shop.ids("dismissed"), ["after"]);
 });
 
 test("a missed job stays a health issue, no matter how many other jobs complete", async () => {
