@@ -121,7 +121,9 @@ export async function checkFrozenData(kron: Kron, dataDir?: string): Promise<voi
 
     const queue = kron.queue(id("queue"), { concurrency: 2 });
     let received: unknown;
-    kron.task(id("task"), { queue: id("queue") }, (run) => void (received = run.payload));
+    kron.task(id("task"), { queue: id("queue") }, (run) => {
+      received = run.payload;
+    });
     assertContains(
       await queue.status(),
       { override: { limits: { concurrency: 7 } }, pause: { reason: "Outage" } },
@@ -149,7 +151,10 @@ export async function runCli(...args: readonly string[]): Promise<string> {
 
 /** Like `deepEqual`, but ignores extra properties, which later versions may add. */
 function assertContains(actual: unknown, expected: unknown, path: string): void {
-  if (typeof expected !== "object" || expected === null) return assert.equal(actual, expected, `${path} is ${actual}`);
+  if (typeof expected !== "object" || expected === null) {
+    assert.equal(actual, expected, `${path} is ${actual}`);
+    return;
+  }
   assert.ok(typeof actual === "object" && actual !== null, `${path} is missing`);
   if ("length" in expected) assertContains(Reflect.get(actual, "length"), expected.length, `${path}.length`);
   for (const [key, value] of Object.entries(expected))

@@ -146,7 +146,7 @@ test("job.enqueue is atomic and deduplicates by ID", async () => {
   match(await rejectionMessage(service, "timer.get", { id: "b" }, "KRON_TIMER_NOT_FOUND"), /"b"/);
   match(
     await rejectionMessage(service, "job.enqueue", null, "KRON_OPTION_INVALID"),
-    /an array of at most 1000 items, got undefined/,
+    /an array of at most 10000 items, got undefined/,
   );
 });
 

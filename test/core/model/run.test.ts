@@ -49,7 +49,7 @@ test("outcome codes start at 1 and round-trip, and 0 means no outcome", () => {
 
 test("every status except active and paused counts as finished", () => {
   const done = Object.values(Status).map((status) => isFinishedStatus(status));
-  assert.equal(done, [false, false, true, true, true, true]);
+  assert.equal(done, [false, false, true, true, true, true, true]);
 });
 
 test("kindName() names every record kind and nothing else", () => {

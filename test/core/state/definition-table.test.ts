@@ -41,7 +41,7 @@ test("asserts on an unknown definition number", () => {
   const table = new DefinitionTable();
   assert.throws(() => table.get(1), /the definition exists/);
   assert.throws(() => table.keyOf(1), /the definition exists/);
-  assert.throws(() => table.release(1), /the definition has a user/);
+  assert.throws(() => table.release(1), /the definition is referenced/);
 });
 
 test("changes from a failed checkpoint carry over to the next, minus definitions no longer in use", () => {

@@ -196,7 +196,7 @@ const badRequests: readonly BadRequest[] = [
     token: "admin",
     body: { ...timer, name: "n".repeat(65_536) },
     status: 422,
-    error: /more than 200/,
+    error: /more than 1,?024/,
   },
   {
     description: "a name with a newline",
