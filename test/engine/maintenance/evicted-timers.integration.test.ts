@@ -186,6 +186,8 @@ test("queries about a job return the same results before eviction, after it, and
   });
   const before = await queryAll();
   equal([before.all.length, before.tagged, before.page, before.missed], [4, ["sent"], ["twice"], ["missed"]]);
+  // Only other missed jobs can push a missed job out.
+  for (let n = 0; n < 10; n++) await shop.call("timer.schedule", { id: `busy\u241fmissed:${n}`, options });
   await shop.forceEviction();
   not(ids.some((id) => shop.isInState(id)));
   equal(await queryAll(), before);
