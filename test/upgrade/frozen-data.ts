@@ -32,7 +32,9 @@ export async function writeFrozenData(kron: Kron, dataDir?: string): Promise<voi
     return { sent: 1 };
   });
   kron.task("fail", { retry: { maxAttempts: 2, base: 1 } }, () => {
-    throw Object.assign(new Error("Mailbox is full"), { code: "FULL" });
+    // A real stack trace would put local paths in the checked-in files.
+    const stack = "Error: Mailbox is full\n    at send (file:///srv/shop/mail.js:12:9)";
+    throw Object.assign(new Error("Mailbox is full"), { code: "FULL", stack });
   });
   kron.task("snooze", () => {
     throw new SnoozeError("36500d");
