@@ -481,7 +481,8 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
   if (pause !== undefined) return pause;
   if (run.state === "retrying") {
     const result = run.failures?.at(-1)?.outcome === "LOST" ? "was interrupted" : "failed";
-    const next = `attempt ${run.attempt} ${result}; the next is due ${formatTimeInline(run.retryAtMs, zone, nowMs)}`;
+    const due = formatTimeInline(run.retryAtMs, zone, nowMs);
+    const next = run.isSnoozed ? `snoozed until ${due}` : `attempt ${run.attempt} ${result}; the next is due ${due}`;
     return runtime.state === "running" && run.retryAtMs < nowMs
       ? `${next}; ${explainDelay(pendingContext, run.timerIndex)}`
       : next;
