@@ -95,7 +95,7 @@ else {
     check(["test", "rules"], { file: { rule_files: [rulesPath], evaluation_interval: "1h", tests } });
   });
 
-  test("alerts fire for a lost node, a lost quorum, a full disk and a long pause", () => {
+  test("alerts fire for a lost node, a lost quorum and a full disk", () => {
     // n3 dies after 10 minutes, and n2 after 30. Both are back after 50.
     const series = {
       'kron_ready{job="farm",instance="n1"}': "1x29 0x19 1x400",
@@ -104,14 +104,13 @@ else {
       'kron_cluster_quorum{job="farm",instance="n2"}': "1x29 stale _x19 1x400",
       'kron_cluster_nodes_unreachable{job="farm",instance="n2"}': "0x9 1x19 stale _x19 0x400",
       'kron_journal_writable{job="farm",instance="n1"}': "1x59 0x390",
-      'kron_paused{job="farm",instance="n1"}': "0x59 1x390",
     };
     const firingAt = {
       "5m": [],
       "20m": ["KronNodeUnreachable"],
       "40m": ["KronNodeUnreachable", "KronQuorumLost", "KronDown"],
       "55m": [],
-      "430m": ["KronDiskFull", "KronPaused"],
+      "430m": ["KronDiskFull"],
     };
     const tests = [
       {

@@ -96,7 +96,8 @@ else {
     const url = new URL((await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "");
     const link = url.hash.replace("#link=", "");
     const path = await until(
-      () => existsSync(argumentsPath) && readFileSync(argumentsPath, "utf8").trim(),
+      // The shell creates the file before it writes to it.
+      () => existsSync(argumentsPath) && (readFileSync(argumentsPath, "utf8").trim() || false),
       "the browser starts",
     );
     assert.not.match(path, link);

@@ -1,8 +1,8 @@
 /** Opens the data that each release wrote. If this fails after a release, fix the code: users have data like this. */
 
-import { readdirSync, readFileSync } from "node:fs";
+import { chmodSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { copyDirectory } from "../support/copy-directory.ts";
+import { copyDirectory, filesUnder } from "../support/copy-directory.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
@@ -29,6 +29,9 @@ for (const version of versions) {
     test(`opens ${name} from ${version}`, async () => {
       const dataDir = freshDirectory();
       copyDirectory(join(releasesPath, version, name), dataDir);
+      // Git doesn't store permissions, and `kron doctor` checks them.
+      for (const file of filesUnder(dataDir)) chmodSync(join(dataDir, file), 0o600);
+      chmodSync(join(dataDir, "history"), 0o700);
       await check("--data-dir", dataDir);
     });
   }

@@ -128,7 +128,7 @@ test("-f follows every attempt until the run finishes", async () => {
   writeFileSync(gate, "");
   await succeeded;
   assert.is(await closed, 0);
-  assert.is(printed.replace(/\n+/g, "\n"), "started 1\nover\nbegun 2\nover\n");
+  assert.is(printed.replace(/\n+/g, "\n"), "started 1\nover\nstarted 2\nover\n");
   assert.match(messages, /attempt 2,/);
   await runtime.shutdown();
 });
