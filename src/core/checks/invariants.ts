@@ -110,9 +110,10 @@ function checkJob({ timers, runs }: State, timerIndex: number, name: string, pro
   const status = timers.status.get(timerIndex);
   if (!isFinishedStatus(status)) return;
   const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
-  const isDismissed = status === Status.DISMISSED && (outcome === "DEAD" || outcome === "MISSED");
+  const expected = outcome && statusAfter(outcome);
+  const isDismissed = status === Status.DISMISSED && (expected === Status.DEAD || expected === Status.MISSED);
   if (liveRuns.length > 0) problems.push(`${name} is a finished job with an unfinished run`);
-  else if (outcome === undefined || (status !== statusAfter(outcome) && !isDismissed))
+  else if (status !== expected && !isDismissed)
     problems.push(`${name} is a job whose state doesn't match its last run`);
 }
 
