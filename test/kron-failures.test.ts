@@ -76,7 +76,7 @@ test("a failed shutdown releases the directory and rejects with a code and a hin
   await next.shutdown();
 });
 
-test("doesn't reuse entry indexes lost to everysec durability or removed by a repair", async () => {
+test("doesn't reuse run IDs lost to everysec durability or removed by a repair", async () => {
   for (const durability of ["everysec", "always"] as const) {
     const [dataDir, after] = [freshDirectory(), freshDirectory()];
     const kron = createKron({ dataDir, durability });

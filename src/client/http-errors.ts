@@ -81,7 +81,7 @@ export function errorFromResponse(status: number, errorBody: ErrorBody): KronErr
   } = { ...(status === 401 && unauthorizedDefaults), ...errorBody };
   const text = toMessage(serverMessage) ?? toMessage(error) ?? `The server rejected the request with status ${status}`;
   const known = typeof code === "string" && isKronErrorCode(code) ? code : undefined;
-  // Every other 404 from Kron has an error code.
+  // Kron's 404s have an error code, unless the path matches no route.
   const isNotKron = status === 404 && known === undefined;
   const finalHint = isNotKron ? "Check the server address, including its path" : hint;
   const message = role === undefined ? text : `This operation requires a token with the ${String(role)} role`;

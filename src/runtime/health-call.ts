@@ -8,7 +8,7 @@ import { systemClock } from "../system/system.ts";
 import { resolvesWithin } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
-/** Longer than an election, and than the checks themselves. */
+/** Long enough to outlast either an election or the checks themselves. */
 const leaderTimeoutMs = 8_000;
 
 const loadAssess = lazily(() => import("../core/health/assess.ts"));

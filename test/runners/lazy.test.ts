@@ -11,7 +11,7 @@ const test = suite("lazy runner");
 
 const spec: AttemptSpec = specOf({ module: "./x.js" });
 
-/** Creates a lazy runner whose load the test settles. `handle` adds members to each attempt's handle. */
+/** Creates a lazy runner whose load the test settles. `handle` adds properties to each attempt's handle. */
 function createRig(handle: Partial<AttemptHandle> = {}) {
   const clock = new VirtualClock();
   const started: ((result: AttemptResult) => void)[] = [];

@@ -2,7 +2,7 @@
  * Decides which jobs a queue screen covers. `job.list`, `selection.change` and `queue.details` all use this, so a count, its list, and a
  * bulk change agree on the jobs. States follow the same rules as `counts()`.
  *
- * A job is either in the state or, once it has been evicted, only in the history. So that eviction doesn't change the results, text is
+ * A job is either in memory or, once it has been evicted, only in the history. So that eviction doesn't change the results, text is
  * matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
@@ -86,7 +86,7 @@ export class JobFilter {
     this.#timerId = timerId;
   }
 
-  /** Returns a job's status if it's in the state and matches. */
+  /** Returns a job's status if it's in memory and matches. */
   match(timerIndex: number, nowMs: number): JobStatus | undefined {
     const { engine } = this.#context;
     const { timers } = engine.data;
@@ -100,7 +100,7 @@ export class JobFilter {
   }
 
   /**
-   * Calls `visit` for each matching job in the state, in time slices. If it returns a promise, the scan waits for that. Rejects with
+   * Calls `visit` for each matching job in memory, in time slices. If it returns a promise, the scan waits for that. Rejects with
    * `signal.reason`.
    */
   async scan(
@@ -249,7 +249,7 @@ export function lastErrorOf(state: State, timerIndex: number): LoggedError | und
 /** A job's place in its list. Lower sorts first. */
 export type Position = readonly [first: number, second: number, rank: number, timerIndex: number];
 
-/** Returns the position of a job in the state. Waiting jobs are in the order in which their group starts them. */
+/** Returns the position of a job that's in memory. Waiting jobs are in the order in which their group starts them. */
 export function positionOf({ data, scheduler }: Engine, timerIndex: number, [state, atMs]: JobStatus): Position {
   if (isFinishedState(state)) return finishedPosition(data.timers.lastRow.get(timerIndex));
   const rank = data.timers.rank.get(timerIndex);

@@ -14,7 +14,7 @@ import type { JobRow, JobState } from "../contract/job-views.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { currentRunOf, isFinishedState, type JobStatus, lastErrorOf } from "./job-filter.ts";
 
-/** Returns the row for a job in the state. Reads the state synchronously, then looks up a finished job's last run in the history. */
+/** Returns the row for a job in memory. Reads the state synchronously, then looks up a finished job's last run in the history. */
 export async function viewJob(
   { engine, history }: QueryContext,
   timerIndex: number,

@@ -133,7 +133,7 @@ function jobIntentOf({ definition, intent }: TimerRequest): JobIntent {
   return intent === "coalesce" ? JobIntent.COALESCE : JobIntent.REQUEST;
 }
 
-/** Whether the call leaves the timer's due times and runs alone. */
+/** Whether the call is an edit, which doesn't affect the timer's due times or its runs. */
 function isEdit(state: State, timerIndex: number, request: TimerRequest): boolean {
   const { timers } = state;
   const { definition, atMs, intent, isDeclared, imported } = request;

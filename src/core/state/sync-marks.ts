@@ -4,7 +4,7 @@ import { utf8Length } from "../../primitives/bytes.ts";
 
 /**
  * One timer's mark, as stored in the log and in snapshots. `settled` is the fingerprint of the timer that `source` last wrote, and
- * `pending` is that of the one it's about to write. An empty string means none.
+ * `pending` is the fingerprint of the timer it's about to write. An empty string means none.
  */
 export type LoggedMark = readonly [id: string, source: string, settled: string, pending: string];
 
