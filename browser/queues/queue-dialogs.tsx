@@ -38,7 +38,7 @@ export function PauseButton({ queue, variant }: ButtonProps): VNode {
   );
 }
 
-/** Stays the dialog that was opened, even if someone else pauses or resumes the queue in the meantime. */
+/** Keeps showing the dialog that was opened, even if someone else pauses or resumes the queue in the meantime. */
 function PauseOrResumeDialog(props: QueueProps & DialogProps): VNode {
   const [wasPaused] = useState(props.queue.isPaused);
   return wasPaused ? <ResumeDialog {...props} /> : <PauseDialog {...props} />;

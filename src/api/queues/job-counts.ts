@@ -35,7 +35,7 @@ export class TaskCounts {
   readonly retrying = new TimedSet<number>();
   /** Attempts, not timers. */
   running = 0;
-  /** Dead jobs that are still in the state, and those that have been evicted to the history. */
+  /** Dead jobs that are still in memory, and those that have been evicted to the history. */
   dead = 0;
   evictedDead = 0;
   /** The timers that are counted here, in any phase. */

@@ -109,7 +109,7 @@ test("rescheduling a retrying job replaces its run", async () => {
   assert.equal(rig.historySummary("mail"), ["CANCELLED(replaced) @0", "SUCCEEDED @1"]);
 });
 
-test("a request takes effect from any process, whether the job is waiting, running, or finished", async () => {
+test("scheduling a job again takes effect whether it's waiting, running, or finished", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig, () => rig.sleep(2_000));
   const options = { task: "index", after: "5s" } as const;
