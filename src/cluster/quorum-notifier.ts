@@ -23,9 +23,9 @@ export interface QuorumNotifierDeps {
   readonly logger: Pick<Logger, "warn">;
 }
 
-/** What one rule's channel has been told. */
+/** The delivery state of one rule's channel. */
 interface Channel {
-  /** The start of the outage that it was last told about. Undefined once it's been told that it's over. */
+  /** The start of the outage that was last reported. Undefined once its recovery has been reported, or doesn't need to be. */
   lostAtMs: number | undefined;
   /** The monotonic time before which no new outage is reported, according to the rule's `repeat`. */
   quietUntilMs: number;
@@ -74,7 +74,7 @@ export class QuorumNotifier {
     const { 0: encoded, 3: repeatMs, 5: name, 6: dashboardUrl } = rule;
     const definition = decodeDefinition(encoded);
     const { target, timeoutMs, graceMs, retry, notification } = definition;
-    // Only the leader hands out runs, so no task can be reached.
+    // A task can't run without a leader to dispatch it.
     if (isHandlerTarget(target)) return;
     const atMs = clock.nowMs();
     const facts: NotificationFacts = {

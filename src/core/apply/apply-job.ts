@@ -111,7 +111,7 @@ export function unusedDueMs(requestedMs: number, lastMs: number, nowMs: number):
   return requestedMs === lastMs || (requestedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : requestedMs;
 }
 
-/** Call when a timer that may have finished gets a new run or schedule. An unfinished one stays paused. */
+/** Call when a timer that may have finished gets a new run or schedule. A paused timer stays paused. */
 export function reactivate({ timers, evictable }: State, timerIndex: number): void {
   if (!isFinishedStatus(timers.status.get(timerIndex))) return;
   timers.status.set(timerIndex, Status.ACTIVE);
