@@ -56,7 +56,7 @@ const stateIcons: Readonly<Record<JobState, IconName>> = {
   missed: "missed",
 };
 
-/** The `kron job` command that does what a state's main button does. */
+/** The `kron job` command to suggest for each state. */
 const commands: Partial<Readonly<Record<JobState, string>>> = {
   running: "cancel",
   retrying: "promote",
