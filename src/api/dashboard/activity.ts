@@ -175,7 +175,7 @@ async function loadRange(
   const isComplete = await incremental.catchUp(context, deadline, present.historyCount);
   const { aggregate } = incremental;
   const { prunedUntilMs = 0 } = await history.gaps({ sinceMs: fromMs });
-  // Only whole buckets count after a cut in the history, since a partial one would look like a dip.
+  // If older history is missing, start at the first whole bucket, since a partial one would look like a dip.
   const cutMs = Math.max(aggregate.sinceMs, prunedUntilMs, isComplete ? 0 : aggregate.oldestMs);
   const [, , firstStartMs = 0, previousStopMs] = engine.data.restarts.all[0] ?? [];
   const knownSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
@@ -256,7 +256,7 @@ function findBursts({ fromMs, stepMs }: BucketWindow, tallies: readonly (Tally |
   });
 }
 
-/** Returns the events that the state has a time for. */
+/** Returns the events whose timestamps the scheduler state records. */
 function recordedEvents(context: DashboardContext, tenant: Tenant, queue: string | undefined): ActivityEvent[] {
   const { data, queues } = context.engine;
   const events: ActivityEvent[] = startsOf(data, tenant).map(({ atMs, name }) => ({
