@@ -79,7 +79,7 @@ export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant
 
 /**
  * Returns the memory after assessing every tenant's facts, or `memory` itself if no issue has opened, cleared, or become critical. An issue
- * clears only when a complete check no longer finds it, so it stays open while it's hidden behind its root cause, excused, or pending.
+ * clears only when a complete check no longer finds it, so it stays open while it's hidden behind its root cause, suppressed, or pending.
  */
 export function updateHealthMemory(facts: HealthFacts, memory: HealthMemory): HealthMemory {
   const { complete, findings, issues } = evaluate(facts, memory);

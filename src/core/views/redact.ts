@@ -24,7 +24,7 @@ export function isReference(text: string): boolean {
   return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
 }
 
-/** Hides environment, header and query values, and arguments that look like secrets. Variable references stay visible. */
+/** Hides environment, header and query values, and arguments that look like secrets. Variable references outside the URL stay visible. */
 export function redactTarget(target: TargetSpec): TargetSpec {
   const args = target.kind === "command" ? redactArguments(target) : [];
   return mapStrings(target, (text, option, index) => {

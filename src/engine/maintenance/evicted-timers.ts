@@ -1,5 +1,5 @@
 /**
- * One-time timers that have been evicted, leaving only a tombstone in the state. Everything else about them is in their history rows. A
+ * One-time timers that have been evicted, leaving only a tombstone in memory. Everything else about them is in their history rows. A
  * read builds the record that would restore the timer and shows the result, while a change actually writes that record first (see
  * `FinishedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
  */

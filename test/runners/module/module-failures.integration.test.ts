@@ -51,7 +51,7 @@ test("an uncaught error during loading makes the module unusable", async () => {
   assert.match(await runOnce(source), /^failed KRON_MODULE_UNUSABLE: Loading .* caused an error: aside/);
 });
 
-test("an error thrown after the result is logged, and affects no other attempt", async () => {
+test("logs an error thrown after an attempt returns, without affecting other attempts", async () => {
   const pool = files.pool();
   files.write(
     "late.mjs",
@@ -252,7 +252,7 @@ test("a blocked event loop extends the load timeout", async () => {
   assert.is(formatResult(await end), 'succeeded "loaded"');
 });
 
-test("doesn't reload an unusable module until its file changes", async () => {
+test("doesn't reload an unusable module for every attempt, and recovers once it's fixed", async () => {
   files.write("mended.mjs", "export default () => {;");
   const clock = systemClock();
   // Freeze the clock, or the load would be retried after a second.
