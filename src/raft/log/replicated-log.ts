@@ -139,7 +139,7 @@ export class ReplicatedLog implements Log, NodeListener {
     this.#options.roles.replaced(snapshot);
   }
 
-  /** Stops accepting proposals, and waits for pending ones for as long as they can still commit. */
+  /** Stops accepting proposals, and waits up to `outcomeTimeoutMs` for pending ones while this node is still the leader. */
   async close(): Promise<void> {
     this.#isClosed = true;
     const { clock } = this.#options;
