@@ -6,6 +6,7 @@
  * - The **timeline** holds the timers and retries that aren't due yet (`timeline.ts`).
  * - The **lanes** hold all due work, ordered by priority and group (`lanes.ts`).
  * - An **executor** starts the first job of its best lane whose gates are all open (`starter.ts` and `slots.ts`).
+ * - A **gate** is a condition that can block a start, such as a concurrency limit or a rate limit.
  *
  * A due timer stays a timer until an executor takes it. The backlog therefore has at most one entry per timer, and the misfire policy is
  * applied when the work is taken.
@@ -105,7 +106,7 @@ export class Scheduler implements SchedulerParts {
     if (!this.timeline.hasNewWork) this.#deferRest(nowMs, monotonicMs);
   }
 
-  /** Offers the jobs that are still waiting to the workers, and works out when a rate next lets one start. */
+  /** Offers the jobs that are still waiting to the workers, and works out when a rate limit next allows a start. */
   #deferRest(nowMs: number, monotonicMs: number): void {
     this.#rateOpensAtMs = Number.POSITIVE_INFINITY;
     for (const lanes of this.lanes.routes()) {
@@ -223,7 +224,7 @@ export class Scheduler implements SchedulerParts {
     return this.timeline.hasNewWork ? 0 : Math.min(this.timeline.nextDueMs, this.#nextResumeAtMs());
   }
 
-  /** Returns the monotonic time at which a rate next lets a waiting job start, or Infinity if none is waiting for that. */
+  /** Returns the monotonic time at which a rate limit next lets a job start, or Infinity if none is waiting for that. */
   nextRateLimitMs(): number {
     return this.#canStart() ? this.#rateOpensAtMs : Number.POSITIVE_INFINITY;
   }
@@ -253,7 +254,7 @@ export class Scheduler implements SchedulerParts {
     if (isOrphaned && !this.#deps.orphanDeadlines.has(timerIndex)) return "orphaned";
     if (this.lanes.laneOf(timerIndex) !== undefined) return "unclaimed";
     const delayed = this.#delayedRunsOf(timerIndex);
-    // An occurrence that's due is behind these runs, so it's their time that counts.
+    // A due occurrence has to wait for these runs, so check their retry times instead.
     if (delayed.length > 0)
       return delayed.some((run) => run.retryAtMs <= this.#deps.clock.nowMs()) ? "unclaimed" : undefined;
     return this.isInPause(timerIndex) && this.#isDue(timerIndex) ? "unclaimed" : undefined;

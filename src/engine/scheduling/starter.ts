@@ -60,7 +60,7 @@ export class Starter {
       const job = this.#parts.lanes.peek(lane);
       if (this.#start(lane, worker, nowMs, false)) return job;
     }
-    // They were all missed. The pump that follows their records tells the workers about the rest.
+    // None of these jobs started. Once their records commit, `Scheduler.pump` notifies workers of any that remain.
     return undefined;
   }
 
@@ -153,7 +153,7 @@ export class Starter {
     let record: LogRecord;
     if (config.rate === undefined) record = dueRecord(due, isTaskRoute(lane.route) ? 2 : 1, executor.worker, waitedFor);
     else {
-      // Only `RUN_CLAIMED` counts toward a rate. Run 0 is the run that the preceding record creates.
+      // Only `RUN_CLAIMED` counts toward a rate limit. Run 0 is the run that the preceding record creates.
       this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
       record = claimRecord(0, 1, executor.worker, waitedFor, config);
     }

@@ -97,7 +97,7 @@ function versionOf(url: string): string {
     const { mtimeMs, size, ino } = statSync(fileURLToPath(url));
     return `${mtimeMs}-${size}-${ino}`;
   } catch {
-    // Loading the file will report the actual error.
+    // Any error, including a permissions error, is reported as a missing module.
     return missingVersion;
   }
 }

@@ -194,7 +194,7 @@ test("adding a listener doesn't lose events that are on their way to other liste
     if (received.push(timerId) === 1) attached.on("missed", () => undefined);
   });
   await attached.start({ attach: true });
-  // More events than the stream's window, so some are still in the leader's ring.
+  // More events than the stream's window, so some are still in the leader's event buffer.
   const ids = Array.from({ length: 600 }, (_, i) => `t${i}`);
   await Promise.all(ids.map((id) => leader.schedule(id, { every: "1h" }, noop)));
   await until(() => received.length > 0, "the first event");
