@@ -97,8 +97,8 @@ async function execute(context: QueryContext, input: Input, requestId: string | 
 }
 
 /**
- * Returns the last history row that a cancelled or missed job may have, if it's to be selected. For a job that never ran, only its row says
- * when it finished.
+ * Returns a history row cutoff: jobs that were cancelled or missed in a later row finished after `asOfMs`, and aren't selected. A job that
+ * never ran has no other record of when it finished.
  */
 async function lastRowAsOf({ engine, history }: QueryContext, input: Input, asOfMs: number): Promise<number> {
   let lastRow = engine.data.historyCount;

@@ -1,4 +1,4 @@
-/** The part of `apply` that takes finished timers out of the state, and restores evicted jobs. */
+/** The part of `apply` that evicts finished timers from memory, and restores evicted jobs. */
 
 import { taskHashOf } from "../../primitives/hash.ts";
 import type { TimerDefinition } from "../model/definition.ts";

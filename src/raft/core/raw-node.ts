@@ -275,7 +275,7 @@ function tick(raft: Raft): void {
   if (raft.lead !== 0) raft.lastTermWithLeader = raft.term;
   if (raft.state === "leader") tickLeader(raft);
   else if (raft.electionElapsed >= raft.electionTimeout * timeoutFactor(raft)) {
-    // Even a node that can't campaign must stop protecting a leader that's gone (bug 12).
+    // Even a node that can't campaign must forget a leader that's gone, so that it can vote for another (bug 12).
     raft.lead = 0;
     if (isPromotable(raft)) stepLocal(raft, "MsgHup");
     else broadcastCommitIndex(raft);
