@@ -6,7 +6,7 @@ import type { Model, UpdateResult } from "./model.ts";
 const noticeMs = 6_000;
 
 /** Returns a result that only changes the model. */
-export function rootCauses(model: Model): UpdateResult {
+export function withoutEffects(model: Model): UpdateResult {
   return { model, effects: [] };
 }
 
@@ -19,15 +19,15 @@ export function runAction(model: Model, action: Action): UpdateResult {
 /** Opens a confirmation prompt. */
 export function askToConfirm(model: Model, confirmation: Confirmation): UpdateResult {
   if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
-  return rootCauses({ ...model, overlay: { ...confirmation, kind: "confirm", text: "" } });
+  return withoutEffects({ ...model, overlay: { ...confirmation, kind: "confirm", text: "" } });
 }
 
 /** Opens the command palette with `text` already typed. */
 export function openPalette(model: Model, text: string): UpdateResult {
-  return rootCauses({ ...model, overlay: { kind: "palette", text, selected: 0 } });
+  return withoutEffects({ ...model, overlay: { kind: "palette", text, selected: 0 } });
 }
 
 /** Shows a message in the status line for a few seconds. */
 export function showNotice(model: Model, text: string, isError: boolean): UpdateResult {
-  return rootCauses({ ...model, notice: { text, isError, untilMs: model.nowMs + noticeMs } });
+  return withoutEffects({ ...model, notice: { text, isError, untilMs: model.nowMs + noticeMs } });
 }

@@ -4,7 +4,7 @@ import { selectionActions, timerChanges } from "../../api/contract/operations.ts
 import { defaultJobState } from "../../api/dashboard/queue-text.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
-import { askToConfirm, openPalette, rootCauses, runAction, showNotice } from "./actions.ts";
+import { askToConfirm, openPalette, withoutEffects, runAction, showNotice } from "./actions.ts";
 import {
   bodyRows,
   type Effect,
@@ -47,17 +47,17 @@ export function handleKey(model: Model, key: string): UpdateResult {
   if (key === "ctrl-z") return { model, effects: [{ kind: "suspend" }] };
   switch (model.overlay.kind) {
     case "help":
-      return rootCauses({ ...model, overlay: { kind: "none" } });
+      return withoutEffects({ ...model, overlay: { kind: "none" } });
     case "error":
-      return rootCauses(handleErrorKey(model, key));
+      return withoutEffects(handleErrorKey(model, key));
     case "confirm":
       return handleConfirmKey(model, key);
     case "filter":
-      return rootCauses(handleFilterKey(model, key));
+      return withoutEffects(handleFilterKey(model, key));
     case "search":
-      return rootCauses(handleSearchInputKey(model, model.overlay.text, key));
+      return withoutEffects(handleSearchInputKey(model, model.overlay.text, key));
     case "jobFilter":
-      return rootCauses(handleJobFilterKey(model, model.overlay.text, key));
+      return withoutEffects(handleJobFilterKey(model, model.overlay.text, key));
     case "palette":
       return handlePaletteKey(model, key);
     default:
@@ -79,12 +79,12 @@ function handleErrorKey(model: Model, key: string): Model {
 
 function handleConfirmKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
-  if (overlay.kind !== "confirm") return rootCauses(model);
+  if (overlay.kind !== "confirm") return withoutEffects(model);
   const { textToType, text, action } = overlay;
   if (textToType === undefined ? key === "y" || key === "Y" : key === "enter" && text === textToType)
     return runAction(model, action);
   if (textToType !== undefined && key !== "escape")
-    return rootCauses({ ...model, overlay: { ...overlay, text: editText(text, key) } });
+    return withoutEffects({ ...model, overlay: { ...overlay, text: editText(text, key) } });
   // Any other key means no.
   return showNotice({ ...model, overlay: { kind: "none" } }, "No changes made", false);
 }
@@ -135,10 +135,10 @@ function handleSearchKey(model: Model, key: string, delta: number): Model {
 
 function handlePaletteKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
-  if (overlay.kind !== "palette") return rootCauses(model);
+  if (overlay.kind !== "palette") return withoutEffects(model);
   const matches = paletteMatches(model, overlay.text);
   const closed: Model = { ...model, overlay: { kind: "none" } };
-  if (key === "escape") return rootCauses(closed);
+  if (key === "escape") return withoutEffects(closed);
   if (key === "enter") {
     const entry = matches[overlay.selected];
     return entry === undefined ? showNotice(closed, `Unknown command: ${overlay.text}`, true) : entry.run(closed);
@@ -146,10 +146,10 @@ function handlePaletteKey(model: Model, key: string): UpdateResult {
   const delta = key === "up" || key === "shift-tab" ? -1 : key === "down" || key === "tab" ? 1 : 0;
   if (delta !== 0) {
     const selected = Math.max(0, Math.min(matches.length - 1, overlay.selected + delta));
-    return rootCauses({ ...model, overlay: { ...overlay, selected } });
+    return withoutEffects({ ...model, overlay: { ...overlay, selected } });
   }
-  if (key === "backspace" && overlay.text === "") return rootCauses(closed);
-  return rootCauses({ ...model, overlay: { kind: "palette", text: editText(overlay.text, key), selected: 0 } });
+  if (key === "backspace" && overlay.text === "") return withoutEffects(closed);
+  return withoutEffects({ ...model, overlay: { kind: "palette", text: editText(overlay.text, key), selected: 0 } });
 }
 
 /** Applies a key press to the text in an input. */
@@ -162,24 +162,24 @@ function editText(text: string, key: string): string {
 
 function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
   const tab = /^[1-8]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
-  if (tab !== undefined) return rootCauses(switchView(model, tab[0]));
+  if (tab !== undefined) return withoutEffects(switchView(model, tab[0]));
   switch (key) {
     case "q":
       return { model, effects: [{ kind: "quit" }] };
     case "?":
     case "f1":
-      return rootCauses({ ...model, overlay: { kind: "help" } });
+      return withoutEffects({ ...model, overlay: { kind: "help" } });
     case ":":
       return openPalette(model, "");
     case "tab":
     case "right":
-      return rootCauses(switchView(model, tabAfter(model, 1)));
+      return withoutEffects(switchView(model, tabAfter(model, 1)));
     case "shift-tab":
     case "left":
-      return rootCauses(switchView(model, tabAfter(model, -1)));
+      return withoutEffects(switchView(model, tabAfter(model, -1)));
     case "/":
       return model.view === "timers"
-        ? rootCauses({ ...model, overlay: { kind: "filter", before: model.timers.filter } })
+        ? withoutEffects({ ...model, overlay: { kind: "filter", before: model.timers.filter } })
         : openSearch(model);
     case "C":
       return confirmAction(model, { kind: "journal.compact" });
@@ -191,7 +191,7 @@ function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
 }
 
 function openSearch(model: Model): UpdateResult {
-  return rootCauses({
+  return withoutEffects({
     ...model,
     overlay: { kind: "search", text: model.view === "search" ? model.search.words : "" },
   });
@@ -212,15 +212,15 @@ function handleViewKey(model: Model, key: string): UpdateResult {
     case "detail":
       return handleDetailKey(model, key, delta);
     case "timeline":
-      return rootCauses(handleTimelineKey(model, key, delta));
+      return withoutEffects(handleTimelineKey(model, key, delta));
     case "runs":
       return handleRunsKey(model, key, delta);
     case "search":
-      return rootCauses(handleSearchKey(model, key, delta));
+      return withoutEffects(handleSearchKey(model, key, delta));
     case "events":
-      return rootCauses(handleEventsKey(model, key, delta));
+      return withoutEffects(handleEventsKey(model, key, delta));
     default:
-      return rootCauses(model);
+      return withoutEffects(model);
   }
 }
 
@@ -257,29 +257,29 @@ function scrollDelta(model: Model, key: string): number {
 
 function handleTimersKey(model: Model, key: string, delta: number): UpdateResult {
   const { timers } = model;
-  if (delta === Number.NEGATIVE_INFINITY) return rootCauses({ ...model, timers: jumpTo(model, "start") });
-  if (delta === Number.POSITIVE_INFINITY) return rootCauses({ ...model, timers: jumpTo(model, "end") });
-  if (delta !== 0) return rootCauses({ ...model, timers: moveCursor(model, delta) });
+  if (delta === Number.NEGATIVE_INFINITY) return withoutEffects({ ...model, timers: jumpTo(model, "start") });
+  if (delta === Number.POSITIVE_INFINITY) return withoutEffects({ ...model, timers: jumpTo(model, "end") });
+  if (delta !== 0) return withoutEffects({ ...model, timers: moveCursor(model, delta) });
   switch (key) {
     case "enter": {
       const timer = selectedTimer(model);
-      return rootCauses(timer === undefined ? model : openTimer(model, timer.id));
+      return withoutEffects(timer === undefined ? model : openTimer(model, timer.id));
     }
     case "escape":
-      return rootCauses({ ...model, timers: resetList(timers, { filter: "", state: undefined }) });
+      return withoutEffects({ ...model, timers: resetList(timers, { filter: "", state: undefined }) });
     case "s": {
       const sort = timerSorts[(timerSorts.indexOf(timers.sort) + 1) % timerSorts.length] ?? "id";
       // Last run and duration sort in descending order by default.
-      return rootCauses({
+      return withoutEffects({
         ...model,
         timers: resetList(timers, { sort, descending: sort === "last" || sort === "duration" }),
       });
     }
     case "S":
-      return rootCauses({ ...model, timers: resetList(timers, { descending: !timers.descending }) });
+      return withoutEffects({ ...model, timers: resetList(timers, { descending: !timers.descending }) });
     case "f": {
       const state = filterStates[(filterStates.indexOf(timers.state) + 1) % filterStates.length];
-      return rootCauses({ ...model, timers: resetList(timers, { state }) });
+      return withoutEffects({ ...model, timers: resetList(timers, { state }) });
     }
     default:
       return handleTimerActionKey(model, key);
@@ -288,18 +288,18 @@ function handleTimersKey(model: Model, key: string, delta: number): UpdateResult
 
 function handleTimerActionKey(model: Model, pressedKey: string): UpdateResult {
   const [, action] = timerKeys.find(([key]) => key === pressedKey) ?? [];
-  return action === undefined ? rootCauses(model) : actOnTimer(model, action);
+  return action === undefined ? withoutEffects(model) : actOnTimer(model, action);
 }
 
 function handleDetailKey(model: Model, key: string, delta: number): UpdateResult {
   const { detail } = model;
-  if (detail === undefined) return rootCauses(switchView(model, "timers"));
-  if (key === "escape" || key === "backspace") return rootCauses(switchView(model, detail.from));
+  if (detail === undefined) return withoutEffects(switchView(model, "timers"));
+  if (key === "escape" || key === "backspace") return withoutEffects(switchView(model, detail.from));
   if (key === "x") return cancelRun(model);
-  if (key === "enter") return rootCauses(showError(model));
+  if (key === "enter") return withoutEffects(showError(model));
   if (delta === 0) return handleTimerActionKey(model, key);
   const maxScroll = historyLineCount(model);
-  return rootCauses({
+  return withoutEffects({
     ...model,
     detail: { ...detail, scroll: Math.max(0, Math.min(maxScroll, detail.scroll + delta)) },
   });
@@ -321,11 +321,11 @@ function handleRunsKey(model: Model, key: string, delta: number): UpdateResult {
   const { runs } = model;
   if (delta !== 0) {
     const cursor = Math.max(0, Math.min(runs.items.length - 1, runs.cursor + delta));
-    return rootCauses({ ...model, runs: { ...runs, cursor } });
+    return withoutEffects({ ...model, runs: { ...runs, cursor } });
   }
   const run = runs.items[runs.cursor];
-  if (key === "enter" && run !== undefined) return rootCauses(openTimer(model, run.timerId));
-  return key === "x" ? cancelRun(model) : rootCauses(model);
+  if (key === "enter" && run !== undefined) return withoutEffects(openTimer(model, run.timerId));
+  return key === "x" ? cancelRun(model) : withoutEffects(model);
 }
 
 function handleEventsKey(model: Model, key: string, delta: number): Model {
@@ -590,7 +590,7 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
     (queue): PaletteEntry => ({
       name: queue.name,
       description: "open queue",
-      run: (current) => rootCauses(openQueue(current, { name: queue.name, state: defaultJobState(queue, undefined) })),
+      run: (current) => withoutEffects(openQueue(current, { name: queue.name, state: defaultJobState(queue, undefined) })),
     }),
   );
   return [...prefixMatches, ...substringMatches, ...queueEntries, ...timerEntries];

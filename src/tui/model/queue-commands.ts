@@ -12,7 +12,7 @@ import {
 import { describePausing, describeResuming, formatLimits } from "../../api/dashboard/queue-text.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
-import { askToConfirm, openPalette, rootCauses, runAction, showNotice } from "./actions.ts";
+import { askToConfirm, openPalette, withoutEffects, runAction, showNotice } from "./actions.ts";
 import { bodyRows, type Model, switchView, type UpdateResult } from "./model.ts";
 import {
   filterJobs,
@@ -28,34 +28,34 @@ import {
 
 /** Handles a key in the Overview or Queues view. `delta` is how far the key scrolls. */
 export function handleItemsKey(model: Model, key: string, delta: number): UpdateResult {
-  if (delta !== 0) return rootCauses(moveSelection(model, delta));
-  return key === "enter" ? rootCauses(openSelectedItem(model)) : handleQueueActionKey(model, key);
+  if (delta !== 0) return withoutEffects(moveSelection(model, delta));
+  return key === "enter" ? withoutEffects(openSelectedItem(model)) : handleQueueActionKey(model, key);
 }
 
 /** Handles the keys that mean something else in a queue's view than they do elsewhere. Returns undefined for any other key. */
 export function handleQueueOverrideKey(model: Model, key: string): UpdateResult | undefined {
   const { view, queue } = model;
   if (view !== "queue" || queue === undefined) return undefined;
-  if (key === "/") return rootCauses({ ...model, overlay: { kind: "jobFilter", text: queue.query } });
+  if (key === "/") return withoutEffects({ ...model, overlay: { kind: "jobFilter", text: queue.query } });
   if (key !== "left" && key !== "right" && key !== "f") return undefined;
   const states = stateTabs(queue);
   const state = states.at((states.indexOf(queue.state) + (key === "left" ? -1 : 1)) % states.length) ?? queue.state;
-  return rootCauses(filterJobs(model, { state }));
+  return withoutEffects(filterJobs(model, { state }));
 }
 
 /** Handles a key in a queue's view. */
 export function handleQueueKey(model: Model, key: string, delta: number): UpdateResult {
   const { queue } = model;
-  if (queue === undefined) return rootCauses(model);
-  if (delta !== 0) return rootCauses({ ...model, queue: moveJobCursor(queue, delta) });
+  if (queue === undefined) return withoutEffects(model);
+  if (delta !== 0) return withoutEffects({ ...model, queue: moveJobCursor(queue, delta) });
   switch (key) {
     case "enter":
-      return rootCauses(openSelectedJob(model));
+      return withoutEffects(openSelectedJob(model));
     case "escape":
     case "backspace":
-      return rootCauses(switchView(model, queue.from));
+      return withoutEffects(switchView(model, queue.from));
     case "i":
-      return rootCauses({ ...model, queue: { ...queue, showsDetails: !queue.showsDetails } });
+      return withoutEffects({ ...model, queue: { ...queue, showsDetails: !queue.showsDetails } });
     case "r":
     case "x":
       return actOnJob(model, key);
@@ -65,7 +65,7 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
     case "X": {
       const { name, state, query, tenant, page } = queue;
       const action = jobStateText[state][key === "R" ? "primary" : "secondary"];
-      if (action === undefined || page === undefined) return rootCauses(model);
+      if (action === undefined || page === undefined) return withoutEffects(model);
       const jobs = { queue: name, query, tenant, asOfMs: page.asOfMs };
       return runAction(model, { kind: "jobs.change", action, state, jobs });
     }
@@ -77,11 +77,11 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
 /** Handles a key in a job's view. */
 export function handleJobKey(model: Model, key: string, delta: number): UpdateResult {
   const { job } = model;
-  if (job === undefined || key === "escape" || key === "backspace") return rootCauses(switchView(model, "queue"));
+  if (job === undefined || key === "escape" || key === "backspace") return withoutEffects(switchView(model, "queue"));
   if (key === "r" || key === "x") return actOnJob(model, key);
   if (key === "c") return copyJob(model);
   const maxScroll = jobLines(model, model.columns).length - bodyRows(model);
-  return rootCauses({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
+  return withoutEffects({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
 }
 
 /** Returns the actions that `r` and `x` take on the selected job. A recurring timer's actions are in its own view. */
@@ -97,7 +97,7 @@ export function selectedJobActions(model: Model): {
 function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
   const job = selectedJob(model);
   const action = selectedJobActions(model)[key];
-  if (job === undefined || action === undefined) return rootCauses(model);
+  if (job === undefined || action === undefined) return withoutEffects(model);
   const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job) };
   // In a live list, another job may have moved under the cursor just before the key press.
   if (model.view === "job" && !jobActions[action].needsConfirmation) return runAction(model, change);
@@ -113,7 +113,7 @@ export function canCopyJob(model: Model): boolean {
 
 function copyJob(model: Model): UpdateResult {
   const job = selectedJob(model);
-  if (job?.task === undefined || !canCopyJob(model)) return rootCauses(model);
+  if (job?.task === undefined || !canCopyJob(model)) return withoutEffects(model);
   const action = { kind: "job.copy", id: jobId(job), task: job.task } as const;
   const { title, description } = confirmCopy(action.id);
   return askToConfirm(model, { prompt: title, details: [description], action });
@@ -125,7 +125,7 @@ function handleQueueActionKey(model: Model, key: string): UpdateResult {
   const step = key === "+" || key === "=" ? -1 : key === "-" ? 1 : 0;
   const ranges = Object.keys(activityRanges) as Model["range"][];
   const range = ranges[ranges.indexOf(model.range) + step] ?? model.range;
-  return rootCauses(range === model.range ? model : { ...model, range, activity: undefined });
+  return withoutEffects(range === model.range ? model : { ...model, range, activity: undefined });
 }
 
 /** Calls `act` with the selected queue, or explains that there is none. */
