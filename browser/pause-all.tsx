@@ -41,7 +41,7 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
   const { runningCount = 0 } = preview.value ?? {};
   // The count includes runs that are already due. With no end time, the server looks an hour ahead.
   const describeDue = ({ asOfMs, dueCount }: PauseResult): string =>
-    `${pluralize(dueCount, "run")} will be due ${untilMs === undefined ? "after the first hour" : `by ${times.when(asOfMs)}`}.`;
+    `${pluralize(dueCount, "run")} will be due ${untilMs === undefined ? "within an hour" : `by ${times.when(asOfMs)}`}.`;
   const description = sentences(
     "Nothing new will start while paused.",
     runningCount > 0 && `${pluralize(runningCount, "active run")} will finish.`,

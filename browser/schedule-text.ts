@@ -82,7 +82,7 @@ export function describeZoneChange({ kind, atMs, offsetBeforeMs, offsetAfterMs }
 }
 
 const overlapLabels = {
-  delay: "wait for the current run to finish",
+  delay: "schedule the next run once the current one finishes",
   skip: "skip the new run",
   allow: "run concurrently",
   queue: "queue each new run",

@@ -151,7 +151,11 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
               <Code wraps>{formatJson(timer.payload)}</Code>
             </Section>
           )}
-          {!hasTenant && <ShellCommand args={["kron", "job", commands[state] ?? "status", id]} />}
+          {!hasTenant && (
+            <ShellCommand
+              args={["kron", "job", commands[state] ?? "status", id, ...(state === "running" ? ["--abort"] : [])]}
+            />
+          )}
         </div>
       </div>
     </>

@@ -44,7 +44,8 @@ export const ERROR_CODES = {
    */
   KRON_CALLBACK_MISSING: "timers are waiting for a callback that no process has registered",
   /**
-   * - **When**: A request over the socket was cancelled, for example because a command was interrupted.
+   * - **When**: A request was cancelled, for example because a command was interrupted. In a `Worker`, it's also the abort reason for
+   *   a cancelled run.
    * - **What to do**: Nothing. The request may still have taken effect.
    */
   KRON_CANCELLED: "the caller cancelled the request before it got a response",

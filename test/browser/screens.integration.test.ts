@@ -281,7 +281,7 @@ test("previews the effect of pausing and resuming everything", async () => {
   await waitForText(`${dueCount} runs will be due by 10:41. ${runCount} will run afterward, and 4 will be missed.`);
   await assertAccessible();
   await page.getByLabel("Until resumed").check();
-  await waitForText("will be due after the first hour.");
+  await waitForText("will be due within an hour.");
   await page.getByLabel("Until 10:41").check();
   await page.getByLabel("Reason").fill("Warehouse moves");
   await button("Pause all").click();

@@ -527,7 +527,7 @@ export const operations = {
       match: optional(idSubstring),
       wait,
     }),
-    output: typed<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, peaks, … }`"),
+    output: typed<TimelineView>("`{ fromMs, stepMs, all, rows, starts, downtimes, peaks, … }`"),
   },
   "timer.table": {
     ...read,

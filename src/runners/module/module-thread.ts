@@ -361,6 +361,7 @@ function hintFor(cause: unknown, path: string): string | undefined {
   }
   if (code === "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX")
     return "Node only strips types. Avoid enums, namespaces and parameter properties, or compile the file to JavaScript";
-  if (code === "ERR_MODULE_NOT_FOUND") return "Relative paths are resolved from the directory that Kron was started in";
+  if (code === "ERR_MODULE_NOT_FOUND")
+    return "Check that the module exists, and that everything it imports is installed";
   return undefined;
 }

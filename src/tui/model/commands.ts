@@ -4,7 +4,7 @@ import { selectionActions, timerChanges } from "../../api/contract/operations.ts
 import { defaultJobState } from "../../api/dashboard/queue-text.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
-import { askToConfirm, openPalette, withoutEffects, runAction, showNotice } from "./actions.ts";
+import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
 import {
   bodyRows,
   type Effect,
@@ -590,7 +590,8 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
     (queue): PaletteEntry => ({
       name: queue.name,
       description: "open queue",
-      run: (current) => withoutEffects(openQueue(current, { name: queue.name, state: defaultJobState(queue, undefined) })),
+      run: (current) =>
+        withoutEffects(openQueue(current, { name: queue.name, state: defaultJobState(queue, undefined) })),
     }),
   );
   return [...prefixMatches, ...substringMatches, ...queueEntries, ...timerEntries];

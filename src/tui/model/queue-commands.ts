@@ -12,7 +12,7 @@ import {
 import { describePausing, describeResuming, formatLimits } from "../../api/dashboard/queue-text.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
-import { askToConfirm, openPalette, withoutEffects, runAction, showNotice } from "./actions.ts";
+import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
 import { bodyRows, type Model, switchView, type UpdateResult } from "./model.ts";
 import {
   filterJobs,
