@@ -21,7 +21,6 @@ const skipReason = postgresMissing ?? (chromiumPath === undefined ? "Chromium is
 const stores = new Stores(test);
 
 const screens = [
-  ["overview?", "1 issue needs attention."],
   ["timeline?", "1 run failed."],
   ["timers?", "1 failed."],
   ["failures?", "It's unresolved."],
@@ -70,6 +69,9 @@ test("every screen works for existing and new tenants, and survives a failover",
     await killApplication(leader);
     await allShow("processes", "1 process, healthy.");
     await allShow("processes?tenant=acme", "This tenant has no workers.");
+    await allShow("overview?tenant=acme", "1 issue needs attention.");
+    await allShow("overview?tenant=", "2 issues need attention.");
+    await allShow("overview?tenant=", "Tenant acme has 1 issue");
     for (const tenant of ["", "acme"]) {
       for (const [route, text] of screens) await allShow(`${route}tenant=${tenant}`, text);
     }
