@@ -20,8 +20,8 @@ export class PageRig {
     this.page = page;
   }
 
-  static async create(browser: Browser): Promise<PageRig> {
-    const rig = new PageRig(await browser.newPage({ ...inBerlin, viewport: desktop, reducedMotion: "reduce" }));
+  static async create(browser: Browser, reducedMotion: "reduce" | "no-preference" = "reduce"): Promise<PageRig> {
+    const rig = new PageRig(await browser.newPage({ ...inBerlin, viewport: desktop, reducedMotion }));
     const { page, errors } = rig;
     page.setDefaultTimeout(90_000);
     page.on("pageerror", (error) => errors.push(String(error.stack)));

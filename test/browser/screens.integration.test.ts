@@ -3,8 +3,6 @@
  * test also fails if the page throws, violates its Content-Security-Policy, or contacts another server.
  */
 
-import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { join } from "node:path";
 import type { Browser, Locator, Page, Request } from "playwright-core";
 import * as assert from "uvu/assert";
@@ -15,7 +13,8 @@ import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
+import { chromiumPath, startChromium } from "./chromium.ts";
+import { PageRig } from "./page-rig.ts";
 import { Shop } from "./shop.ts";
 
 const browserSuite = suite("dashboard in a browser", 240_000);
@@ -24,24 +23,19 @@ const test = (name: string, body: () => Promise<void>): void =>
     ? browserSuite.skip(name, "Chromium is not installed")
     : browserSuite(name, async () => {
         await body();
-        assert.equal(pageErrors.splice(0), []);
+        assert.equal(pageRig.errors.splice(0), []);
       });
 
-const axeSource = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
-const pageErrors: string[] = [];
 const shop = new Shop();
 let browser: Browser;
+let pageRig: PageRig;
 let page: Page;
 
 if (chromiumPath !== undefined) {
   browserSuite.before(async () => {
     [browser] = await Promise.all([startChromium(), shop.open().then(() => shop.grow(1_000))]);
-    page = await browser.newPage({ ...inBerlin, viewport: { width: 1_280, height: 720 } });
-    page.setDefaultTimeout(90_000);
-    page.on("pageerror", (error) => pageErrors.push(String(error.stack)));
-    page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || pageErrors.push(request.url()));
-    page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && pageErrors.push(line.text()));
-    await page.addInitScript(axeSource);
+    pageRig = await PageRig.create(browser, "no-preference");
+    page = pageRig.page;
   });
   browserSuite.after(async () => {
     await browser.close();
@@ -94,12 +88,12 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
 for (const [route, ...texts] of screens) {
   test(`#/${route} shows the expected content, fits 360 pixels, and passes axe-core in both themes`, async () => {
     await open(route);
-    for (const text of texts) await waitForText(text);
-    await assertAccessible();
+    for (const text of texts) await pageRig.waitForText(text);
+    await pageRig.assertAccessible();
     await page.emulateMedia({ colorScheme: "dark" });
     await page.setViewportSize({ width: 360, height: 720 });
     await until(() => page.evaluate<boolean>("document.documentElement.scrollWidth <= 360"), "the page fits");
-    await assertAccessible();
+    await pageRig.assertAccessible();
     await page.emulateMedia({ colorScheme: "light" });
     await page.setViewportSize({ width: 1_280, height: 720 });
   });
@@ -142,8 +136,8 @@ test("shows unresponsive workers and cluster nodes", async () => {
     "40 ms behind",
     "1,000,000",
   ])
-    await waitForText(text);
-  await assertAccessible();
+    await pageRig.waitForText(text);
+  await pageRig.assertAccessible();
   await page.unrouteAll();
 });
 
@@ -151,7 +145,7 @@ test("keeps jobs out of Timers, and elides the middle of a long ID", async () =>
   const id = `order/${"0123456789".repeat(10)}/last`;
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
   await open("timers?tenant=jobs&q=order");
-  await waitForText("No timers match this filter.");
+  await pageRig.waitForText("No timers match this filter.");
   await shop.kron.tenant("jobs").trigger(id);
   await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
   await waitForHeading("order/01234567890123456789012345…90123456789/last");
@@ -170,7 +164,7 @@ test("views, rows, search and timeline marks are all keyboard accessible", async
   await page.getByText("Still loading…").waitFor({ state: "detached" });
   await link("price-sync").focus();
   await page.keyboard.press("Shift+ArrowLeft");
-  await waitForText("2 runs missed");
+  await pageRig.waitForText("2 runs missed");
   await page.keyboard.press("Shift+ArrowLeft");
   await page
     .getByRole("status")
@@ -187,9 +181,9 @@ test("views, rows, search and timeline marks are all keyboard accessible", async
 test("the URL stores the time zone and filters, and Back restores the scroll position and focus", async () => {
   await open("timers");
   await page.getByLabel("Time zone").selectOption("UTC");
-  await waitForText("Every day at 02:00, Berlin time");
+  await pageRig.waitForText("Every day at 02:00, Berlin time");
   await page.getByLabel("Filter by ID").fill("renew:");
-  await waitForText("987 match the filter");
+  await pageRig.waitForText("987 match the filter");
   await link("Next 100 of 987").click();
   await link("First page").waitFor();
   const row = page.locator("tbody a").nth(80);
@@ -199,7 +193,7 @@ test("the URL stores the time zone and filters, and Back restores the scroll pos
   assert.match(address, /#\/timers\?zone=UTC&q=renew:&after=/);
   await row.click();
   await waitForHeading(id);
-  await waitForText("22:00");
+  await pageRig.waitForText("22:00");
   await page.goBack();
   await waitForHeading("Timers");
   assert.equal(
@@ -224,7 +218,7 @@ test("the cron editor highlights the invalid part of an expression", async () =>
   assert.is(await page.locator("mark").textContent(), "25");
   await page.getByLabel("Cron expression").fill("0 9 * * MON-FRI");
   await waitForHeading("Monday to Friday at 09:00, New York time");
-  await waitForText("Mon, Oct 26");
+  await pageRig.waitForText("Mon, Oct 26");
   await page.waitForURL(/cron=0%209/);
 });
 
@@ -239,7 +233,7 @@ test("renders IDs, payloads, errors and log lines as text, never as HTML", async
   await shop.clock.advance("1s");
   for (const route of ["overview", "failures", "search?q=onerror", `run/${encodeURIComponent(id)}`]) {
     await open(route);
-    await waitForText(markup);
+    await pageRig.waitForText(markup);
     assert.is(await page.locator("main img, main h1 b").count(), 0);
   }
   await page.getByRole("navigation", { name: "Breadcrumb" }).getByRole("link", { name: "מחר" }).click();
@@ -268,7 +262,7 @@ test("pauses, resumes and triggers a timer, then cancels its run", async () => {
   await button("Run now").click();
   await page.getByRole("status").getByRole("link", { name: "View run" }).click();
   await waitForHeading("vacuum is running");
-  await waitForText("manual, by ada");
+  await pageRig.waitForText("manual, by ada");
   await confirm("Cancel…", "Cancel run");
   await shop.clock.advance("6s");
   await waitForHeading("vacuum was cancelled");
@@ -278,18 +272,20 @@ test("previews the effect of pausing and resuming everything", async () => {
   await open("overview");
   await button("Pause all…").click();
   const { dueCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
-  await waitForText(`${dueCount} runs will be due by 10:41. ${runCount} will run afterward, and 4 will be missed.`);
-  await assertAccessible();
+  await pageRig.waitForText(
+    `${dueCount} runs will be due by 10:41. ${runCount} will run afterward, and 4 will be missed.`,
+  );
+  await pageRig.assertAccessible();
   await page.getByLabel("Until resumed").check();
-  await waitForText("will be due within an hour.");
+  await pageRig.waitForText("will be due within an hour.");
   await page.getByLabel("Until 10:41").check();
   await page.getByLabel("Reason").fill("Warehouse moves");
   await button("Pause all").click();
   await waitForHeading("Paused until 10:41.");
-  await waitForText("Warehouse moves.");
+  await pageRig.waitForText("Warehouse moves.");
   await shop.clock.advance("5m");
   await button("Resume…").click();
-  await waitForText(`${dueCount - 5} runs are due.`);
+  await pageRig.waitForText(`${dueCount - 5} runs are due.`);
   await button("Resume").click();
   await button("Pause all…").waitFor();
   assert.equal(await shop.kron.pauses(), []);
@@ -300,7 +296,7 @@ test("retries a failure group", async () => {
   const group = page.getByRole("listitem").filter({ hasText: "vatId" });
   shop.isFixed = true;
   await confirm("Retry 4 runs…", "Retry 4 runs");
-  await waitForText("You retried 4 runs");
+  await pageRig.waitForText("You retried 4 runs");
   await shop.clock.advance("5s");
   await group.getByText("Nothing left to retry.").waitFor();
 });
@@ -314,12 +310,12 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
   await page.getByRole("alert").getByText("JSON").waitFor();
   await page.getByLabel("Payload (JSON)").fill('{ "to": "ada@mail.example" }');
   await button("Run").click();
-  await waitForText("Triggered by you");
+  await pageRig.waitForText("Triggered by you");
   await shop.clock.advance("1s");
-  await waitForText("Succeeded at");
+  await pageRig.waitForText("Succeeded at");
   await page.getByRole("status").getByRole("link", { name: "View run" }).click();
   await confirm("Run again…", "Run again");
-  await waitForText("Triggered by you");
+  await pageRig.waitForText("Triggered by you");
   assert.is((await shop.kron.search("ada@mail.example succeeded")).items.length, 1);
   await button("Copy").click();
   await button("Copied").waitFor();
@@ -329,7 +325,7 @@ test("an action's result stays visible on a URL without a run ID, and a rerun jo
   await shop.clock.advance("1s");
   await open(/#\/([^?]*)/.exec(page.url())?.[1] ?? "");
   await confirm("Run again…", "Run again");
-  await waitForText("Triggered by you");
+  await pageRig.waitForText("Triggered by you");
   await shop.clock.advance("1s");
   await page.getByRole("status").getByText("Succeeded at").waitFor();
   await open("search?q=ada@mail.example");
@@ -339,10 +335,10 @@ test("an action's result stays visible on a URL without a run ID, and a rerun jo
 test("keeps its data and disables actions while disconnected", async () => {
   await open("timer/vacuum");
   await shop.unplug();
-  await waitForText("Offline since 09:4");
+  await pageRig.waitForText("Offline since 09:4");
   await waitForHeading("vacuum");
   assert.ok(await button("Run now").isDisabled());
-  await assertAccessible();
+  await pageRig.assertAccessible();
   await shop.listen();
   await page.getByText("Live", { exact: true }).waitFor();
   assert.ok(await button("Run now").isEnabled());
@@ -358,12 +354,12 @@ test("says that the status is unknown while offline or stale, and keeps the rest
   await waitForHeading("need attention");
   const json = { error: { code: "KRON_QUEUE_FULL", message: "Too busy" } };
   await page.route(/call=(health|process\.list)/, (route) => route.fulfill({ status: 429, json }));
-  await waitForText("Couldn't load health.");
-  await waitForText("Couldn't load processes.");
+  await pageRig.waitForText("Couldn't load health.");
+  await pageRig.waitForText("Couldn't load processes.");
   await shop.clock.advance("40s");
   await waitForHeading("Status unknown.");
   assert.ok(await button("Retry").isDisabled());
-  await assertAccessible();
+  await pageRig.assertAccessible();
   await page.unrouteAll();
   await waitForHeading("need attention");
   assert.ok(await button("Retry").isEnabled());
@@ -404,7 +400,7 @@ test("a reader gets no action buttons, and an anonymous visitor sees only the lo
   shop.access = false;
   await page.reload();
   await waitForHeading("Log in to Kron");
-  await assertAccessible();
+  await pageRig.assertAccessible();
   shop.access = { role: "operator", name: "ada" };
   await button("Reload").click();
   await waitForHeading("stock-import failed");
@@ -438,7 +434,7 @@ test("the same flow works a night later with 100,000 timers", async () => {
   await shop.failAgain();
   await shop.grow(100_000);
   await open("timers");
-  await waitForText(" timers. 1 failed");
+  await pageRig.waitForText(" timers. 1 failed");
   await tour();
 });
 
@@ -451,7 +447,7 @@ test("kron ui requires its login link, and shows data from disk while Kron isn't
   const ui = new KronProcess(["ui", "--data-dir", dataDir, "--allow-changes"]);
   const url = new URL((await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "");
   await page.goto(url.origin);
-  await waitForText("Each link works only once.");
+  await pageRig.waitForText("Each link works only once.");
   await page.goto(url.href);
   await waitForHeading("Kron isn't running.");
   assert.is(page.url(), `${url.origin}/#/overview`);
@@ -483,8 +479,8 @@ test("a server prompts for a token, then opens the shared view", async () => {
     await page.goto(`http://127.0.0.1:${port}/ui#/processes`);
     await page.getByLabel("Token").fill("wrong");
     await button("Log in").click();
-    await waitForText("Invalid token.");
-    await assertAccessible();
+    await pageRig.waitForText("Invalid token.");
+    await pageRig.assertAccessible();
     await page.getByLabel("Token").fill(token);
     await button("Log in").click();
     await waitForHeading("Processes");
@@ -511,7 +507,7 @@ async function tour(): Promise<void> {
   await item.getByRole("link", { name: "stock-import failed" }).click();
   await waitForHeading("stock-import failed last night");
   for (const text of ["connect ETIMEDOUT 10.20.0.14:22", "price-sync recovered at 03:15", "connecting to the supplier"])
-    await waitForText(text);
+    await pageRig.waitForText(text);
   await page.goBack();
   await item.getByRole("button", { name: "Retry" }).click();
   await item.getByText(/Triggered by you at .*\. Usually takes 1\d min\./).waitFor();
@@ -523,18 +519,8 @@ async function tour(): Promise<void> {
   await item.waitFor({ state: "detached" });
 }
 
-async function open(route: string): Promise<void> {
-  // A failed test may have left a dialog open.
-  await page.keyboard.press("Escape");
-  await page.mouse.move(0, 0);
-  await page.goto(`${shop.url}#/${route}`);
-  // The page handles a new URL in a later task. Until then, the previous screen isn't marked as busy.
-  await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))");
-  await page.locator("main:not([aria-busy=true]) h1").waitFor();
-}
-
-function waitForText(text: string): Promise<void> {
-  return page.getByText(text).filter({ visible: true }).first().waitFor();
+function open(route: string): Promise<void> {
+  return pageRig.open(`${shop.url}#/${route}`);
 }
 
 function waitForHeading(name: string): Promise<void> {
@@ -558,13 +544,4 @@ async function confirm(opener: string, confirmLabel: string): Promise<void> {
   await button(opener).click();
   await button(confirmLabel).click();
   await page.getByRole("dialog").waitFor({ state: "detached" });
-}
-
-async function assertAccessible(): Promise<void> {
-  const formatViolations =
-    "({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.slice(0, 3).map(({ html }) => html)].join(' '))";
-  assert.equal(
-    await page.evaluate(`axe.run({ resultTypes: ["violations"], preload: false }).then(${formatViolations})`),
-    [],
-  );
 }
