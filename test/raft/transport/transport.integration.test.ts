@@ -250,12 +250,12 @@ test("tells a removed node that's still connected, or that dials an address whos
   await sendUntil(node2, 2, 1, () => node1.received.length > 0, "node 1 hears node 2");
   members = membersAt([1, node1.transport.address]);
   node1.transport.refresh();
-  await until(() => node2.replaced.length > 0, "node 2 is told over its open connection");
+  await until(() => node2.replaced.length > 0, "node 2 learns of its removal over its open connection");
 
   const node3 = await listen(3, () => ({ ...membersAt([3, "127.0.0.1:1"]), lastId: 3 }));
   const restarted = await listen(2, () => membersAt([1, node3.transport.address], [2, "127.0.0.1:1"]));
   restarted.transport.dialAll();
-  await until(() => restarted.replaced.length > 0, "node 2 is told by the node that replaced node 1");
+  await until(() => restarted.replaced.length > 0, "node 2 learns of its removal from the node that replaced node 1");
   for (const { transport } of [node1, node2, node3, restarted]) await transport.close();
   equal([node2.replaced[0]?.code, restarted.replaced[0]?.code], ["KRON_NODE_REPLACED", "KRON_NODE_REPLACED"]);
 });
