@@ -34,6 +34,13 @@ test("sequential calls take effect in order", () => {
   is(isLinearizable(call(1, 2, get, "read 1/1"), call(3, 4, first, "created")), false, "a read before the write");
 });
 
+test("a read finds nothing before the first write and after a delete", () => {
+  is(isLinearizable(call(1, 2, get, "not found")), true);
+  const deleted = [call(1, 2, first, "created"), call(3, 4, { kind: "DELETE" }, "updated")];
+  is(isLinearizable(...deleted, call(5, 6, get, "not found")), true);
+  is(isLinearizable(...deleted, call(5, 6, get, "read 1/1")), false, "a stale read");
+});
+
 test("concurrent calls may take effect in any order, but all readers see the same one", () => {
   const both = [call(1, 10, first, "created"), call(2, 9, second, "updated")];
   is(isLinearizable(...both, call(11, 12, get, "read 2/2")), true);

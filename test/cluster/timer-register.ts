@@ -30,7 +30,8 @@ const nothing = "nothing";
 /** Returns the register's state after a call, or undefined if the call's output is impossible in `state`. */
 export function stepRegister(state: string, { input, output }: RegisterCall): string | undefined {
   const exists = state !== nothing;
-  if (input.kind === "GET") return output === undefined || output === `read ${state}` ? state : undefined;
+  const expectedRead = exists ? `read ${state}` : "not found";
+  if (input.kind === "GET") return output === undefined || output === expectedRead ? state : undefined;
   if (output === "unchanged")
     return input.kind === "PUT" && state === `${input.payload}/${input.timeout}` ? state : undefined;
   if (output !== undefined && output !== (exists ? "updated" : "created")) return undefined;
