@@ -6,9 +6,11 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import type { ModuleTarget } from "../../core/model/definition.ts";
 import { doubledMs } from "../../core/model/retry.ts";
 import type { Clock } from "../../ports.ts";
+import { codeOf, messageOf } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
+import { unusableModuleError } from "./module-protocol.ts";
 
-/** The version of a file that doesn't exist. */
+/** The version of a file that doesn't exist or can't be accessed. */
 export const missingVersion = "missing";
 const versionCheckIntervalMs = 1_000;
 const minBackoffMs = 1_000;
@@ -24,7 +26,9 @@ export class ModuleFile {
   readonly maxRuns: number;
   /** The version that a thread most recently loaded. Undefined after a failure. */
   loadedVersion: string | undefined;
+  readonly #baseDir: string;
   #version = "";
+  #statError: unknown;
   #versionReadAtMs = Number.NEGATIVE_INFINITY;
   #failure:
     | { readonly error: Error; readonly version: string; readonly count: number; readonly untilMs: number }
@@ -32,6 +36,7 @@ export class ModuleFile {
 
   constructor(target: ModuleTarget, baseDir: string) {
     this.target = target;
+    this.#baseDir = baseDir;
     this.url = urlOf(target.path, baseDir);
     this.path = pathOf(this.url);
     this.maxRuns = target.isolate === "thread-per-run" ? 1 : target.maxRunsPerThread || Number.POSITIVE_INFINITY;
@@ -41,8 +46,22 @@ export class ModuleFile {
   version(nowMs: number): string {
     if (nowMs - this.#versionReadAtMs < versionCheckIntervalMs) return this.#version;
     this.#versionReadAtMs = nowMs;
-    this.#version = versionOf(this.url);
+    try {
+      const { mtimeMs, size, ino } = statSync(fileURLToPath(this.url));
+      this.#version = `${mtimeMs}-${size}-${ino}`;
+    } catch (error) {
+      this.#version = missingVersion;
+      this.#statError = error;
+    }
     return this.#version;
+  }
+
+  /** Explains why `version` returned `missingVersion`. */
+  missingError(): Error {
+    if (codeOf(this.#statError) !== "ENOENT")
+      return unusableModuleError(`Cannot load ${this.path}: ${messageOf(this.#statError)}`);
+    const hint = `Relative paths are resolved from ${this.#baseDir}. If the app has moved, start it from its new directory or set baseDir`;
+    return unusableModuleError(`Module not found: ${this.path}`, hint);
   }
 
   /** Records that a thread loaded this version. */
@@ -90,14 +109,4 @@ function urlOf(path: string, baseDir: string): string {
   if (!isSiblingRelease || existsSync(segments.slice(0, release + 1).join(sep))) return url;
   const currentPath = [...base, ...segments.slice(base.length)].join(sep);
   return existsSync(currentPath) ? pathToFileURL(currentPath).href : url;
-}
-
-function versionOf(url: string): string {
-  try {
-    const { mtimeMs, size, ino } = statSync(fileURLToPath(url));
-    return `${mtimeMs}-${size}-${ino}`;
-  } catch {
-    // Any error, including a permissions error, is reported as a missing module.
-    return missingVersion;
-  }
 }

@@ -20,7 +20,7 @@ import type {
 import { KronError } from "../../primitives/errors.ts";
 import type { ContextSpec, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import { type PoolMessage, type TaskPool, type TaskResult, unusableModuleError } from "./module-protocol.ts";
+import { type PoolMessage, type TaskPool, type TaskResult } from "./module-protocol.ts";
 
 /** Dependencies for `ModuleRunner`. */
 export interface RunnerDeps {
@@ -173,12 +173,11 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #send(attempt: Attempt): void {
-    const { clock, baseDir, outputOf } = this.#deps;
+    const { clock, outputOf } = this.#deps;
     const { file, spec } = attempt;
     const version = file.version(clock.monotonicMs());
     if (version === missingVersion) {
-      const hint = `Relative paths are resolved from ${baseDir}. If the app has moved, start it from its new directory or set baseDir`;
-      this.#rejectModule(attempt, version, unusableModuleError(`Module not found: ${file.path}`, hint));
+      this.#rejectModule(attempt, version, file.missingError());
       return;
     }
     this.#lastId += 1;

@@ -1,6 +1,6 @@
 /** Modules that fail in real threads: what's reported, and that other modules keep working. */
 
-import { existsSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { parseTarget } from "../../../src/core/options/target-options.ts";
@@ -171,6 +171,8 @@ test("an unusable file fails its attempts with the reason", async () => {
   const pathOf = (name: string) => join(files.directory, name);
   assert.match(await run("broken.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${pathOf("broken.mjs")}, line 3`);
   assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Module not found: ${pathOf("missing.mjs")}`);
+  symlinkSync("loop.mjs", pathOf("loop.mjs"));
+  assert.match(await run("loop.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${pathOf("loop.mjs")}: ELOOP`);
   assert.match(
     await run("none.mjs"),
     `Expected ${pathOf("none.mjs")} to export a function as "default", got undefined (It exports "other"`,
