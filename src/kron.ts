@@ -44,11 +44,11 @@ import { extractCallback, type WorkChoice, withDefaultZone } from "./config/sche
 import type { Health } from "./core/health/health.ts";
 import { lookupId, parseName, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload.ts";
-import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
+import { hasOnlyGeneratedIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
 import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
-import { checkCeiling } from "./core/policy/queue.ts";
+import { checkQueueConcurrency } from "./core/policy/queue.ts";
 import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands/commands.ts";
@@ -219,12 +219,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Creates or updates a timer, and resolves once it's durable. Scheduling an identical definition again is a no-op, so it's safe to call
    * on every boot. Pass the handler as the third argument, or set exactly one of `fn`, `module`, `command`, `http`, or `task` in `options`.
    *
-   * With `after` or `at`, it schedules a job, and asks for a run only if it names a new time. `after` counts from the call, which makes it
-   * a debounce, and `at` is new if it differs from the job's. Otherwise the call only edits the job. It rejects with `KRON_ID_TAKEN` if the
-   * ID belongs to another task.
+   * With `after` or `at`, it schedules a job. For an existing job, it requests a run only if the due time is new, and otherwise just edits
+   * the job. `after` counts from each call, so it acts as a debounce, and `at` is new if it differs from the job's current `at`. Rejects
+   * with `KRON_ID_TAKEN` if the ID belongs to another task.
    *
-   * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` is the same time, so it never runs
-   * the job again. See the [job lifecycle](docs/guide/lifecycle.md).
+   * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` doesn't count as a new time, so it
+   * never runs the job again. See the [job lifecycle](docs/guide/lifecycle.md).
    *
    * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`, `KRON_ZONE_INVALID`,
    * `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`
@@ -352,7 +352,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return createQueueHandle(queue, call);
   }
 
-  /** Lists every queue, sorted by name, with its job counts, limits, and pause. The counts include tenants' jobs. */
+  /** Lists every queue, sorted by name, with its job counts, limits, and pause state. The counts include tenants' jobs. */
   async queues(): Promise<readonly QueueView[]> {
     return this.#lifecycle.read("queue.list", {});
   }
@@ -387,7 +387,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #enqueueFor(tenant: Tenant, first: string | readonly Job[], rest: readonly unknown[]): Promise<Enqueued> {
     try {
       const jobs = this.#tasks.parseJobs(first, rest).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
-      const areIdsNew = hasNoIds(first, rest[1]);
+      const areIdsNew = hasOnlyGeneratedIds(first, rest[1]);
       const submit = (): Promise<Enqueued> => {
         const submitted = this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
         this.#lifecycle.calls.begin();
@@ -489,7 +489,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       call: (request) => this.#lifecycle.call(request),
       finished: (id, options) => this.finished(id, options),
       starting: () => this.#lifecycle.starting,
-      isResponsible: () => store === undefined || this.#lifecycle.runtime?.hasEngine === true,
+      isPrimaryPoller: () => store === undefined || this.#lifecycle.runtime?.hasEngine === true,
     });
   }
 
@@ -889,7 +889,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async start(options: StartOptions = {}): Promise<void> {
     await this.#lifecycle.start(options);
     const { concurrency, isConcurrencyCeiling, logger } = this.#settings;
-    const warning = isConcurrencyCeiling ? checkCeiling(this.#tasks.queues.declarations, concurrency) : undefined;
+    const warning = isConcurrencyCeiling
+      ? checkQueueConcurrency(this.#tasks.queues.declarations, concurrency)
+      : undefined;
     if (warning !== undefined) logger.warn(...warning);
   }
 

@@ -48,7 +48,7 @@ test("accepts a callback as either fn or the third argument, but not both", asyn
 });
 
 test("warns once about a cron timer with no time zone if the machine isn't on UTC", async () => {
-  const warningsFor = async (machine: string, timezone?: string): Promise<string[]> => {
+  const warningsFor = async (systemZone: string, timezone?: string): Promise<string[]> => {
     const lines: string[] = [];
     const logger = {
       debug: noop,
@@ -57,7 +57,7 @@ test("warns once about a cron timer with no time zone if the machine isn't on UT
       warn: (_: object, line: string) => void lines.push(line),
     };
     const kron = createKron({ logger, timezone });
-    process.env.TZ = machine;
+    process.env.TZ = systemZone;
     try {
       await kron.schedule("often", { cron: "*/5 * * * *" }, noop);
       assert.equal(lines, []);

@@ -135,7 +135,7 @@ test("rejects invalid arguments with an error code and remains usable", async ()
   const codes: [() => unknown, string][] = [
     [() => kron.schedule("", { after: 1 }, noop), "KRON_ID_INVALID"],
     [() => kron.schedule("t", untyped({}), noop), "KRON_OPTION_INVALID"],
-    [() => kron.schedule("t", { after: 1 }, untyped("no function")), "KRON_OPTION_INVALID"],
+    [() => kron.schedule("t", { after: 1 }, untyped("not a function")), "KRON_OPTION_INVALID"],
     [() => kron.schedule("t", { cron: "61 * * * *" }, noop), "KRON_CRON_INVALID"],
     [() => kron.schedule("t", { cron: "* * * * *", timezone: "Mars/Olympus" }, noop), "KRON_ZONE_INVALID"],
     [() => kron.start(untyped({ dataDir: 7 })), "KRON_OPTION_INVALID"],
@@ -184,8 +184,8 @@ test("works with every durability mode and profile", async () => {
   ] as const) {
     const kron = createKron(options);
     await kron.start();
-    await kron.schedule("t", { after: 0 }, noop);
-    assert.is((await kron.pause("t").catch(({ code }) => ({ changed: code }))).changed !== undefined, true);
+    await kron.schedule("t", { after: "1h" }, noop);
+    assert.is((await kron.pause("t")).changed, true);
     await kron.shutdown();
   }
 });
@@ -303,7 +303,7 @@ test("on() rejects unknown events with a suggestion", () => {
   const hintOf = (act: () => unknown): string | undefined => {
     try {
       act();
-      return "taken";
+      return "accepted";
     } catch (error) {
       return isKronError(error, "KRON_OPTION_INVALID") ? error.hint : String(error);
     }
@@ -311,7 +311,7 @@ test("on() rejects unknown events with a suggestion", () => {
   assert.is(hintOf(listen("RUN_SUCCEEDED")), 'Listen for "run" and check each event\'s type');
   assert.is(hintOf(listen("mised")), "Did you mean missed?");
   assert.is(hintOf(listen("nonsense")), "See docs/guide/events.md");
-  for (const name of ["run", "error", "shutdown", "removeListener"]) assert.is(hintOf(listen(name)), "taken");
+  for (const name of ["run", "error", "shutdown", "removeListener"]) assert.is(hintOf(listen(name)), "accepted");
   assert.is(kron.listenerCount("run"), 1);
 });
 

@@ -124,10 +124,10 @@ async function postgresLog(): Promise<OpenLog> {
   return async () => {
     const replayed: [number, Entry][] = [];
     const sink = new TestSink();
-    const takenMs = clock.monotonicMs();
+    const acquiredAtMs = clock.monotonicMs();
     const holding = await table.acquire();
     ok(holding, "the log has no other leader");
-    const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
+    const lease = new LeaderLease(table, clock, holding.epoch, acquiredAtMs);
     const { cursor } = await readLog(table, (index, _term, entry) => replayed.push([index, entry]));
     const log = new PostgresLog({ table, lease, clock, sink, lastIndex: cursor.seq });
     const { close } = log;
@@ -200,7 +200,7 @@ for (const [name, createLog, skipReason] of logs) {
       } catch (error) {
         return codeOf(error);
       }
-      return "taken";
+      return "accepted";
     };
     is(tryPropose(tooLarge), "KRON_PAYLOAD_INVALID");
     is(tryPropose([1, [1, new Map([[1, 2]])] as never]), "KRON_PAYLOAD_INVALID");

@@ -101,19 +101,19 @@ test("waits for slow real work, even after a virtual wait", async () => {
   ];
   const clock = new VirtualClock(undefined, { workTimeout: 50_000 });
   const kron = new Kron({ clock, dataDir: directory() });
-  const durationMs: number[] = [];
+  const durationsMs: number[] = [];
   await kron.schedule("slow", { after: 0 }, async () => {
     for (const work of workloads) {
       // After this, the clock only waits for work that it can detect.
       await new Promise<void>((done) => void clock.wakeAfter(1_000, done));
       const startedMs = clock.nowMs();
       await work();
-      durationMs.push(clock.nowMs() - startedMs);
+      durationsMs.push(clock.nowMs() - startedMs);
     }
   });
   await kron.start();
   await clock.advance("2d");
-  assert.equal(durationMs, [0, 0, 0, 0]);
+  assert.equal(durationsMs, [0, 0, 0, 0]);
   await kron.shutdown();
   database.destroy();
   server.close();
@@ -133,7 +133,7 @@ test("advances with a warning when real work exceeds workTimeout", async () => {
 });
 
 test("shutdown() aborts a blocked handler whether real or virtual time passes", async () => {
-  for (const isMoved of [false, true]) {
+  for (const isVirtual of [false, true]) {
     const clock = new VirtualClock();
     const kron = new Kron({ clock, logger: quiet, dataDir: directory() });
     let reason: unknown;
@@ -143,7 +143,7 @@ test("shutdown() aborts a blocked handler whether real or virtual time passes", 
     });
     await kron.start();
     await kron.trigger("waits");
-    await Promise.all([kron.shutdown({ drain: isMoved ? 3_600_000 : 10 }), isMoved && clock.advance("2h")]);
+    await Promise.all([kron.shutdown({ drain: isVirtual ? 3_600_000 : 10 }), isVirtual && clock.advance("2h")]);
     assert.is(reason, "KRON_STOPPED");
   }
 });

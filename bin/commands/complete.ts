@@ -186,7 +186,7 @@ async function readWithDeadline({ dataDir }: CommandContext) {
   const checkDeadline = (): void => {
     if (clock.monotonicMs() > deadlineMs) throw new Error("Timed out reading the data directory");
   };
-  const directory = await readDirectory(dataDir, nodeDisk, clock, { begin: () => checkDeadline });
+  const directory = await readDirectory(dataDir, nodeDisk, clock, { onReplayStart: () => checkDeadline });
   await directory.snapshot.file?.backend.close();
   return directory;
 }

@@ -1,7 +1,7 @@
 /** Loads the configuration for a command, applying its flags, and prints any problems one per line. */
 
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
-import { ambientOptions, type Config, type ConfigRequest, readConfig } from "../../src/config/read-config.ts";
+import { type Config, type ConfigRequest, overridableOptions, readConfig } from "../../src/config/read-config.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { pluralize } from "../../src/text/format.ts";
@@ -21,7 +21,9 @@ const maxListedProblems = 50;
 export function configRequest(options: ConfigOptions): ConfigRequest {
   const { config: path, utc, tz = utc === true ? "UTC" : undefined } = options;
   const values: Readonly<Record<string, unknown>> = { ...options, timezone: tz };
-  const flags = Object.fromEntries(ambientOptions.map(({ option }) => [option, values[option] as string | undefined]));
+  const flags = Object.fromEntries(
+    overridableOptions.map(({ option }) => [option, values[option] as string | undefined]),
+  );
   return { path, flags, environment: process.env, directory: process.cwd(), clock: systemClock() };
 }
 
@@ -48,5 +50,5 @@ export async function loadCommandConfig({ output }: CommandContext, options: Con
 
 /** Whether the problem is in a flag or environment variable rather than in the file. */
 function isFlagOrVariable(path: string): boolean {
-  return ambientOptions.some(({ flag, variable }) => path === flag || path === variable);
+  return overridableOptions.some(({ flag, variable }) => path === flag || path === variable);
 }

@@ -11,8 +11,11 @@ import { printable } from "../format/printable.ts";
 import { warnOfDamagedHistory } from "../format/times.ts";
 
 /** Warns on standard error about any damage that may affect the result, and returns the exit code for it. */
-export function reportDamage(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {
-  const { verdict, skipped } = reading;
+export function reportDamage(
+  context: CommandContext,
+  { journalResult, state, snapshot, history }: Offline,
+): ExitCodeValue {
+  const { verdict, skipped } = journalResult;
   if (skipped !== undefined) context.output.message(`note: ${formatSkipped(skipped)}`);
   if (snapshot.cause !== undefined) {
     const generation = snapshot.file?.generation;

@@ -5,7 +5,7 @@
  * the pipe (`| head`), `OutputClosed` ends the command silently.
  */
 
-import { type StandardFile, writeStandard } from "../../src/system/process/standard-streams.ts";
+import { type StdioFd, writeStdio } from "../../src/system/process/standard-streams.ts";
 import { type Background, type ColorDepth, type Tone, toAsciiSymbols, toneCode } from "../../src/text/palette.ts";
 import { printableJson } from "./printable.ts";
 import { noProgress, type ProgressDisplay, ProgressLine } from "./progress.ts";
@@ -147,9 +147,9 @@ export function formatJson(value: unknown): string {
   return printableJson(JSON.stringify(value, jsonReplacer));
 }
 
-function writeFully(file: StandardFile, bytes: Uint8Array): void {
+function writeFully(file: StdioFd, bytes: Uint8Array): void {
   try {
-    writeStandard(file, bytes);
+    writeStdio(file, bytes);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "EPIPE") throw new OutputClosed("The output pipe was closed");
     throw error;

@@ -18,12 +18,7 @@ import {
   type LogLine,
   logFormat,
 } from "../../src/system/logger.ts";
-import {
-  redirectStandard,
-  type StandardFile,
-  waitForReader,
-  writeSome,
-} from "../../src/system/process/standard-streams.ts";
+import { redirectStdio, type StdioFd, waitForReader, writeSome } from "../../src/system/process/standard-streams.ts";
 import { listenForSignals, type SignalActions } from "../../src/system/process/stop-signals.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
@@ -42,14 +37,14 @@ export function enableNonBlockingOutput(onDropped: (lineCount: number) => void):
   // Keep running if the reader goes away.
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => undefined);
   if (process.platform === "win32") return;
-  const queueOf = (file: StandardFile, stream: Stream): OutputQueue =>
+  const queueOf = (file: StdioFd, stream: Stream): OutputQueue =>
     new OutputQueue({ write: (bytes) => writeNonBlocking(file, stream, bytes), clock: systemClock(), onDropped });
   const output = queueOf(1, process.stdout);
   const [stdoutStats, stderrStats] = [fstatSync(1), fstatSync(2)];
   // If both streams go to the same place, share a queue so that lines stay intact and in order.
   const messages =
     stdoutStats.dev === stderrStats.dev && stdoutStats.ino === stderrStats.ino ? output : queueOf(2, process.stderr);
-  redirectStandard((file, bytes) => (file === 1 ? output : messages).add(bytes));
+  redirectStdio((file, bytes) => (file === 1 ? output : messages).add(bytes));
   redirectStream(process.stdout, output);
   redirectStream(process.stderr, messages);
   process.on("exit", () => {
@@ -65,8 +60,8 @@ export interface CommandSignalActions extends Omit<SignalActions, "stop"> {
 }
 
 /**
- * Like `listenForSignals`, but in a terminal, SIGHUP means that it was closed and stops the command. Returns a function that removes the
- * handlers.
+ * Like `listenForSignals`, but in a terminal, SIGHUP means that the terminal was closed, so it stops the command. Returns a function that
+ * removes the handlers.
  */
 export function listenToCommandSignals({ reload, ...actions }: CommandSignalActions): () => void {
   let isStopping = false;
@@ -95,7 +90,7 @@ export function listenToCommandSignals({ reload, ...actions }: CommandSignalActi
 /**
  * Other processes may share this file and its blocking mode, so we set the mode before each write and restore it afterward for terminals.
  */
-function writeNonBlocking(file: StandardFile, stream: Stream, bytes: Uint8Array): number {
+function writeNonBlocking(file: StdioFd, stream: Stream, bytes: Uint8Array): number {
   stream._handle?.setBlocking?.(false);
   try {
     return writeSome(file, bytes);

@@ -11,7 +11,7 @@ import {
   errorFragment,
   estimateWaitMs,
   explainJob,
-  isStopped,
+  isStalled,
   type JobAction,
   jobActions,
   jobStateText,
@@ -90,7 +90,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   const attempts = view === undefined ? [] : listAttempts(view, times.nowMs);
   const earlierRuns = history.filter((entry) => entry !== view);
   // Before a job is due, the limits say nothing about when it will start.
-  const hasConditions = state === "waiting" || isStopped(conditions);
+  const hasConditions = state === "waiting" || isStalled(conditions);
   const hasTenant = (session.tenant ?? currentRoute().query.get("tenant")) !== null;
   const badge = (
     <span class={`badge ${iconTone(stateIcons[state])}`}>

@@ -9,8 +9,8 @@ import {
   formatLimits,
   type QueueStatus,
   queueStatus,
+  type StatusLabel,
   sortByUrgency,
-  type Verdict,
 } from "../../src/api/dashboard/queue-text.ts";
 import { formatPercent } from "../../src/core/health/describe.ts";
 import { formatCount } from "../../src/text/format.ts";
@@ -233,6 +233,6 @@ function Zero(): VNode {
 }
 
 /** Returns the CSS class for a verdict's color, if it has one. */
-export function toneOf({ severity }: Verdict): string | undefined {
+export function toneOf({ severity }: StatusLabel): string | undefined {
   return severity && { critical: "bad", warning: "warn" }[severity];
 }

@@ -8,7 +8,7 @@ import { checkState } from "../core/checks/invariants.ts";
 import { unlimitedRetention } from "../core/model/history.ts";
 import { digest } from "../core/state/digest.ts";
 import { State } from "../core/state/state.ts";
-import { blocksOf } from "../history/archive.ts";
+import { readAllBlocks } from "../history/archive.ts";
 import { type Block, deflateBlockSync } from "../history/block.ts";
 import type { History } from "../history/history.ts";
 import { readPruneRecord, removedRowsOf } from "../history/pruning.ts";
@@ -30,7 +30,7 @@ import { openFileBackend } from "../snapshot/backends/file-backend.ts";
 import { keyToString, PagesWriter } from "../snapshot/backends/pages-file.ts";
 import { commitFile, nextPath } from "../snapshot/backends/snapshot-files.ts";
 import { writeCheckpoint } from "../snapshot/checkpoint.ts";
-import { allKeys, blockKeyOf, droppedKey } from "../snapshot/codec/keys.ts";
+import { allKeys, blockKeyOf, pruneRecordKey } from "../snapshot/codec/keys.ts";
 import type { SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { loadSnapshot, readMeta } from "../snapshot/load.ts";
 import { systemClock } from "../system/system.ts";
@@ -71,8 +71,8 @@ export function backUpDirectory(directory: string, path: string, options: Backup
 }
 
 /** Backs up state and history that have already been loaded. */
-export function backUpLoaded(reading: LoadedData, path: string, progress: Progress): Promise<WrittenBackup> {
-  return publish(path, progress, (tempPath) => write(reading, tempPath, progress));
+export function backUpLoaded(data: LoadedData, path: string, progress: Progress): Promise<WrittenBackup> {
+  return publish(path, progress, (tempPath) => write(data, tempPath, progress));
 }
 
 type LoadedData = DirectoryReadResult & { readonly history: History };
@@ -126,17 +126,17 @@ async function writeOnce(
   options: BackupOptions,
 ): Promise<Source | undefined> {
   const clock = systemClock();
-  const reading = await (useOlderSnapshot ? readFromOlderSnapshot : readDirectory)(directory, nodeDisk, clock, {
+  const data = await (useOlderSnapshot ? readFromOlderSnapshot : readDirectory)(directory, nodeDisk, clock, {
     ...options,
     withHistory: true,
   });
-  if (reading === undefined) return undefined;
+  if (data === undefined) return undefined;
   try {
-    requireIntact(directory, reading);
-    const history = historyOfFiles(directory, nodeDisk, { state: reading.state, retention: unlimitedRetention, clock });
-    return await write({ ...reading, history }, path, options.progress);
+    requireIntact(directory, data);
+    const history = historyOfFiles(directory, nodeDisk, { state: data.state, retention: unlimitedRetention, clock });
+    return await write({ ...data, history }, path, options.progress);
   } finally {
-    await reading.snapshot.file?.backend.close();
+    await data.snapshot.file?.backend.close();
   }
 }
 
@@ -158,10 +158,10 @@ function keptChangingError(directory: string, cause?: KronError): KronError {
   );
 }
 
-function requireIntact(directory: string, { reading, snapshot }: DirectoryReadResult): void {
+function requireIntact(directory: string, { journalResult, snapshot }: DirectoryReadResult): void {
   // A restored directory has a snapshot but no segments until it's first started.
-  if (snapshot.file === undefined) checkHasJournal(directory, reading);
-  const { verdict } = reading;
+  if (snapshot.file === undefined) checkHasJournal(directory, journalResult);
+  const { verdict } = journalResult;
   if (verdict.kind !== "corrupt") return;
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
   const message = `No backup was written: cannot read journal entries ${firstIndex} to ${lastIndex} (${segment}:${offset}, ${fault})`;
@@ -171,12 +171,12 @@ function requireIntact(directory: string, { reading, snapshot }: DirectoryReadRe
 }
 
 async function write(
-  { state, snapshot, reading, history }: LoadedData,
+  { state, snapshot, journalResult, history }: LoadedData,
   path: string,
   progress: Progress,
 ): Promise<Source> {
   const { file } = snapshot;
-  const uuid = file?.meta.uuid ?? reading.uuid;
+  const uuid = file?.meta.uuid ?? journalResult.uuid;
   // Reading any entry also reads its segment's header, which contains the ID.
   if (uuid === undefined) throw new KronError("KRON_BACKUP_FAILED", "Cannot determine the journal's ID");
   const clock = systemClock();
@@ -189,7 +189,7 @@ async function write(
     { state, backend, clock, uuid, synced: () => Promise.resolve(), progress },
     file?.meta.serial ?? 0,
   );
-  return { digest: digest(state), snapshotCause: snapshot.cause, isHistoryDamaged, skipped: reading.skipped };
+  return { digest: digest(state), snapshotCause: snapshot.cause, isHistoryDamaged, skipped: journalResult.skipped };
 }
 
 /** Copies all history blocks into the backup. Resolves to false if any are damaged or missing. */
@@ -202,7 +202,7 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   };
   progress.begin("copying history", "bytes");
   let isComplete = true;
-  for await (const block of blocksOf(archive, recent.baseCount)) {
+  for await (const block of readAllBlocks(archive, recent.baseCount)) {
     if ("header" in block) put(block);
     else isComplete = false;
   }
@@ -213,7 +213,8 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   const ranges = pruneRecord.ranges
     .filter(({ firstSeq }) => firstSeq <= count)
     .map((range) => ({ ...range, lastSeq: Math.min(range.lastSeq, count) }));
-  if (removedRowsOf(pruneRecord) > 0) batch.put(droppedKey, Buffer.from(JSON.stringify({ ...pruneRecord, ranges })));
+  if (removedRowsOf(pruneRecord) > 0)
+    batch.put(pruneRecordKey, Buffer.from(JSON.stringify({ ...pruneRecord, ranges })));
   await history.verify();
   return isComplete && !history.isDamaged;
 }

@@ -23,7 +23,7 @@ import {
 import { type RepairReport, repairJournal } from "../journal/repair.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { createCheckpointer } from "../runtime/storage/open-directory.ts";
-import { readBase, readFromOlderSnapshot } from "../runtime/storage/read-directory.ts";
+import { readFromOlderSnapshot, readReplayBase } from "../runtime/storage/read-directory.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
 import { inspectSnapshots } from "../snapshot/inspect-snapshots.ts";
 import { systemClock } from "../system/system.ts";
@@ -34,7 +34,7 @@ import { type DirectoryOptions, retryOnConcurrentWrite } from "./offline.ts";
 import { checkDirectory, checkHasJournal } from "./presence.ts";
 
 /** The result of `verifyJournal`. */
-export interface VerifiedJournal extends Pick<DoctorResult, "reading" | "snapshots" | "start"> {
+export interface VerifiedJournal extends Pick<DoctorResult, "journalResult" | "snapshots" | "start"> {
   readonly records: number;
 }
 
@@ -42,7 +42,7 @@ export interface VerifiedJournal extends Pick<DoctorResult, "reading" | "snapsho
 export async function verifyJournal(options: DirectoryOptions): Promise<VerifiedJournal> {
   checkDirectory(options.dataDir);
   const verified = await retryOnConcurrentWrite(() => verify(options), isStale);
-  if (verified.snapshots.length === 0) checkHasJournal(options.dataDir, verified.reading);
+  if (verified.snapshots.length === 0) checkHasJournal(options.dataDir, verified.journalResult);
   return verified;
 }
 
@@ -54,13 +54,13 @@ async function verify({ dataDir: directory, progress }: DirectoryOptions) {
   const snapshots = await inspectSnapshots(readOptions, journalInfo);
   let records = 0;
   beginJournalProgress(progress, directory, disk, undefined);
-  const reading = readJournal(directory, disk, (index, term, entry) => {
+  const journalResult = readJournal(directory, disk, (index, term, entry) => {
     rejectNewerVersion(index, term, entry);
     records += entry.length - 1;
   });
   // Check that the journal and snapshots together cover every entry.
-  const start = await predictStartup(readOptions, journalInfo, { reading, baseIndex: 0, failedAt: 0 });
-  return { reading, records, snapshots, start };
+  const start = await predictStartup(readOptions, journalInfo, { journalResult, baseIndex: 0, failedAt: 0 });
+  return { journalResult, records, snapshots, start };
 }
 
 /** Returns false to stop the scan. Entries in PostgreSQL have no `location`. */
@@ -82,10 +82,10 @@ export function scanJournal(dataDir: string, from: number, visit: EntryVisitor):
   };
   try {
     for (let attempt = 1; ; attempt += 1) {
-      const reading = readJournal(dataDir, nodeDisk, onEntry, { from: next });
-      if (reading.verdict.kind === "dropped" && attempt < maxScanAttempts) continue;
-      checkHasJournal(dataDir, reading);
-      return reading;
+      const journalResult = readJournal(dataDir, nodeDisk, onEntry, { from: next });
+      if (journalResult.verdict.kind === "dropped" && attempt < maxScanAttempts) continue;
+      checkHasJournal(dataDir, journalResult);
+      return journalResult;
     }
   } catch (error) {
     if (error instanceof ScanStopped) return undefined;
@@ -129,10 +129,10 @@ export async function repairDirectory(
 ): Promise<RepairReport & { readonly snapshotIndex: number }> {
   checkDirectory(dataDir);
   const clock = systemClock();
-  const base = await readBase(dataDir, nodeDisk, clock);
+  const base = await readReplayBase(dataDir, nodeDisk, clock);
   // Read first, so we don't create a lock file in a directory with no journal, or truncate data written by a newer version.
-  const reading = readJournal(dataDir, nodeDisk, rejectNewerVersion, { base });
-  if (base === undefined) checkHasJournal(dataDir, reading);
+  const journalResult = readJournal(dataDir, nodeDisk, rejectNewerVersion, { base });
+  if (base === undefined) checkHasJournal(dataDir, journalResult);
   return { ...repairJournal(dataDir, nodeDisk, { acceptLoss, clock, base }), snapshotIndex: base?.index ?? 0 };
 }
 
@@ -155,8 +155,8 @@ export async function compactDirectory(options: CompactOptions): Promise<Compact
   const snapshots = backendKinds.flatMap((kind) => [snapshotPath(dataDir, kind), olderSnapshotPath(dataDir, kind)]);
   // Check first, so we don't create a lock file in a directory with no journal.
   if (!snapshots.some((path) => nodeDisk.exists(path))) {
-    const reading = readJournal(dataDir, nodeDisk, () => undefined, { from: Number.MAX_SAFE_INTEGER });
-    checkHasJournal(dataDir, reading);
+    const journalResult = readJournal(dataDir, nodeDisk, () => undefined, { from: Number.MAX_SAFE_INTEGER });
+    checkHasJournal(dataDir, journalResult);
   }
   const before = directorySizes(dataDir, nodeDisk);
   const asOfEntry = await compact(options);
@@ -189,7 +189,7 @@ async function compact(options: CompactOptions, mayRepair = true): Promise<numbe
   } catch (error) {
     if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
     throw new KronError(error.code, error.message, {
-      hint: "Kron compacts automatically while it's running. This process doesn't accept CLI commands, so stop it to compact manually",
+      hint: "Kron compacts automatically while it's running. The running process doesn't accept CLI commands, so stop it to compact manually",
       cause: error,
       details: error.details,
     });

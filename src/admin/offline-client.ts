@@ -11,7 +11,7 @@ import type { Engine } from "../engine/engine.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { KronError } from "../primitives/errors.ts";
-import { createOfflineContext } from "../runtime/storage/files-engine.ts";
+import { createOfflineContext } from "../runtime/storage/offline-engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { Offline } from "./offline.ts";
 

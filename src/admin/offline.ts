@@ -80,10 +80,10 @@ export async function replayDirectory(options: DirectoryOptions, watch: ReadDire
 
 /** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
 function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): Offline {
-  const { state, snapshot, reading } = directory;
+  const { state, snapshot, journalResult } = directory;
   const store = snapshot.file?.backend;
   // A restored directory has a snapshot but no segments until it's first started.
-  if (store === undefined) checkHasJournal(options.dataDir, reading);
+  if (store === undefined) checkHasJournal(options.dataDir, journalResult);
   return {
     ...directory,
     directory: options.dataDir,

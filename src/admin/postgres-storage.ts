@@ -77,13 +77,13 @@ export class PostgresStorage implements Storage {
     return offline.state;
   }
 
-  async replay({ begin }: ReadDirectoryOptions): Promise<Offline> {
-    const onApplied = begin?.();
-    const reading = await readStoreState(this.#node, (state) => (index, term, entry) => {
+  async replay({ onReplayStart }: ReadDirectoryOptions): Promise<Offline> {
+    const onApplied = onReplayStart?.();
+    const result = await readStoreState(this.#node, (state) => (index, term, entry) => {
       const applied = apply(state, index, term, checkEntry(entry, `index ${index}`));
       onApplied?.(state, entry, applied);
     });
-    return this.#toOffline(reading);
+    return this.#toOffline(result);
   }
 
   async lock(): Promise<WritableState> {
@@ -124,9 +124,9 @@ export class PostgresStorage implements Storage {
   }
 
   async verify(): Promise<VerifiedJournal> {
-    const { reading, verifier, snapshots, start } = await this.examine();
+    const { journalResult, verifier, snapshots, start } = await this.examine();
     const records = [...verifier.records.values()].reduce((sum, count) => sum + count, 0);
-    return { reading, records, snapshots, start };
+    return { journalResult, records, snapshots, start };
   }
 
   async scan(from: number, visit: EntryVisitor): Promise<undefined> {
@@ -147,13 +147,13 @@ export class PostgresStorage implements Storage {
     return this.#node.close();
   }
 
-  #toOffline({ state, snapshot, snapshotDir, reading, hasLeader }: StoreReadResult): Offline {
+  #toOffline({ state, snapshot, snapshotDir, journalResult, hasLeader }: StoreReadResult): Offline {
     const clock = { nowMs: this.#options.nowMs };
     return {
       directory: snapshotDir,
       state,
       snapshot,
-      reading,
+      journalResult,
       history: historyOfStore(this.#node.table, { state, retention: unlimitedRetention, clock }),
       recurrences: new Recurrences(systemZones()),
       runtime: presenceOf(state, hasLeader),

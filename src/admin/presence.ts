@@ -93,8 +93,8 @@ export function checkDirectory(directory: string): void {
 }
 
 /** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
-export function checkHasJournal(directory: string, reading: JournalReadResult): void {
-  if (reading.verdict.kind !== "missing") return;
+export function checkHasJournal(directory: string, journalResult: JournalReadResult): void {
+  if (journalResult.verdict.kind !== "missing") return;
   const message = `${directory} is not a data directory: it has no journal`;
   throw new KronError("KRON_PATH_NOT_FOUND", message, {
     hint: "Point --data-dir or KRON_HOME at a data directory",

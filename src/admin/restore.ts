@@ -18,7 +18,7 @@ import { KronError } from "../primitives/errors.ts";
 import type { OpenedDirectory } from "../runtime/storage/open-directory.ts";
 import { markAsCopy } from "../runtime/storage/origin-file.ts";
 import { openSnapshotBackend } from "../snapshot/backends/open-backend.ts";
-import { allKeys, droppedKey, isHistoryKey, keyRangeOf, metaKey } from "../snapshot/codec/keys.ts";
+import { allKeys, isHistoryKey, keyRangeOf, metaKey, pruneRecordKey } from "../snapshot/codec/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import type { OpenedBackup } from "./backup.ts";
@@ -96,8 +96,8 @@ async function writeHistory({ store }: OpenedBackup, directory: string, progress
       await files.append(block);
       progress.add(block.bytes.length, "bytes");
     }
-    const dropped = store.get(droppedKey);
-    if (dropped !== undefined) files.writeDropped(Buffer.from(dropped).toString());
+    const dropped = store.get(pruneRecordKey);
+    if (dropped !== undefined) files.writePruneRecordJson(Buffer.from(dropped).toString());
     await files.sync();
   } finally {
     files.close();

@@ -50,7 +50,7 @@ export async function inBatches<Item>(
 /** Creates a store on top of `calls`. Each change is committed independently. */
 export function timerStore(calls: TimerCalls, concurrency = maxConcurrentChanges): TimerStore {
   return {
-    async recorded(ids) {
+    async getTimers(ids) {
       const timers = new Map<string, StoredTimer>();
       await inBatches([...ids], concurrency, async (id) => {
         const timer = await calls.find(id);
@@ -105,18 +105,18 @@ function createOpenStore(caller: Caller, reads: Pick<TimerCalls, "find" | "marks
 }
 
 function createRemoteFinder(caller: Caller): TimerCalls["find"] {
-  return async (id) => toRecordedTimer(await callOperation(caller, "timer.get", { id, orNull: true }));
+  return async (id) => toStoredTimer(await callOperation(caller, "timer.get", { id, orNull: true }));
 }
 
 /** Converts a `timer.get` response for comparison with a declared timer. */
-export function toRecordedTimer(row: TimerRow | null): StoredTimer | undefined {
+export function toStoredTimer(row: TimerRow | null): StoredTimer | undefined {
   if (row === null || row.timer.state === "cancelled") return undefined;
   const { id, definition, anchorMs, timer } = row;
   const { tags, group } = timer.options;
-  return { id, definition, anchorMs, payload: timer.payload, tags, group, hidesSecrets: true };
+  return { id, definition, anchorMs, payload: timer.payload, tags, group, hasRedactedSecrets: true };
 }
 
-/** Like `toRecordedTimer`, but reads from `state`, so secrets are included. */
+/** Like `toStoredTimer`, but reads from `state`, so secrets are included. */
 function findInState({ timers, definitions }: State, id: string): StoredTimer | undefined {
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) return undefined;

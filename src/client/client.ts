@@ -265,7 +265,7 @@ export class Client implements Disposable {
     );
   }
 
-  /** Lists every queue, sorted by name, with its job counts, limits, and pause. */
+  /** Lists every queue, sorted by name, with its job counts, limits, and pause state. */
   async queues(): Promise<readonly QueueView[]> {
     return this.#call("queue.list", {});
   }
@@ -315,12 +315,12 @@ export class Client implements Disposable {
       try {
         const entry = await this.#call("run.wait", input, callOptions);
         if (entry) return toRunResult(entry as HistoryEntry) as RunResult<Result>;
-        backoff.succeeded();
+        backoff.reset();
         lastResponseMs = clock.monotonicMs();
       } catch (error) {
         signal?.throwIfAborted();
         if (!isTransientError(error) || clock.monotonicMs() - lastResponseMs > deadlineMs) throw error;
-        await sleep(clock, backoff.failed(), signal);
+        await sleep(clock, backoff.nextDelayMs(), signal);
       }
     }
   }

@@ -75,7 +75,7 @@ export interface ServerAddress {
 const defaultPort = 7379;
 const maxAddresses = 100;
 const maxAddressChars = 1_000;
-const hint = 'Write "https://kron.example.org:7379"';
+const hint = 'For example, "https://kron.example.org:7379"';
 
 /**
  * Parses one address or an array of them. Each is `https://host:port`, `http://host:port`, or `host:port`, which implies HTTP. Throws

@@ -118,12 +118,12 @@ export class Backoff {
   }
 
   /** Records a failure, and returns how many milliseconds to wait before retrying. */
-  failed(): number {
+  nextDelayMs(): number {
     this.#failures += 1;
     return minDelayMs + delayMs(policy, this.#failures + 1, this.#seed);
   }
 
-  succeeded(): void {
+  reset(): void {
     this.#failures = 0;
   }
 }

@@ -75,7 +75,7 @@ const maxImmediateRedirects = 3;
 const maxRetryAfterMs = 30_000;
 const maxResponseBytes = 32 * 1024 * 1024;
 /** How long to avoid an unresponsive server if another node can forward requests to it. */
-const avoidanceMs = 30_000;
+const avoidForMs = 30_000;
 
 /** Routes requests to a cluster's leader, with failover and retries. */
 export class HttpLink {
@@ -108,13 +108,15 @@ export class HttpLink {
     const controller = new AbortController();
     const cancel = (): void => controller.abort(cancelledError(signal));
     const retryLoop = new RetryLoop(this, this.#deps, request, controller.signal);
-    const cancelWait = clock.wakeAfter(deadlineMs, () => controller.abort(deadlineError(request, retryLoop.lastLoss)));
+    const cancelWait = clock.wakeAfter(deadlineMs, () =>
+      controller.abort(deadlineError(request, retryLoop.lastConnectionError)),
+    );
     if (signal?.aborted === true) cancel();
     signal?.addEventListener("abort", cancel, { once: true });
     try {
       return await retryLoop.run();
     } catch (error) {
-      throw retryLoop.mayHaveChanged && isTransientError(error) ? outcomeUnknown(error as KronError) : error;
+      throw retryLoop.mayHaveApplied && isTransientError(error) ? outcomeUnknown(error as KronError) : error;
     } finally {
       cancelWait();
       signal?.removeEventListener("abort", cancel);
@@ -140,7 +142,7 @@ export class HttpLink {
 
   /** Marks an address as unresponsive. */
   avoid(address: ServerAddress): void {
-    this.#avoidedUntilMs.set(formatAddress(address), this.#deps.clock.monotonicMs() + avoidanceMs);
+    this.#avoidedUntilMs.set(formatAddress(address), this.#deps.clock.monotonicMs() + avoidForMs);
   }
 
   /** Whether the leader named by `from` was recently unresponsive, in which case another node should forward the request. */
@@ -170,9 +172,9 @@ class RetryLoop {
   /** Addresses that couldn't be connected to since the last redirect. */
   readonly #unreachable = new Set<string>();
   /** How the last connection was lost, used as the hint for a timeout error. */
-  lastLoss: string | undefined;
+  lastConnectionError: string | undefined;
   /** Whether a write was sent without getting a response. */
-  mayHaveChanged = false;
+  mayHaveApplied = false;
   #redirects = 0;
   #timeoutCount = 0;
   /** Whether to have a follower forward the request to the leader. */
@@ -228,7 +230,7 @@ class RetryLoop {
       if (isLost || isKronError(error, "KRON_DEADLINE")) {
         this.#link.moveOnFrom(to);
         this.#link.avoid(to);
-        if (method !== "GET" && (!isLost || error.wasSent)) this.mayHaveChanged = true;
+        if (method !== "GET" && (!isLost || error.wasSent)) this.mayHaveApplied = true;
       }
       if (!isLost) throw error;
       if (error.wasSent) await this.#onConnectionLost(to, error);
@@ -268,7 +270,7 @@ class RetryLoop {
   async #onConnectionLost(to: ServerAddress, cause: ExchangeError): Promise<void> {
     const message = `The connection to ${formatAddress(to)} was lost before a response arrived: ${cause.message}`;
     // A TLS server closes plaintext connections.
-    this.lastLoss = to.isSecure
+    this.lastConnectionError = to.isSecure
       ? message
       : `${message}. If the server uses TLS, connect to https://${formatAddress(to)}`;
     if (!this.#request.isRepeatable) throw new KronError("KRON_DISCONNECTED", message, { cause });
@@ -278,24 +280,24 @@ class RetryLoop {
   /** Gives up once every address has failed, rather than waiting for a server to restart. */
   async #onConnectFailed(to: ServerAddress, cause: ExchangeError): Promise<void> {
     const text = formatAddress(to);
-    const isKnown = this.#unreachable.has(text);
+    const wasUnreachable = this.#unreachable.has(text);
     this.#unreachable.add(text);
     if (this.#deps.addresses.every((address) => this.#unreachable.has(formatAddress(address)))) {
       const message = `Cannot connect to a Kron server at ${text}: ${cause.message.trim()}`;
       throw new KronError("KRON_UNREACHABLE", message, { cause, hint: hintFor(cause, text) });
     }
     // Another request switched the link back to this address, so back off before retrying it.
-    if (isKnown) await this.#wait();
+    if (wasUnreachable) await this.#wait();
   }
 
   async #onErrorResponse(to: ServerAddress, response: ApiResponse): Promise<void> {
-    this.lastLoss = undefined;
+    this.lastConnectionError = undefined;
     const errorBody = parseErrorBody(response);
     const isOutcomeUnknown = unknownOutcomeCodes.has(errorBody.code) && this.#request.isRepeatable;
     // A proxy can return 502 or 504 even though the server received the request.
     const mayHaveExecuted =
       isOutcomeUnknown || (errorBody.code === undefined && (response.status === 502 || response.status === 504));
-    if (mayHaveExecuted && this.#request.method !== "GET") this.mayHaveChanged = true;
+    if (mayHaveExecuted && this.#request.method !== "GET") this.mayHaveApplied = true;
     if (errorBody.error === "not_leader") await this.#onRedirect(to, errorBody);
     else if (isOutcomeUnknown || (transientStatuses.has(response.status) && isTransientCode(errorBody.code))) {
       this.#link.moveOnFrom(to);
@@ -317,7 +319,7 @@ class RetryLoop {
 
   async #wait(ms = 0): Promise<void> {
     const atLeastMs = Number.isFinite(ms) ? Math.min(maxRetryAfterMs, ms) : 0;
-    await sleep(this.#deps.clock, Math.max(atLeastMs, this.#backoff.failed()), this.#signal);
+    await sleep(this.#deps.clock, Math.max(atLeastMs, this.#backoff.nextDelayMs()), this.#signal);
     this.#signal.throwIfAborted();
   }
 }

@@ -134,7 +134,7 @@ async function* followEvents(
       const { stream } = await link.exchange({ ...request, deadlineMs, signal, lastEventId });
       if (stream === undefined) return;
       for await (const { id, data } of parseServerSentEvents(stream, clock, signal)) {
-        backoff.succeeded();
+        backoff.reset();
         lastEventId = id ?? lastEventId;
         if (data !== undefined) yield { tenant: null, ...fromJson(event, JSON.parse(data)) } as ServerEvent;
       }
@@ -142,7 +142,7 @@ async function* followEvents(
       if (signal.aborted) return;
       if (isKronError(error) && !isTransientError(error)) throw error;
     }
-    await sleep(clock, backoff.failed(), signal);
+    await sleep(clock, backoff.nextDelayMs(), signal);
   }
 }
 
@@ -198,13 +198,21 @@ export class HttpWorkerTransport implements WorkerTransport {
   async register({ id, tasks, leaseMs, queues = [], tags = [], process }: WorkerRegistrationInfo): Promise<void> {
     const responseTimeoutMs = Math.min(maxResponseTimeoutMs, Math.ceil(leaseMs / responseTimeoutsPerLease));
     this.#timeouts = { deadlineMs, responseTimeoutMs };
-    const more = {
+    const optionalFields = {
       ...(queues.length > 0 && {
-        queues: queues.map(([name, own, ...limits]) => ({ name, tasks: own, ...formatQueueLimits(limits) })),
+        queues: queues.map(([name, queueTasks, ...limits]) => ({
+          name,
+          tasks: queueTasks,
+          ...formatQueueLimits(limits),
+        })),
       }),
       ...(tags.length > 0 && { tags: tags.map(([task, ...taskTags]) => ({ task, tags: taskTags })) }),
     };
-    await this.#calls.call("worker.register", { workerId: id, tasks, leaseMs, process, ...more }, this.#timeouts);
+    await this.#calls.call(
+      "worker.register",
+      { workerId: id, tasks, leaseMs, process, ...optionalFields },
+      this.#timeouts,
+    );
   }
 
   async heartbeat(

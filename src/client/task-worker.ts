@@ -17,7 +17,7 @@ import type {
 } from "../api/contract/work-api.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
 import { toStoredResult } from "../core/model/payload.ts";
-import { appendLog, type RunMetadata, type StoredLine, viewLine } from "../core/model/run-details.ts";
+import { appendLog, type RunMetadata, type StoredLine, toLogLine } from "../core/model/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ProcessName } from "../core/views/views.ts";
@@ -104,13 +104,13 @@ const maxRunsPerRequest = 1_000;
 const maxReportBytes = 256 * 1024;
 const maxOutputBytes = 512 * 1024;
 /** The size of a report, excluding its result or error. */
-const baseBytes = 100;
+const reportOverheadBytes = 100;
 /** Backpressure: the worker stops polling once it has this many unacknowledged reports per slot. */
 const reportsPerSlot = 4;
 /** The maximum number of runs in a heartbeat. Overdue runs can push the count above the concurrency limit. */
 const maxRunsPerHeartbeat = 10_000;
 /** Progress and log lines are sent with a heartbeat within this time. */
-const progressMs = 1_000;
+const progressFlushMs = 1_000;
 /** The longest interval between heartbeats, whose responses also deliver cancellations. */
 const maxHeartbeatIntervalMs = 5_000;
 const heartbeatsPerLease = 3;
@@ -231,7 +231,7 @@ export class TaskWorker {
     const run = this.#runs.get(fencingToken);
     if (run === undefined) return;
     this.#unsent.set(run, { ...this.#unsent.get(run), progress });
-    this.#heartbeatWithin(progressMs);
+    this.#heartbeatWithin(progressFlushMs);
   }
 
   /** Queues a run's log line for the next heartbeat or its final report. */
@@ -240,7 +240,7 @@ export class TaskWorker {
     if (run === undefined) return;
     const before = this.#unsent.get(run);
     this.#unsent.set(run, { ...before, log: appendLog(before?.log, { lines: [line], droppedCount: 0 }) });
-    this.#heartbeatWithin(progressMs);
+    this.#heartbeatWithin(progressFlushMs);
   }
 
   /**
@@ -375,13 +375,13 @@ export class TaskWorker {
     const { transport, logger } = this.#deps;
     const report = { runId, fencingToken, outcome: "succeeded" } as const;
     const stored = toStoredResult(result);
-    if (stored === undefined) return [report, baseBytes];
+    if (stored === undefined) return [report, reportOverheadBytes];
     if ("value" in stored && transport.canSend(stored.value))
-      return [{ ...report, result: stored.value }, baseBytes + stored.bytes];
+      return [{ ...report, result: stored.value }, reportOverheadBytes + stored.bytes];
     const reason =
       "note" in stored ? stored.note : "JSON can't represent binary data or bigints, so convert them to strings";
     logger.warn({ runId, task }, `Handler result was not sent: ${reason}`);
-    return [report, baseBytes];
+    return [report, reportOverheadBytes];
   }
 
   /** Removes an attempt's unsent log lines and progress, and returns them as request fields with their approximate size. */
@@ -390,7 +390,7 @@ export class TaskWorker {
     if (!this.#unsent.delete(run)) return [undefined, 0];
     const output = {
       ...(progress !== undefined && { progress }),
-      ...(log !== undefined && { log: log.lines.map(viewLine), droppedLineCount: log.droppedCount }),
+      ...(log !== undefined && { log: log.lines.map(toLogLine), droppedLineCount: log.droppedCount }),
     };
     return [output, Buffer.byteLength(JSON.stringify(output))];
   }
@@ -487,11 +487,13 @@ export class TaskWorker {
   #sendReports(): void {
     while (this.#reportingCount < maxRequestsInFlight && this.#reports.length > 0) {
       let sum = 0;
-      const over = this.#reports.findIndex(([, bytes], at) => {
+      const overflowIndex = this.#reports.findIndex(([, bytes], at) => {
         sum += bytes;
         return at === maxRunsPerRequest || (at > 0 && sum > maxReportBytes);
       });
-      const reports = this.#reports.splice(0, over === -1 ? maxRunsPerRequest : over).map(([report]) => report);
+      const reports = this.#reports
+        .splice(0, overflowIndex === -1 ? maxRunsPerRequest : overflowIndex)
+        .map(([report]) => report);
       this.#reportingCount += 1;
       void this.#deliver(reports).then(() => {
         this.#reportingCount -= 1;
@@ -535,7 +537,7 @@ export class TaskWorker {
       } catch (error) {
         if (fatalCodes.some((code) => isKronError(error, code))) throw error;
         if (!signal.aborted) this.#onRequestFailed(error);
-        await sleep(clock, backoff.failed(), signal);
+        await sleep(clock, backoff.nextDelayMs(), signal);
       }
     }
   }
@@ -564,7 +566,7 @@ function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun,
     ...(details !== undefined && { details }),
   };
   const retryOverride = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
-  const bytes = baseBytes + message.length + (stack?.length ?? 0);
+  const bytes = reportOverheadBytes + message.length + (stack?.length ?? 0);
   const outcome = isKronError(abortReason, "KRON_STOPPED") ? "interrupted" : "failed";
   return [{ runId, fencingToken, outcome, error, ...retryOverride }, bytes];
 }

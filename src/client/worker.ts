@@ -23,7 +23,7 @@ import {
   QueueDefinitions,
   type QueueLimitOptions,
 } from "../core/options/queue-options.ts";
-import { checkCeiling } from "../core/policy/queue.ts";
+import { checkQueueConcurrency } from "../core/policy/queue.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { parseTraceparent, startAttemptSpan } from "../engine/execution/tracing.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, Logger } from "../ports.ts";
@@ -265,7 +265,7 @@ export class Worker implements AsyncDisposable {
       import("./task-worker.ts"),
       import("./server-calls.ts"),
     ]);
-    const warning = checkCeiling(this.#queues.declarations, this.#concurrency);
+    const warning = checkQueueConcurrency(this.#queues.declarations, this.#concurrency);
     if (warning !== undefined) this.#logger.warn(...warning);
     const transport = new HttpWorkerTransport(new ServerCalls(this.#connection, this.#clock));
     this.#worker = new TaskWorker({

@@ -30,7 +30,7 @@ interface ClusterLogDeps {
   readonly format: () => number;
   /** See `NodeOptions.logTimeMs`. */
   readonly logTimeMs: () => number;
-  /** Whether the log says that the leader has lost contact with the named node. */
+  /** Whether the leader has recorded the named node as lost. */
   readonly isLost?: (name: string) => boolean;
   readonly clock: Clock;
   readonly random: Random;
@@ -38,7 +38,7 @@ interface ClusterLogDeps {
   readonly roles: RoleListener;
   readonly snapshots: SnapshotOffers | undefined;
   /** Called if this node has been removed or replaced, or can't read the log's format. It must then stop. */
-  readonly onReplaced: (error: KronError) => void;
+  readonly onFatalRejection: (error: KronError) => void;
   /** Called on a fatal error, such as discovering that our log is missing entries we acknowledged. */
   readonly onFailed: (error: KronError) => void;
   /** Called when we need entries that the leader has compacted into a snapshot at `index`. */
@@ -128,7 +128,7 @@ export class ClusterLog implements Log, ClusterControl {
 
   /** Starts listening for peers. Call `start` to begin participating. Rejects with `KRON_NODE_CLONED`, or like `Transport.listen`. */
   static async open(deps: ClusterLogDeps): Promise<ClusterLog> {
-    const { settings, journal, clock, random, onReplaced } = deps;
+    const { settings, journal, clock, random, onFatalRejection } = deps;
     validateClusterKey(settings.key);
     requireOwnDirectory(settings.name, deps.members.nodes.get(journal.identity.id)?.name);
     const credentials = createCredentials(settings, journal.identity);
@@ -139,7 +139,7 @@ export class ClusterLog implements Log, ClusterControl {
       random,
       credentials,
       logger: settings.logger,
-      onReplaced,
+      onFatalRejection,
       listen: settings.listen,
       address: settings.address,
       snapshots: deps.snapshots ?? { open: () => undefined },

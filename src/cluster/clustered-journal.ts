@@ -1,4 +1,4 @@
-/** A cluster node's log. It starts out as just the local journal, and connects to the other nodes in `begin`. */
+/** A cluster node's log. It starts out as just the local journal, and connects to the other nodes in `startEngine`. */
 
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { JournalStartContext, RuntimeJournal } from "../history/runtime-journal.ts";
@@ -84,7 +84,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return this.#replica.sealedBytes;
   }
 
-  /** Undefined until `begin`. */
+  /** Undefined until `startEngine`. */
   get membership(): Membership | undefined {
     return this.#log?.membership;
   }
@@ -97,7 +97,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return encodeMembers(this.membership?.members ?? initialMembers);
   }
 
-  async begin({ engine, runner, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
+  async startEngine({ engine, runner, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { clock, random, directory, disk } = this.#options;
     this.#fail = (error) => engine.logWriter.failed(error);
     this.#offers = new SnapshotOffers({ directory, disk, clock, snapshots, backend: snapshot.backend });
@@ -139,7 +139,7 @@ export class ClusteredJournal implements RuntimeJournal {
         replaced: () => undefined,
       },
       snapshots: this.#offers,
-      onReplaced: this.#fail,
+      onFatalRejection: this.#fail,
       onFailed: this.#fail,
       onBehind: (index) => fetcher.onOffered(index),
       onMembers: (members) => savePeers(directory, disk, members, this.#replica.identity.id),

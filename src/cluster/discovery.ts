@@ -19,8 +19,8 @@ import { type ClusterSettings, createCredentials } from "./membership.ts";
 
 type DiscoveryContext = Omit<HandshakeContext, "credentials">;
 
-/** The response to the `describe` RPC. `cluster` is empty for a new node, and `instance` tells apart two processes with the same name. */
-type Description = readonly [name: string, cluster: string, peers: string, hasData: boolean, instance: string];
+/** The response to the `describe` RPC. `cluster` is empty for a new node, and `instance` distinguishes processes with the same name. */
+type NodeDescription = readonly [name: string, cluster: string, peers: string, hasData: boolean, instance: string];
 
 /** The result of probing a peer. `conflict` means that its configuration is incompatible with this node's. */
 type Peer = { readonly name: string; readonly address: string } & (
@@ -33,7 +33,7 @@ const instance = randomId(systemRandom());
 const minPollMs = 100;
 const maxPollMs = 1_000;
 /** Nodes that start together find each other within this time, so there's nothing to report yet. */
-const quietMs = 3_000;
+const reportDelayMs = 3_000;
 /** Longer than the reconnect backoff of a node that's trying to reach this address. */
 const listenForClusterMs = 3_000;
 
@@ -42,7 +42,7 @@ export function describeNode(
   { name = "", peers = {} }: ClusterSettings,
   cluster: string,
   hasData: boolean,
-): Description {
+): NodeDescription {
   const list = Object.entries(peers).map((entry) => entry.join("="));
   return [name, cluster, list.sort().join(), hasData, instance];
 }
@@ -157,10 +157,10 @@ async function surveyPeer(
   address: string,
 ): Promise<Peer> {
   const conflict = (error: KronError): Peer => ({ name, address, kind: "conflict", error });
-  let description: Description;
+  let description: NodeDescription;
   try {
     const dialContext = { ...context, credentials: createCredentials(settings) };
-    description = (await callNode(address, dialContext, "describe", [])) as Description;
+    description = (await callNode(address, dialContext, "describe", [])) as NodeDescription;
   } catch (error) {
     if (!isKronError(error)) throw error;
     return { name, address, kind: error.code === "KRON_UNAUTHORIZED" ? "conflict" : "unreachable", error };
@@ -203,7 +203,7 @@ function createReporter(
   return (peers) => {
     const missing = peers.flatMap((peer) => ("error" in peer ? [peer] : []));
     const reasons = missing.map(({ error }) => error.message);
-    if (clock.monotonicMs() - startMs < quietMs || reasons.join() === lastReported) return;
+    if (clock.monotonicMs() - startMs < reportDelayMs || reasons.join() === lastReported) return;
     lastReported = reasons.join();
     logger.warn({ waitingFor: missing.map(({ name }) => name), reasons }, message);
   };

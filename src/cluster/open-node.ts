@@ -44,7 +44,7 @@ export async function openNode<Opened>(
   const { disk } = context;
   const lockJournal: LockRuntimeJournal = (options) => ClusteredJournal.lock(settings, options);
   await prepareNode(directory, settings, context);
-  if (readVote(directory, disk) === undefined) await joinUnlessFirst(directory, settings, context);
+  if (readVote(directory, disk) === undefined) await joinUnlessBootstrapping(directory, settings, context);
   try {
     return await open(lockJournal);
   } catch (error) {
@@ -52,7 +52,7 @@ export async function openNode<Opened>(
     // before the cluster existed.
     const hasNoPeers = knownPeerAddresses(directory, disk, settings.join).length === 0;
     const vote = readVote(directory, disk);
-    if (!isDamage(error) || hasNoPeers || vote === undefined) throw error;
+    if (!isCorruptionError(error) || hasNoPeers || vote === undefined) throw error;
     settings.logger.error(
       { err: error },
       "This node's files are damaged. It will rejoin the cluster once it has fetched the state from the leader",
@@ -67,7 +67,11 @@ const joinRetryDelayMs = 1_000;
 const permanentJoinCodes: readonly KronErrorCode[] = ["KRON_DIR_UNUSABLE", "KRON_DIR_LOCKED", "KRON_DATA_VERSION"];
 
 /** For a new node with no `join` addresses. Resolves once it has joined a cluster, or once it's safe for it to bootstrap one. */
-async function joinUnlessFirst(directory: string, settings: ClusterSettings, context: ReplaceContext): Promise<void> {
+async function joinUnlessBootstrapping(
+  directory: string,
+  settings: ClusterSettings,
+  context: ReplaceContext,
+): Promise<void> {
   const { disk, signal } = context;
   const hasData = !disk.exists(join(directory, joiningFileName)) && findJournalFile(directory, disk) !== undefined;
   // A directory with data can't be a replacement for a lost disk.
@@ -115,7 +119,7 @@ async function waitForState(
   }
 }
 
-function isDamage(error: unknown): error is KronError {
+function isCorruptionError(error: unknown): error is KronError {
   return isKronError(error, "KRON_JOURNAL_CORRUPT") || isKronError(error, "KRON_SNAPSHOT_CORRUPT");
 }
 
@@ -149,7 +153,7 @@ export async function prepareNode(
 }
 
 /**
- * Throws if the directory belongs to a different cluster than the one we're told to join. Skips the network check if a join address is
+ * Throws if the directory belongs to a different cluster than the one at `settings.join`. Skips the network check if a join address is
  * already a known peer.
  */
 async function requireSameCluster(

@@ -14,7 +14,13 @@
  */
 
 import { join } from "node:path";
-import { droppedFileName, fetchedSuffix, historyPath, isHistoryName, listHistory } from "../history/history-files.ts";
+import {
+  fetchedSuffix,
+  historyPath,
+  isHistoryName,
+  listHistory,
+  pruneRecordFileName,
+} from "../history/history-files.ts";
 import {
   activeName,
   ignoreErrors,
@@ -69,7 +75,7 @@ export function isBehind(directory: string, disk: Disk): boolean {
 
 /**
  * Replaces the directory's journal, snapshots, and history with the leader's state. The caller must hold the lock. Rejects with peer,
- * network, or disk errors, after which `isBehind` tells whether the replacement is partly done.
+ * network, or disk errors, after which `isBehind` indicates whether the replacement is partly done.
  */
 export async function replaceState(
   directory: string,
@@ -307,8 +313,10 @@ export class SnapshotOffers implements SnapshotSource {
       const hash = await hashFile(disk, file, bytes);
       if (hash === undefined) throw new KronError("KRON_SNAPSHOT_FAILED", "The snapshot copy is truncated");
       // Send the record of pruned history last, since more may be pruned during the transfer.
-      const segments = listHistory(directory, disk).filter((name) => isHistoryName(name) && name !== droppedFileName);
-      return [offerName, bytes, hash, backend.kind, [...segments, droppedFileName]];
+      const segments = listHistory(directory, disk).filter(
+        (name) => isHistoryName(name) && name !== pruneRecordFileName,
+      );
+      return [offerName, bytes, hash, backend.kind, [...segments, pruneRecordFileName]];
     } finally {
       disk.close(file);
     }

@@ -210,7 +210,7 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
 const checkpointNames: ReadonlySet<string> = new Set(["records", "size", "every"]);
 const outputNames: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
 const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
-const maxGroupMs = 60_000;
+const maxGroupCommitMs = 60_000;
 const maxConcurrency = 60_000;
 const maxWaitingLimit = 1_000_000_000;
 const maxThreads = 256;
@@ -326,7 +326,7 @@ function parseDurability(value: unknown, label: string): Durability {
   if (value === undefined || value === "always") return { kind: "always" };
   if (value === "everysec") return { kind: "everysec" };
   if (typeof value === "string" && value.startsWith("group:")) {
-    const ms = parseDuration(value.slice("group:".length), label, { minMs: 1, maxMs: maxGroupMs });
+    const ms = parseDuration(value.slice("group:".length), label, { minMs: 1, maxMs: maxGroupCommitMs });
     return { kind: "group", ms };
   }
   const message = `Expected ${label} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;

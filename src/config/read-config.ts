@@ -31,7 +31,7 @@ import { type KronOptions, kronOptionNames, parseKronOptions, type RuntimeOption
 type ConfigOrigin = "flag" | "environment" | "file" | "default";
 
 /** An option that can also be set with a flag or an environment variable. */
-interface AmbientOption {
+interface OverridableOption {
   readonly option: string;
   readonly flag: string;
   readonly variable: string;
@@ -42,7 +42,7 @@ interface AmbientOption {
 export type ConfigFlags = Readonly<Record<string, string | undefined>>;
 
 /** The options that have a flag and an environment variable. */
-export const ambientOptions: readonly AmbientOption[] = [
+export const overridableOptions: readonly OverridableOption[] = [
   { option: "dataDir", flag: "--data-dir", variable: "KRON_HOME" },
   { option: "timezone", flag: "--tz", variable: "KRON_TZ" },
   { option: "logLevel", flag: "--log-level", variable: "KRON_LOG_LEVEL" },
@@ -189,7 +189,7 @@ function mergeLayers(
   for (const [option, value] of Object.entries(file)) {
     if (value !== undefined) options.set(option, { value, origin: "file", location: option });
   }
-  for (const { option, flag, variable, isInteger } of ambientOptions) {
+  for (const { option, flag, variable, isInteger } of overridableOptions) {
     const [text, origin, location] =
       flags[option] !== undefined
         ? [flags[option], "flag" as const, flag]
@@ -338,10 +338,10 @@ function exportOf(loaded: unknown, file: string): unknown {
 function loadError(file: string, cause: unknown): KronError {
   const message = messageOf(cause);
   const { code } = cause as { readonly code?: unknown };
-  const isPackage = code === "ERR_MODULE_NOT_FOUND" && message.includes("'kron-scheduler'");
+  const isKronMissing = code === "ERR_MODULE_NOT_FOUND" && message.includes("'kron-scheduler'");
   return configFileError(file, `Cannot load ${file}: ${message}`, {
     cause,
-    ...(isPackage && {
+    ...(isKronMissing && {
       hint: `Run \`npm install ${installSpecifier()}\` in ${dirname(file)}, or export the object without defineConfig()`,
     }),
   });

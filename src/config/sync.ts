@@ -1,9 +1,9 @@
 /**
  * Reconciles the stored timers with a config file: read the marks, plan, apply the changes, and update the marks.
  *
- * A mark says which config or crontab declared a timer, so that pruning only removes timers that it declared earlier. Marks are in the log.
- * They're written before the timers change (`pending`), and again afterward (`settled`). An interrupted sync may leave too many, but a mark
- * only counts if its fingerprint matches the stored timer.
+ * A mark records which config or crontab declared a timer, so that a sync only prunes its own timers. Marks are written to the log before
+ * the timers change (`pending`), and again afterward (`settled`). An interrupted sync may leave stale marks behind, but a mark only counts
+ * if its fingerprint matches the stored timer.
  */
 
 import { fingerprint, type Mark, planSync, type StoredTimer, type SyncStep } from "../core/plan/sync-plan.ts";
@@ -15,7 +15,7 @@ import type { DeclaredTimerOptions } from "./kron-options.ts";
 /** Somewhere timers can be read and changed: a runtime in this or another process, or an offline data directory. */
 export interface TimerStore {
   /** Returns the stored timers with these IDs, excluding cancelled ones. */
-  recorded(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, StoredTimer>>;
+  getTimers(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, StoredTimer>>;
   /** Durably creates, updates, and prunes timers. Returns the IDs of the ones it updated. */
   apply(changes: readonly SyncChange[]): Promise<ReadonlySet<string>>;
   /** Returns the marks of every source. */
@@ -57,7 +57,7 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
     if (markedBy === source) marks.set(id, { settled, pending });
     else otherMarks.set(id, markedBy);
   }
-  const recorded = await store.recorded(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
+  const recorded = await store.getTimers(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
   const steps = planSync({ declared: timers, recorded, marks, otherMarks, prune, adopt });
   const hasRejections = steps.some(({ kind }) => kind === "reject");
   if (request.isDryRun || (hasRejections && request.onRejected === "stop")) return { steps, isDone: false };
@@ -65,11 +65,11 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
   await store.mark(changedMarks(source, marks, pending));
   const updated = await store.apply(changesOf(steps, timers));
   await store.mark(changedMarks(source, pending, settledMarks(steps, marks)));
-  return { steps: steps.map((step) => resolveUnsureStep(step, updated)), isDone: true };
+  return { steps: steps.map((step) => resolveUncertainStep(step, updated)), isDone: true };
 }
 
 /** If a timer's secrets couldn't be compared up front, the result of the update reveals whether they differed. */
-function resolveUnsureStep(step: SyncStep, updated: ReadonlySet<string>): SyncStep {
+function resolveUncertainStep(step: SyncStep, updated: ReadonlySet<string>): SyncStep {
   if (step.kind !== "unchanged" || !step.isUncertain) return step;
   if (!updated.has(step.id)) return { ...step, isUncertain: false };
   const { id, declared, adopts } = step;

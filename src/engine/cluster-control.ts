@@ -21,8 +21,8 @@ export interface ClusterControl {
    */
   request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown>;
   /**
-   * Calls the `read` handler on another node that's the leader. Rejects with the handler's error. Resolves to undefined, without waiting
-   * for an election, if this node is the leader, or if there's none that responds.
+   * Calls the leader's `read` handler. Rejects with the handler's error. Resolves to undefined, without waiting for an election, if this
+   * node is the leader or no leader responds.
    */
   readFromLeader(params: unknown, signal?: AbortSignal): Promise<{ readonly result: unknown } | undefined>;
   /** Calls a method on every reachable node. Returns the responses by node ID. */

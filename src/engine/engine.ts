@@ -35,7 +35,7 @@ import { QueueRegistry } from "./queue-registry.ts";
 import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
 import type { Recurrences } from "./scheduling/recurrences.ts";
 import { Scheduler } from "./scheduling/scheduler.ts";
-import { TaskSignals } from "./scheduling/task-router.ts";
+import { WorkerSignals } from "./scheduling/task-router.ts";
 
 /** The longest the engine sleeps, which bounds how long a clock step can go unnoticed. */
 export const maxWakeMs = 30_000;
@@ -95,7 +95,7 @@ export class Engine implements LogWriterListener {
   /** Orders the changes to each timer. */
   readonly locks = new KeyedMutex();
   /** Notifies the worker API of events. */
-  readonly signals = new TaskSignals();
+  readonly signals = new WorkerSignals();
   /** Each returns the newest format that some group of the log's readers supports, or 0 while that's unknown. */
   readonly readerFormats: (() => number)[] = [];
   readonly recurrences: Recurrences;
@@ -138,7 +138,7 @@ export class Engine implements LogWriterListener {
     this.orphanDeadlines = new OrphanDeadlines(options.clock, options.orphanAfterMs);
     this.finishedTimers = new FinishedTimers(this.logWriter, {
       history: options.history,
-      requireOpen: () => this.requireOpen(),
+      requireWritable: () => this.requireWritable(),
       isChanging: (timerIndex) =>
         !this.locks.isIdle && this.locks.whenUnlocked(this.data.timers.idOf(timerIndex) as string) !== undefined,
       isStarting: () => this.#state === "paused",
@@ -356,7 +356,7 @@ export class Engine implements LogWriterListener {
     // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
     const { data } = this;
-    this.clockMonitor.begin(this.scheduler);
+    this.clockMonitor.onBecomeLeader(this.scheduler);
     this.#stallWarnings.ignoreWaitsBefore(this.clock.nowMs());
     this.workerRegistry.start();
     this.apps.lead();
@@ -432,7 +432,7 @@ export class Engine implements LogWriterListener {
   }
 
   /** Throws the error from `checkWritable`, if any. Call it before proposing or reserving anything. */
-  requireOpen(): void {
+  requireWritable(): void {
     const error = this.checkWritable();
     if (error !== undefined) throw error;
   }
@@ -499,7 +499,7 @@ export class Engine implements LogWriterListener {
     if (!isFollowing) for (const run of applied.runsToStop) this.#stop(run);
     this.dispatcher.prefetch.resume();
     if (isFollowing) {
-      this.clockMonitor.onFollowed();
+      this.clockMonitor.onAppliedAsFollower();
       return;
     }
     // 5. Requeue the timers that changed.

@@ -3,7 +3,7 @@
  * entry commits, it's applied to the state and the callers get their outcomes, so nothing is acknowledged before it's durable.
  *
  * An invalid record must not take the rest of its entry with it. When an entry can't be written, it's split into groups (the records of one
- * `together` call, or a single record), and only the invalid group is rejected.
+ * `inSameEntry` call, or a single record), and only the invalid group is rejected.
  */
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
@@ -43,10 +43,10 @@ export interface LogWriterListener {
 }
 
 const maxRecordsPerEntry = 4_096;
-const maxEntryWeight = 1 << 20;
-const defaultWeight = 64;
+const maxEntryBytes = 1 << 20;
+const defaultRecordBytes = 64;
 /** An upper bound on the size of a result record, including its error or return value. */
-const retriedRecordWeight = 64 << 10;
+const retriedRecordBytes = 64 << 10;
 const maxBacklogBytes = 64 << 20;
 /** The index of `count` in a `RequestRecorded` record. */
 const countIndex = 2;
@@ -62,11 +62,11 @@ export class LogWriter implements LogSink {
   #log: Log | undefined;
   #batch: Batch = [0];
   #settles: (Settle | undefined)[] = [];
-  #weight = 0;
+  #batchBytes = 0;
   #isFlushQueued = false;
   /** The position in `#settles` of each group's first record. */
   #groupStarts: number[] = [];
-  /** `open`: inside `together`, before its first record. `joining`: further records join that record's group. */
+  /** `open`: inside `inSameEntry`, before its first record. `joining`: further records join that record's group. */
   #group: "none" | "open" | "joining" = "none";
   #inFlight = new ChurnMap<Entry, (Settle | undefined)[]>();
   /** The most recently sampled commit latency, from proposal to durability. */
@@ -118,15 +118,15 @@ export class LogWriter implements LogSink {
     );
   }
 
-  /** Adds a record to the current batch. `weight` is its approximate size in bytes, which only matters for large records. */
-  propose(record: LogRecord, settle?: Settle, weight: number = defaultWeight): void {
-    const isFull = this.#batch.length > maxRecordsPerEntry || this.#weight + weight > maxEntryWeight;
+  /** Adds a record to the current batch. `estimatedBytes` only matters for large records. */
+  propose(record: LogRecord, settle?: Settle, estimatedBytes: number = defaultRecordBytes): void {
+    const isFull = this.#batch.length > maxRecordsPerEntry || this.#batchBytes + estimatedBytes > maxEntryBytes;
     if (isFull && this.#group === "none") this.#flush();
     if (this.#group !== "joining") this.#groupStarts.push(this.#settles.length);
     if (this.#group === "open") this.#group = "joining";
     this.#batch.push(record);
     this.#settles.push(settle);
-    this.#weight += weight;
+    this.#batchBytes += estimatedBytes;
     if (this.#isFlushQueued) return;
     this.#isFlushQueued = true;
     queueMicrotask(() => {
@@ -136,15 +136,15 @@ export class LogWriter implements LogSink {
     });
   }
 
-  /** Proposes a record and resolves to its outcome. Rejects if it isn't written. See `together` for `requestId`. */
-  submit(record: LogRecord, weight?: number, requestId?: string): Promise<Outcome> {
+  /** Proposes a record and resolves to its outcome. Rejects if it isn't written. See `inSameEntry` for `requestId`. */
+  submit(record: LogRecord, estimatedBytes?: number, requestId?: string): Promise<Outcome> {
     return new Promise((resolve, reject) => {
       const settle: Settle = (outcome, error) => {
         if (outcome === undefined) reject(error);
         else resolve(outcome);
       };
-      if (requestId === undefined) this.propose(record, settle, weight);
-      else this.together(requestId, () => this.propose(record, settle, weight));
+      if (requestId === undefined) this.propose(record, settle, estimatedBytes);
+      else this.inSameEntry(requestId, () => this.propose(record, settle, estimatedBytes));
     });
   }
 
@@ -152,10 +152,10 @@ export class LogWriter implements LogSink {
    * Puts all the records that the callback proposes in the same entry. If `requestId` has been seen before, the records are rejected with
    * the earlier result (see `Rejection.originalRuns`). Calls can be nested.
    */
-  together<Result>(requestId: string | undefined, propose: () => Result): Result {
+  inSameEntry<Result>(requestId: string | undefined, propose: () => Result): Result {
     const isOutermost = this.#group === "none";
     if (isOutermost) {
-      if (this.#batch.length > maxRecordsPerEntry / 2 || this.#weight > maxEntryWeight / 2) this.#flush();
+      if (this.#batch.length > maxRecordsPerEntry / 2 || this.#batchBytes > maxEntryBytes / 2) this.#flush();
       this.#group = "open";
     }
     const request: [kind: typeof Kind.REQUEST_RECORDED, id: string, count: number] | undefined =
@@ -172,12 +172,12 @@ export class LogWriter implements LogSink {
 
   /**
    * Writes the callback's records as a separate entry, stamped with the time passed to the callback. That way, no timer can fall due
-   * between a slow plan and its entry. See `together` for `requestId`.
+   * between a slow plan and its entry. See `inSameEntry` for `requestId`.
    */
   writeSeparately(requestId: string | undefined, propose: (nowMs: number) => void): void {
     this.#flush();
     const nowMs = this.#clock.nowMs();
-    this.together(requestId, () => propose(nowMs));
+    this.inSameEntry(requestId, () => propose(nowMs));
     this.#flush(nowMs);
   }
 
@@ -197,7 +197,7 @@ export class LogWriter implements LogSink {
     this.#batch = [0];
     this.#settles = [];
     this.#groupStarts = [];
-    this.#weight = 0;
+    this.#batchBytes = 0;
     const leading = this.#listener?.leadingRecord();
     if (leading !== undefined) {
       entry.splice(1, 0, leading);
@@ -330,7 +330,7 @@ export class LogWriter implements LogSink {
     if (this.#recordsToRetry.length === 0) return;
     const records = this.#recordsToRetry;
     this.#recordsToRetry = [];
-    for (const record of records) this.propose(record, undefined, retriedRecordWeight);
+    for (const record of records) this.propose(record, undefined, retriedRecordBytes);
   }
 
   /** Proposes the backlog again once a second until the disk accepts it. If there's no backlog, a no-op record probes the disk. */

@@ -165,13 +165,13 @@ export class QueueRegistry {
     }
   }
 
-  #propose(record: LogRecord, weight?: number): void {
+  #propose(record: LogRecord, estimatedBytes?: number): void {
     this.#pendingRecordCount += 1;
     const settle = (outcome: unknown): void => {
       this.#pendingRecordCount -= 1;
       this.#isLogStale ||= outcome === undefined;
     };
-    this.#deps.logWriter.propose(record, settle, weight);
+    this.#deps.logWriter.propose(record, settle, estimatedBytes);
   }
 
   #merge(): Map<Tenant, DeclaredQueues> {

@@ -5,8 +5,8 @@ import type { HistoryRow } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../core/model/outcome.ts";
 import { copyPayload, fromLoggedPayload } from "../core/model/payload.ts";
-import { type AttemptRecord, formatRunId, isBackingOff, lastAttemptOf, type Run } from "../core/model/run.ts";
-import { lateMsOf, parseProcess, type RunMetadata, viewLine, waitReasonOf } from "../core/model/run-details.ts";
+import { type AttemptRecord, attemptLimitOf, formatRunId, isBackingOff, type Run } from "../core/model/run.ts";
+import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/run-details.ts";
 import { createOptionsFormatter } from "../core/options/definition-options.ts";
 import { jitterOf } from "../core/plan/recurrence.ts";
 import { isReboot } from "../core/state/definition-table.ts";
@@ -93,7 +93,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     state: runStateOf(run, clock.nowMs()),
     isManual: run.isManual,
     attempt: run.attempt,
-    maxAttempts: lastAttemptOf(run, retry),
+    maxAttempts: attemptLimitOf(run, retry),
     scheduledAtMs: run.scheduledAtMs,
     dueAtMs: run.dueAtMs,
     startedAtMs: run.startedAtMs || undefined,
@@ -127,7 +127,7 @@ function viewDiagnostics(run: Run | HistoryRow, metadata: RunMetadata | undefine
     ...(lateMs !== undefined && { lateMs }),
     ...(waitedFor !== undefined && { waitedFor }),
     ...(startedBy !== undefined && { startedBy }),
-    ...(log !== undefined && { log: log.lines.map(viewLine) }),
+    ...(log !== undefined && { log: log.lines.map(toLogLine) }),
     ...(log !== undefined && log.droppedCount > 0 && { droppedLineCount: log.droppedCount }),
   };
 }

@@ -1,6 +1,6 @@
 /** Long-term storage for history blocks: either files in a directory (`segment-files.ts`) or rows in PostgreSQL. */
 
-import { type Block, createRowFinder, rowsOf, verifyBlock } from "./block.ts";
+import { type Block, createRowFinder, decodeBlockRows, verifyBlock } from "./block.ts";
 import { isDropped, type PruneRecord, readPruneRecord, removedRowsOf } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
@@ -16,7 +16,7 @@ export interface ScannedBlock {
  * processes closed them at different rows. Any method can throw or reject with a disk or database error.
  */
 export interface Archive {
-  /** Yields a series' blocks that might match, newest first. Each step is short. */
+  /** Yields a series' blocks that might match, newest first, without blocking for long between them. */
   find(series: Series, filter: BlockFilter): AsyncIterable<ScannedBlock>;
   /** Appends a block, unless the series already has its last row. Calls must not overlap. */
   append(block: Block): Promise<void>;
@@ -27,8 +27,8 @@ export interface Archive {
   /** Deletes one of `segments`. Does nothing if it has grown since it was listed. */
   drop(segment: Summary): void | Promise<void>;
   /** Reads the serialized record of what has been pruned, or undefined if nothing has. */
-  readDropped(): string | undefined | Promise<string | undefined>;
-  writeDropped(text: string): void | Promise<void>;
+  readPruneRecordJson(): string | undefined | Promise<string | undefined>;
+  writePruneRecordJson(text: string): void | Promise<void>;
   close(): void;
 }
 
@@ -41,7 +41,7 @@ export interface DamagedBlock {
 }
 
 /** Yields the blocks that start within the first `count` rows, newest first within each series. Propagates the archive's errors. */
-export async function* blocksOf(archive: Archive, count: number): AsyncGenerator<Block | DamagedBlock, void> {
+export async function* readAllBlocks(archive: Archive, count: number): AsyncGenerator<Block | DamagedBlock, void> {
   for (const series of seriesNames) {
     for await (const { firstSeq, bytes } of archive.find(series, blockFilterOf({ below: count + 1 }))) {
       if (bytes !== undefined) yield verifyBlock(bytes) ?? { series, firstSeq };
@@ -74,7 +74,7 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
   const find = createRowFinder({}, blockFilterOf({}), { nowMs: 0, ageMs: 0 });
   const initialPruneRecord = await readPruneRecord(archive);
   let below = 0;
-  for await (const block of blocksOf(archive, count)) {
+  for await (const block of readAllBlocks(archive, count)) {
     if (!("header" in block)) {
       damaged.push(block);
       continue;
@@ -88,7 +88,7 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
     sum.rows +=
       lastSeq < below && !isDropped(initialPruneRecord, series, firstSeq, lastSeq)
         ? rows
-        : find(rowsOf(block), below).filter(({ seq }) => !isDropped(initialPruneRecord, series, seq)).length;
+        : find(decodeBlockRows(block), below).filter(({ seq }) => !isDropped(initialPruneRecord, series, seq)).length;
     sum.bytes += bytes;
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
     below = Math.min(below, firstSeq);

@@ -468,7 +468,7 @@ export function deflateBlockSync(block: Block): Block {
 let decodedNumbers: Float64Array | undefined;
 
 /** Decodes a block's head. The body is inflated on first use. */
-export function rowsOf({ header, bytes }: Block): BlockRows {
+export function decodeBlockRows({ header, bytes }: Block): BlockRows {
   const [, storedHead, storedBody] = partsOf(bytes, header);
   const inflate = (stored: Buffer): Buffer =>
     header.kind === "plain" || stored.length === 0 ? stored : inflateRawSync(stored);

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import type { Disk } from "../ports.ts";
 
 /** The file that records what has been pruned. */
-export const droppedFileName = "dropped.json";
+export const pruneRecordFileName = "dropped.json";
 
 /** The suffix of a file fetched from another node. */
 export const fetchedSuffix = ".fetched";
@@ -25,9 +25,9 @@ export function segmentName(series: string, firstSeq: number): string {
   return `${series}-${String(firstSeq).padStart(16, "0")}.seg`;
 }
 
-/** Whether `name` is a segment or `droppedFileName`. */
+/** Whether `name` is a segment or `pruneRecordFileName`. */
 export function isHistoryName(name: string): boolean {
-  return name === droppedFileName || /^[a-z]+-\d{16}\.seg$/.test(name);
+  return name === pruneRecordFileName || /^[a-z]+-\d{16}\.seg$/.test(name);
 }
 
 /** Lists the history directory, sorted. Returns an empty array if it doesn't exist. */

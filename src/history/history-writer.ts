@@ -35,7 +35,7 @@ export class HistoryWriter implements CheckpointedHistory {
     assert(history.archive !== undefined, "a history that is being written has an archive");
     this.#archive = history.archive;
     this.#report = report;
-    history.recent.onClosed = () => this.#wake();
+    history.recent.onBlockClosed = () => this.#wake();
     if (history.recent.waiting.length > 0) this.#wake();
   }
 
@@ -62,7 +62,7 @@ export class HistoryWriter implements CheckpointedHistory {
     if (chosen.length > 0) {
       // If a power failure lost these rows' entries, their numbers would be reused for rows that are already recorded as pruned.
       await syncLog();
-      await this.#countDropped(segments, chosen);
+      await this.#recordDropped(segments, chosen);
     }
     // Record the pruning before deleting, so a crash in between leaves no row unaccounted for. On a full disk, we have to delete first.
     await this.#savePruneRecord().catch((error: unknown) => {
@@ -70,14 +70,14 @@ export class HistoryWriter implements CheckpointedHistory {
     });
     for (const [segment] of chosen) await this.#archive.drop(segment);
     await this.#savePruneRecord();
-    const through = (series: Series): number =>
+    const prunedThrough = (series: Series): number =>
       history.pruneRecord.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
-    history.droppedThrough = { jobs: through("jobs"), dead: through("dead") };
+    history.droppedThrough = { jobs: prunedThrough("jobs"), dead: prunedThrough("dead") };
     history.prunedAtMs = nowMs;
     return Math.min(...retained.map((segment) => expiryOf(segment, history.retention)));
   }
 
-  async #countDropped(
+  async #recordDropped(
     segments: readonly Summary[],
     chosen: readonly (readonly [Summary, DropReason])[],
   ): Promise<void> {
@@ -109,7 +109,7 @@ export class HistoryWriter implements CheckpointedHistory {
 
   async #savePruneRecord(): Promise<void> {
     if (this.#isPruneRecordSaved) return;
-    await this.#archive.writeDropped(JSON.stringify(this.#history.pruneRecord));
+    await this.#archive.writePruneRecordJson(JSON.stringify(this.#history.pruneRecord));
     this.#isPruneRecordSaved = true;
   }
 

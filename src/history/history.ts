@@ -19,7 +19,7 @@ import type { ReportSnapshotNotice } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive } from "./archive.ts";
-import { type BlockRows, createRowFinder, rowsOf, termsOf, verifyBlock } from "./block.ts";
+import { type BlockRows, createRowFinder, decodeBlockRows, termsOf, verifyBlock } from "./block.ts";
 import { emptyPruneRecord, isDropped, type PruneRecord, readPruneRecord, removedRowsOf } from "./pruning.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 import {
@@ -34,7 +34,7 @@ import {
 
 /** The dependencies of `History`. */
 export interface HistoryDeps {
-  /** Its rows are recorded from now on, or from an earlier call to `RecentBlocks.of`. */
+  /** This state's history rows are recorded from now on, or since `RecentBlocks.of` was first called on it. */
   readonly state: State;
   /** Without an archive, all rows stay in memory. */
   readonly archive?: Archive | undefined;
@@ -45,7 +45,7 @@ export interface HistoryDeps {
 }
 
 /** One step of a scan through a series. */
-interface Step {
+interface ScanStep {
   /** Oldest first. */
   readonly rows: FinishedRun[];
   /** The series has no more rows at or above this sequence number. */
@@ -55,7 +55,7 @@ interface Step {
 
 /** A scan's position in one series. */
 interface Cursor {
-  readonly steps: AsyncGenerator<Step, void>;
+  readonly steps: AsyncGenerator<ScanStep, void>;
   below: number;
   /** Rows held back until newer rows from other series have been yielded, oldest first. */
   rows: FinishedRun[];
@@ -202,14 +202,14 @@ export class History implements HistorySource {
     series: Series,
     filter: BlockFilter,
     find: (rows: BlockRows, below: number) => FinishedRun[],
-  ): AsyncGenerator<Step, void> {
+  ): AsyncGenerator<ScanStep, void> {
     const { recent, archive } = this;
     // Snapshot both lists together. Blocks that close later contain no other rows, and reach the archive before they leave the list.
     const { waiting } = recent;
-    const open = recent.openOf(series);
-    let below = Math.min(filter.below, recent.closedCountOf(series) + 1);
+    const open = recent.openBlockOf(series);
+    let below = Math.min(filter.below, recent.lastClosedSeqOf(series) + 1);
     yield { rows: open === undefined ? [] : find(open.rows, filter.below), below };
-    const pass = (firstSeq: number, reachedMs: number, rows: BlockRows | undefined): Step => {
+    const advancePast = (firstSeq: number, reachedMs: number, rows: BlockRows | undefined): ScanStep => {
       const found = rows === undefined ? [] : find(rows, below);
       below = Math.min(below, firstSeq);
       return { rows: found, below, reachedMs };
@@ -219,12 +219,12 @@ export class History implements HistorySource {
       if (header.series !== series || header.firstSeq >= below) continue;
       const terms = filter.terms.length > 0 ? termsOf(block.bytes, header) : undefined;
       const isCandidate = mayMatch(header, filter) && filter.terms.every((term) => terms?.includes(term));
-      yield pass(header.firstSeq, header.minMs, isCandidate ? rowsOf(block) : undefined);
+      yield advancePast(header.firstSeq, header.minMs, isCandidate ? decodeBlockRows(block) : undefined);
     }
     for await (const { firstSeq, minMs, bytes } of archive?.find(series, { ...filter, below }) ?? []) {
       const block = bytes && verifyBlock(bytes);
       if (bytes !== undefined && block === undefined) this.#onDamagedBlock(series, firstSeq);
-      yield pass(firstSeq, minMs, block && rowsOf(block));
+      yield advancePast(firstSeq, minMs, block && decodeBlockRows(block));
     }
   }
 

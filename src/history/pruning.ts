@@ -16,7 +16,7 @@ import { type Series, type Summary, seriesNames } from "./summary.ts";
 export type DropReason = "age" | "size";
 
 /** Totals for the rows that were dropped from one series for one reason. */
-export interface Dropped {
+export interface DroppedTotals {
   readonly series: Series;
   readonly reason: DropReason;
   readonly rows: number;
@@ -30,7 +30,7 @@ export type DroppedRange = Pick<Summary, "series" | "firstSeq" | "lastSeq">;
 
 /** Accounts for the rows that an archive no longer has. */
 export interface PruneRecord {
-  readonly dropped: readonly Dropped[];
+  readonly dropped: readonly DroppedTotals[];
   /** Ranges of the same series neither overlap nor touch. A series has several only if a longer `history.age` retains a segment. */
   readonly ranges: readonly DroppedRange[];
   /** Missing rows that `kron journal compact` has written off. */
@@ -40,7 +40,7 @@ export interface PruneRecord {
 /** The prune record for an archive that has never dropped anything. */
 export const emptyPruneRecord: PruneRecord = { dropped: [], ranges: [], lostRows: 0 };
 
-const busyShare = 1 / 8;
+const maxBusySeriesShare = 1 / 8;
 
 /** Chooses the segments to drop, and why. Within a series, both the input and the output are oldest first. */
 export function chooseSegmentsToDrop(
@@ -57,7 +57,7 @@ export function chooseSegmentsToDrop(
   // The newest segment of a series stays, because callers may still be waiting for the results in it.
   const canShrink = ({ length }: readonly Summary[]): boolean => length > 1;
   while (bytesOf([...others.flat(), ...dead]) > retention.bytes) {
-    const first = bytesOf(busy) > retention.bytes * busyShare ? [busy] : [];
+    const first = bytesOf(busy) > retention.bytes * maxBusySeriesShare ? [busy] : [];
     const largestFirst = others.toSorted((a, b) => bytesOf(b) - bytesOf(a));
     const segment = [...first, ...largestFirst, dead].find(canShrink)?.shift();
     if (segment === undefined) break;
@@ -96,7 +96,7 @@ export function withDropped(
   const ranges = [...pruneRecord.ranges.filter((existing) => !touching.includes(existing)), range];
   if (rows === 0) return { ...pruneRecord, ranges };
   const before = pruneRecord.dropped.find((totals) => totals.series === series && totals.reason === reason);
-  const sum: Dropped = {
+  const sum: DroppedTotals = {
     series,
     reason,
     rows: rows + (before?.rows ?? 0),
@@ -120,7 +120,7 @@ export function removedRowsOf({ dropped, lostRows }: PruneRecord): number {
 
 /** Reads an archive's prune record. A corrupt one counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
 export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
-  const text = await archive.readDropped();
+  const text = await archive.readPruneRecordJson();
   if (text === undefined) return emptyPruneRecord;
   const isValid = (series: Series, ...numbers: number[]): boolean =>
     seriesNames.includes(series) && numbers.every(Number.isSafeInteger);

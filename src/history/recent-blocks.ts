@@ -17,12 +17,12 @@ export class RecentBlocks implements HistorySink {
   /** Rows up to this sequence number predate this sink, and are in the archive. */
   readonly baseCount: number;
   /** Called during `apply` when a block closes. Must not throw. */
-  onClosed: () => void = () => undefined;
+  onBlockClosed: () => void = () => undefined;
   /** The earliest finish time of any row added so far. */
   oldestMs = Number.POSITIVE_INFINITY;
   readonly #open: { [Name in Series]?: OpenBlock } = {};
   /** The sequence number of the last row in a closed block, per series. */
-  readonly #closedCounts: { [Name in Series]?: number } = {};
+  readonly #lastClosedSeqs: { [Name in Series]?: number } = {};
   #waiting: readonly Block[] = [];
   #waitingBytes = 0;
 
@@ -47,13 +47,13 @@ export class RecentBlocks implements HistorySink {
     return this.#waitingBytes;
   }
 
-  openOf(series: Series): OpenBlock | undefined {
+  openBlockOf(series: Series): OpenBlock | undefined {
     return this.#open[series];
   }
 
   /** Returns an upper bound on the sequence numbers in a series' closed blocks. */
-  closedCountOf(series: Series): number {
-    return this.#closedCounts[series] ?? this.baseCount;
+  lastClosedSeqOf(series: Series): number {
+    return this.#lastClosedSeqs[series] ?? this.baseCount;
   }
 
   add(timerIndex: number, row: HistoryRow, ownPayload: unknown): void {
@@ -86,10 +86,10 @@ export class RecentBlocks implements HistorySink {
     if (bytes === undefined) return;
     const block =
       this.#waitingBytes > maxUncompressedBytes ? deflateBlockSync(trustedBlock(bytes)) : trustedBlock(bytes);
-    this.#closedCounts[series] = block.header.lastSeq;
+    this.#lastClosedSeqs[series] = block.header.lastSeq;
     this.#waiting = [...this.#waiting, block];
     this.#waitingBytes += block.bytes.length;
-    this.onClosed();
+    this.onBlockClosed();
   }
 }
 

@@ -39,7 +39,7 @@ export interface RuntimeJournal extends CheckpointedJournal {
   /** Returns the cluster, if there is one. */
   cluster?(): ClusterControl | undefined;
   /** Starts accepting entries from the engine, which schedules work whenever this node is the leader. */
-  begin(context: JournalStartContext): Promise<void>;
+  startEngine(context: JournalStartContext): Promise<void>;
   /** Transfers leadership before this runtime drains, so that another node can start new runs. Absent without a cluster. */
   retire?(): Promise<void>;
   /** Stops accepting proposals, and resolves once all of them are synced or rejected. */

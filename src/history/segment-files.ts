@@ -16,7 +16,7 @@ import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive, ScannedBlock } from "./archive.ts";
 import { type Block, termsOf } from "./block.ts";
-import { droppedFileName, historyPath, isHistoryName, listHistory, segmentName } from "./history-files.ts";
+import { historyPath, isHistoryName, listHistory, pruneRecordFileName, segmentName } from "./history-files.ts";
 import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
 import { type BlockFilter, type Header, mayMatch, mergeSummaries, type Series, type Summary } from "./summary.ts";
 
@@ -67,7 +67,7 @@ export class SegmentFiles implements Archive {
     this.#deps = deps;
     const { directory, disk, retention } = deps;
     const names = listHistory(directory, disk);
-    this.#names = names.filter((name) => name !== droppedFileName && isHistoryName(name));
+    this.#names = names.filter((name) => name !== pruneRecordFileName && isHistoryName(name));
     if (retention === undefined) return;
     for (const name of names) {
       if (/\.(fetched|new)$/.test(name)) ignoreErrors(() => disk.remove(historyPath(directory, name)));
@@ -82,7 +82,7 @@ export class SegmentFiles implements Archive {
       const choose = (reader: SegmentReader) =>
         Array.isArray(index) ? reader.choose(index, filter) : reader.find(index, filter);
       const blocks = mayMatch(summary, filter) ? this.#read(path, choose) : [];
-      // Only the lock holder drops files, so for it a missing file is damage. An empty block reports that.
+      // Only the lock holder drops files, so if that's us, a missing file is damage. Yield an empty block, which fails verification.
       if (blocks === undefined && this.#isWriter && this.#segments.includes(segment)) {
         yield { firstSeq: summary.firstSeq, minMs: summary.minMs, bytes: Buffer.alloc(0) };
       }
@@ -136,15 +136,15 @@ export class SegmentFiles implements Archive {
     this.#segments = this.#segments.filter((candidate) => candidate !== segment);
   }
 
-  readDropped(): string | undefined {
+  readPruneRecordJson(): string | undefined {
     const { directory, disk } = this.#deps;
-    return readSmallFile(disk, historyPath(directory, droppedFileName))?.toString();
+    return readSmallFile(disk, historyPath(directory, pruneRecordFileName))?.toString();
   }
 
-  writeDropped(text: string): void {
+  writePruneRecordJson(text: string): void {
     const { directory, disk } = this.#deps;
     disk.createDirectory(historyPath(directory));
-    replaceFile(disk, historyPath(directory, droppedFileName), Buffer.from(text));
+    replaceFile(disk, historyPath(directory, pruneRecordFileName), Buffer.from(text));
   }
 
   close(): void {

@@ -283,7 +283,7 @@ class ClientRequests implements LinkCarrier {
         return;
       case FRAME_KIND.end:
         if (exchange.channel !== CHANNEL.stream) throw unexpectedFrameError(frame);
-        checkFieldCount(body, 0, "an end");
+        checkFieldCount(body, 0, "an END frame");
         this.#remove(seq);
         exchange.ended();
         return;

@@ -91,7 +91,7 @@ function parsePortFile(text: string): IpcEndpoint | undefined {
 const keepAliveMs = 10_000;
 
 /** Configures a remote connection: disables Nagle's algorithm and enables TCP keep-alive. */
-export function prepareRemote(socket: Socket): void {
+export function configureRemoteSocket(socket: Socket): void {
   socket.setNoDelay(true);
   socket.setKeepAlive(true, keepAliveMs);
 }
@@ -101,7 +101,7 @@ export function prepareRemote(socket: Socket): void {
 // Node can't identify the user at the other end of a socket, so access control rests on the directory (mode 0700, owned by this user, not a
 // symbolic link) and the token inside it. Both are checked on every use.
 
-/** Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` if it exists but isn't a directory that's owned by `uid` and closed to others. */
+/** Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` if it exists but isn't a directory that's owned by `uid` and private to them. */
 export function isPrivateDirectory(directory: string, uid = currentUid()): boolean {
   const stats = lstatSync(directory, { throwIfNoEntry: false });
   if (stats === undefined) return false;

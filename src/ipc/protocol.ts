@@ -72,7 +72,7 @@ export interface Request {
   readonly window: number;
 }
 
-const maxTextBytes = 200;
+const maxFieldChars = 200;
 /** The longest deadline, which is the limit of a 32-bit timer. */
 export const maxDeadlineMs = 2 ** 31 - 1;
 
@@ -184,8 +184,8 @@ function parseInteger(value: unknown, min: number, max: number, label: string): 
 }
 
 function parseString(value: unknown, label: string): string {
-  if (typeof value === "string" && value.length <= maxTextBytes) return value;
-  throw protocolError(`Expected ${label} of at most ${maxTextBytes} characters`);
+  if (typeof value === "string" && value.length <= maxFieldChars) return value;
+  throw protocolError(`Expected ${label} of at most ${maxFieldChars} characters`);
 }
 
 function parseBytes(value: unknown, count: number, label: string): Uint8Array {
@@ -265,10 +265,10 @@ export function parseErrorFrame(body: readonly unknown[]): KronError {
   const [code, message, hint, details] = body;
   if (typeof code !== "string" || typeof message !== "string") throw protocolError("Expected a code and a message");
   if (hint !== null && typeof hint !== "string") throw protocolError("Expected the hint to be a string");
-  const more = { ...(hint === null ? {} : { hint }), ...(isDetails(details) ? { details } : {}) };
-  if (isKronErrorCode(code)) return new KronError(code, message, more);
+  const options = { ...(hint === null ? {} : { hint }), ...(isDetails(details) ? { details } : {}) };
+  if (isKronErrorCode(code)) return new KronError(code, message, options);
   // A later version may send codes that this one doesn't know.
-  return new KronError("KRON_INTERNAL", message, { ...more, details: { ...more.details, code: truncate(code) } });
+  return new KronError("KRON_INTERNAL", message, { ...options, details: { ...options.details, code: truncate(code) } });
 }
 
 /** Converts a thrown value to a `KronError` for the peer. Anything that isn't one already becomes `KRON_INTERNAL`. */

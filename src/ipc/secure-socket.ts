@@ -12,7 +12,7 @@ import { pskClientOptions, pskServerOptions } from "../system/net/pre-shared-key
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { systemClock } from "../system/system.ts";
 import { resolvesWithin } from "../system/waiting.ts";
-import { prepareRemote } from "./endpoint.ts";
+import { configureRemoteSocket } from "./endpoint.ts";
 
 const backlog = 511;
 
@@ -38,7 +38,7 @@ export async function dialSecure(
     port,
     ...(isIP(host) === 0 && { servername: host }),
   });
-  prepareRemote(socket);
+  configureRemoteSocket(socket);
   let received = Buffer.alloc(0);
   let cause: Error | undefined;
   const greetedOrClosed = new Promise<void>((resolve) => {
@@ -70,7 +70,7 @@ export function listenSecure(
   const unauthenticated = new UnauthenticatedConnections(systemClock());
   const server = createServer(pskServerOptions(token), (socket) => {
     unauthenticated.markAuthenticated(socket);
-    prepareRemote(socket);
+    configureRemoteSocket(socket);
     socket.on("error", () => socket.destroy());
     accept(socket);
   });

@@ -95,7 +95,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     if (open !== undefined && open.channel !== frame.channel) throw unexpectedFrameError(frame);
     switch (kind) {
       case FRAME_KIND.cancel:
-        checkFieldCount(frame.body, 0, "a cancellation");
+        checkFieldCount(frame.body, 0, "a CANCEL frame");
         if (open !== undefined) this.#cancel(seq, open, cancelledError());
         return;
       case FRAME_KIND.credit: {
@@ -499,7 +499,7 @@ class ServerStream extends ServerCall implements IpcStream {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Call when the stream has ended, and the client has either been told or disconnected. */
+  /** Call when the stream has ended, and the client has been notified or has disconnected. */
   closed(reason: KronError): void {
     if (this.#isClosed) return;
     this.#isClosed = true;

@@ -54,7 +54,7 @@ export class IpcServer {
   readonly #connections: ServerConnections;
   #listening: Listening;
   /** Serializes calls to `relisten`. */
-  #renewals = Promise.resolve();
+  #relistenQueue = Promise.resolve();
   #closing: Promise<void> | undefined;
 
   private constructor(directory: string, listening: Listening, token: Uint8Array, options: IpcServerOptions) {
@@ -102,12 +102,12 @@ export class IpcServer {
       // Close the old listener last, so that the CLI never concludes that nothing is running.
       old.server.close();
     };
-    this.#renewals = this.#renewals
+    this.#relistenQueue = this.#relistenQueue
       .then(renew)
       .catch((err: unknown) =>
         logger.warn({ err }, "Failed to recreate the control socket; CLI commands can't connect to this process"),
       );
-    return this.#renewals;
+    return this.#relistenQueue;
   }
 
   #accept({ server, endpoint }: Listening): void {
@@ -134,7 +134,7 @@ export class IpcServer {
   }
 
   /**
-   * Stops accepting connections and notifies the clients. Resolves once all connections are closed, which takes at most twice `closeTimeoutMs`.
+   * Stops accepting connections and notifies the clients. Resolves once all connections are closed, within twice `closeTimeoutMs`.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -148,12 +148,12 @@ export class IpcServer {
     };
     const stopped = this.#listening;
     stop();
-    await Promise.all([this.#connections.close(), this.#renewals]);
+    await Promise.all([this.#connections.close(), this.#relistenQueue]);
     if (this.#listening !== stopped) stop();
   }
 }
 
-const probeMs = 2_000;
+const probeTimeoutMs = 2_000;
 const backlog = 511;
 
 /** A listening server and its endpoint. */
@@ -180,7 +180,7 @@ async function listenFor(directory: string, server: Server, clock: Clock): Promi
   const portPath = join(directory, portFileName);
   if (path !== undefined && isSocketAt(path)) await removeStale(path, clock);
   if (path === undefined || !(await tryListenAt(path, server))) {
-    await listening(server, { host: loopback, port: 0, backlog, exclusive: true });
+    await listenOrThrow(server, { host: loopback, port: 0, backlog, exclusive: true });
     const { port } = server.address() as { port: number };
     writePrivateFile(portPath, portFileContent(port, process.pid));
     return { server, endpoint: { kind: "tcp", host: loopback, port }, removeFile: createFileRemover(portPath) };
@@ -212,7 +212,7 @@ async function tryListenAt(path: string, server: Server): Promise<boolean> {
   const created = temporarySocketPath(path);
   rmSync(created, { force: true });
   try {
-    await listening(server, { path: created, backlog, exclusive: true });
+    await listenOrThrow(server, { path: created, backlog, exclusive: true });
     if (lstatSync(created).isSocket()) {
       // The directory is already private. This is for tools that only check the socket's mode.
       chmodSync(created, 0o600);
@@ -224,14 +224,14 @@ async function tryListenAt(path: string, server: Server): Promise<boolean> {
     rmSync(created, { force: true });
     return false;
   } catch (error) {
-    // Only a failure to listen, which `listening` wraps, means that sockets aren't supported.
+    // Only a failure to listen, which `listenOrThrow` wraps, means that sockets aren't supported.
     const code = isKronError(error) ? codeOf(error.cause) : undefined;
     if (["EPERM", "ENOTSUP", "EOPNOTSUPP", "EINVAL"].includes(String(code))) return false;
     throw error;
   }
 }
 
-async function listening(server: Server, options: Parameters<Server["listen"]>[0] & object): Promise<void> {
+async function listenOrThrow(server: Server, options: Parameters<Server["listen"]>[0] & object): Promise<void> {
   await once(server.listen(options), "listening").catch((cause: Error) => {
     throw new KronError("KRON_IPC_ENDPOINT", `Cannot listen: ${cause.message}`, { cause });
   });
@@ -262,7 +262,7 @@ async function probe(path: string, clock: Clock): Promise<string> {
     socket.once("connect", () => settle("connected"));
     socket.once("error", (error: NodeJS.ErrnoException) => settle(error.code ?? error.message));
   });
-  await resolvesWithin(clock, settled, probeMs);
+  await resolvesWithin(clock, settled, probeTimeoutMs);
   socket.destroy();
   return result;
 }
@@ -326,7 +326,7 @@ class ServerConnections {
     return this.#clients.size;
   }
 
-  /** Notifies the clients and rejects new connections. Resolves once all connections are closed, which takes at most twice `closeTimeoutMs`. */
+  /** Notifies the clients and rejects new connections. Resolves once all connections are closed, within twice `closeTimeoutMs`. */
   async close(): Promise<void> {
     this.#isClosing = true;
     const empty = new Promise<void>((resolve) => {

@@ -25,9 +25,9 @@ import type { EntryIndex } from "./replica/entry-index.ts";
 import {
   type Chain,
   type EntryPosition,
-  findDurable,
+  findDurableEvidence,
   foreignSegment,
-  hasWrites,
+  hasReplicaWrites,
   type OnEntry,
   type OnFrame,
   type ScanEnd,
@@ -274,11 +274,11 @@ class JournalScan {
       },
     });
     const onEntry: OnEntry = (index, term, entry, position) => {
-      this.#uncommitted.add(hasWrites(chain), name, index, term, entry, position);
+      this.#uncommitted.add(hasReplicaWrites(chain), name, index, term, entry, position);
     };
     let end = scan.run(onEntry);
     for (let attempt = 0; end.kind === "bad"; attempt += 1) {
-      const durable = findDurable(window, end.offset, scan.salt);
+      const durable = findDurableEvidence(window, end.offset, scan.salt);
       const isTorn = durable.index <= chain.index && durable.writes <= chain.writes;
       if (attempt === this.#rereads || (isTorn && scan.unexpectedIndex === 0 && scan.unexpectedWrite === 0)) {
         chain.durable = Math.max(chain.durable, durable.index, chain.writes === 0 ? scan.unexpectedIndex - 1 : 0);
@@ -379,7 +379,11 @@ function endFault(active: ActiveSegmentScan | undefined): string {
 
 /** Describes any synced replica writes that are missing. The node may already have acknowledged them to its peers. */
 function checkWrites(chain: Chain, active: ActiveSegmentScan | undefined, markerWrites: number): string | undefined {
-  const syncedWrites = Math.max(chain.durableWrites, markerWrites, hasWrites(chain) && chain.writes === 0 ? 1 : 0);
+  const syncedWrites = Math.max(
+    chain.durableWrites,
+    markerWrites,
+    hasReplicaWrites(chain) && chain.writes === 0 ? 1 : 0,
+  );
   if (syncedWrites === 0) return undefined;
   const isLastWriteTorn = active !== undefined && active.frameCount > 0 && active.isBatchOpen;
   const completeWrites = isLastWriteTorn ? chain.writes - 1 : chain.writes;

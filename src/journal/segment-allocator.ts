@@ -55,7 +55,7 @@ interface Allocation {
 }
 
 /** Preallocation starts once the active segment is this full. */
-const prepareAtFill = 0.25;
+const preallocateThreshold = 0.25;
 
 /** How full the active segment is (0 to 1), and its allocated size in bytes. */
 interface SegmentUsage {
@@ -97,10 +97,10 @@ export class SegmentAllocator {
 
   /** Paces preallocation against the active segment. The next segment is twice as large, up to `maxBytes`. */
   prepareNext(segment: SegmentUsage, maxBytes: number): void {
-    if (segment.fill < prepareAtFill) return;
+    if (segment.fill < preallocateThreshold) return;
     this.prepare(Math.min(maxBytes, segment.capacity * 2));
     // Finish by the time the active segment is 75% full, which leaves time for the sync.
-    this.fillTo((segment.fill - prepareAtFill) / (0.75 - prepareAtFill));
+    this.fillTo((segment.fill - preallocateThreshold) / (0.75 - preallocateThreshold));
   }
 
   /**

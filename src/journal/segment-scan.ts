@@ -63,7 +63,7 @@ export function startChain(firstIndex: number, base?: Base): Chain {
 }
 
 /** Whether the scan has reached a replica's writes, whose entries can be replaced. */
-export function hasWrites({ writes, mayHaveSkippedWrites }: Chain): boolean {
+export function hasReplicaWrites({ writes, mayHaveSkippedWrites }: Chain): boolean {
   return writes !== 0 || mayHaveSkippedWrites;
 }
 
@@ -274,7 +274,7 @@ export class SegmentScan {
     const { kind, stream, seq, term, bodyBytes } = header;
     // The other kinds are valid only after a hard state.
     if (kind === FRAME_KIND.hardState && stream === 1) return this.#readHardState(bodyAt, bytes);
-    if (!hasWrites(chain) || stream !== 0) throw versionError(this.#options.path, this.offset);
+    if (!hasReplicaWrites(chain) || stream !== 0) throw versionError(this.#options.path, this.offset);
     if (kind === FRAME_KIND.membership) {
       const chainFault = this.#checkChain();
       if (chainFault !== undefined) return chainFault;
@@ -377,7 +377,7 @@ export interface DurableEvidence {
  * A fault followed by synced data is damage. Otherwise it's a torn write. Without the salt we can't verify headers, so every plausible one
  * counts: it's better to reject a readable journal than to lose acknowledged entries.
  */
-export function findDurable(window: FileWindow, offset: number, salt: number | undefined): DurableEvidence {
+export function findDurableEvidence(window: FileWindow, offset: number, salt: number | undefined): DurableEvidence {
   const header = emptyHeader();
   let maxDurable = 0;
   let writes = 0;

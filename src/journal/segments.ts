@@ -226,7 +226,7 @@ export class SealedSegments {
    * is the active segment's first index, or undefined if it's empty. In that case the newest sealed segment is retained, because the next
    * frame chains to its last one.
    */
-  below(index: number, activeFirst: number | undefined): { files: readonly SealedFile[]; firstIndex: number } {
+  findBefore(index: number, activeFirst: number | undefined): { files: readonly SealedFile[]; firstIndex: number } {
     let firstIndex = 0;
     let count = 0;
     while (count < this.#files.length) {
@@ -290,7 +290,7 @@ export class SegmentDropper {
 
   async #drop(index: number): Promise<DropResult> {
     const { sealed, segment, disk, directory } = this.#context;
-    const { files, firstIndex } = sealed.below(index, segment.isEmpty ? undefined : segment.firstIndex);
+    const { files, firstIndex } = sealed.findBefore(index, segment.isEmpty ? undefined : segment.firstIndex);
     let segments = 0;
     let bytes = 0;
     if (files.length === 0 || !(await this.#advanceFirstIndex(firstIndex))) return { segments, bytes };

@@ -59,7 +59,7 @@ type PoolClass = new (options: object, client?: unknown) => DriverPool;
 /** Connections are opened on demand and closed when idle. */
 const defaultMaxConnections = 8;
 const idleConnectionMs = 10_000;
-/** Connections are recycled, because one may lead to a server that has been replaced but still responds. */
+/** Connections are recycled, because an old one may still point at a server that has been replaced but keeps responding. */
 const maxLifetimeSeconds = 300;
 const connectTimeoutMs = 5_000;
 /** A suspended or partitioned server neither responds nor closes the connection. */
@@ -310,7 +310,7 @@ export class Database {
  * A SQL condition that's true on a primary and fails on a read-only server, so that a connection that only reads doesn't stay on a standby.
  * It locks no rows, because `table` has no negative IDs.
  */
-export function onPrimary(table: string): string {
+export function requirePrimarySql(table: string): string {
   return `not exists (select from ${table} where id < 0 for update)`;
 }
 
@@ -374,7 +374,7 @@ function isConnectionLost(error: unknown): boolean {
 /** Whether the error is transient: the server was unreachable, busy, shutting down or read-only. */
 export function isTransient(error: unknown): boolean {
   const code = codeOf(error);
-  if (isStatementMode(error)) return false;
+  if (isStatementPoolingError(error)) return false;
   // Lock, idle-in-transaction and transaction timeouts.
   if (isReadOnly(error) || /^(55P03|25P03|25P04)$/.test(String(code))) return true;
   // Network error codes such as ECONNRESET and EPIPE contain no digits, unlike SQLSTATEs. The driver's own errors have no code.
@@ -400,7 +400,7 @@ export function throwStoreError(cause: unknown): never {
 }
 
 function describeFailure(error: unknown): string {
-  if (isAtLimit(error)) return "has reached a limit";
+  if (isResourceLimitError(error)) return "has reached a limit";
   return isTransient(error) && !isReadOnly(error) ? "is unreachable" : "rejected a statement";
 }
 
@@ -414,9 +414,9 @@ function hintFor(error: unknown): string {
   if (isTlsError(error)) {
     return "Unlike Prisma and psql, the pg driver requires TLS and a valid certificate even with sslmode=prefer or require. Add sslrootcert=FILE to the URL to specify the CA, or use sslmode=no-verify or sslmode=disable";
   }
-  if (isStatementMode(error)) return "Kron needs transactions. Set pool_mode = transaction in PgBouncer";
+  if (isStatementPoolingError(error)) return "Kron needs transactions. Set pool_mode = transaction in PgBouncer";
   if (isReadOnly(error)) return "Connect to the primary server, not a standby";
-  if (isAtLimit(error)) return "Raise the limit in PostgreSQL, or reduce what other clients use";
+  if (isResourceLimitError(error)) return "Raise the limit in PostgreSQL, or reduce what other clients use";
   if (isTransient(error))
     return "Check that PostgreSQL is running and that the host, user and password in the URL are correct";
   // Invalid credentials or an unknown database.
@@ -429,12 +429,12 @@ export function isRowSecurityViolation(error: unknown): boolean {
 }
 
 /** Whether the server is out of memory or connections, or has hit a configured limit such as `temp_file_limit`. */
-function isAtLimit(error: unknown): boolean {
+function isResourceLimitError(error: unknown): boolean {
   return /^53[234]00$/.test(String(codeOf(error)));
 }
 
 /** Whether PgBouncer is rejecting transactions. It reports this with a connection error code. */
-function isStatementMode(error: unknown): boolean {
+function isStatementPoolingError(error: unknown): boolean {
   return messageOf(error).includes("statement pooling mode");
 }
 

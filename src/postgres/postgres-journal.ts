@@ -171,7 +171,7 @@ export class PostgresJournal implements RuntimeJournal {
     return this.writtenBytes - this.#bytesAtSnapshot;
   }
 
-  needsNewCopy(): boolean {
+  isCompactionDue(): boolean {
     const excessBytes = this.#excessBytes;
     if (excessBytes < 0) return false;
     if (excessBytes >= overdueBytes && !this.#hasRequestedStandby) {
@@ -199,7 +199,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.#cancelQuietCheck = this.#opened.options.clock.wakeAfter(quietPeriodMs, check, false);
   }
 
-  async begin({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
+  async startEngine({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { table, options, leaderTerm } = this.#opened;
     this.#backend = snapshot.backend;
     this.#recheckSnapshot = () => snapshots.onApplied();
@@ -264,7 +264,7 @@ export class PostgresJournal implements RuntimeJournal {
     await requestStandby(table, this.lease.epoch, false);
     this.#hasRequestedStandby = false;
     // The next snapshot may already be due, and there may be no further entry to trigger the check.
-    this.needsNewCopy();
+    this.isCompactionDue();
   }
 
   async drain(): Promise<void> {

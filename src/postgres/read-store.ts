@@ -28,7 +28,7 @@ export interface StoreReadResult {
   /** Where that file was downloaded to. It's deleted when the node is closed. */
   readonly snapshotDir: string;
   /** The entries after the snapshot. */
-  readonly reading: JournalReadResult;
+  readonly journalResult: JournalReadResult;
   readonly hasLeader: boolean;
 }
 
@@ -54,8 +54,8 @@ export async function readStoreState(node: StoreNode, createReplay = replayWithH
       const { cursor, bytes } = await readLog(table, createReplay(state), { from: storedSnapshot, query });
       const range = { firstIndex, lastIndex: cursor.seq, lastTerm: state.appliedTerm, durableIndex: cursor.seq };
       const size = { entries: cursor.seq - firstIndex + 1, segments: 0, bytes };
-      const reading = { verdict: { kind: "clean" }, skipped: undefined, uuid, ...range, ...size } as const;
-      return { state, snapshot, snapshotDir, reading, hasLeader };
+      const journalResult = { verdict: { kind: "clean" }, skipped: undefined, uuid, ...range, ...size } as const;
+      return { state, snapshot, snapshotDir, journalResult, hasLeader };
     } catch (error) {
       await snapshot.file?.backend.close();
       throw error;

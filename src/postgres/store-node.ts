@@ -28,7 +28,7 @@ import type { Clock, Logger, Random } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { randomId } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
-import { Database, onPrimary, type ThreadConnection, throwStoreError } from "./database.ts";
+import { Database, requirePrimarySql, type ThreadConnection, throwStoreError } from "./database.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
 import { PostgresJournal, storeLockedError } from "./postgres-journal.ts";
 import { Standby } from "./standby.ts";
@@ -178,7 +178,7 @@ export class StoreNode {
   }
 
   /** The log's location, for CLI commands. Undefined if the store was given as a pool, which only the application can use. */
-  get log(): { readonly url: string; readonly schema: string } | undefined {
+  get logLocation(): { readonly url: string; readonly schema: string } | undefined {
     const { connection, schema } = this.#settings;
     return typeof connection === "string" ? { url: connection, schema } : undefined;
   }
@@ -260,7 +260,7 @@ export class StoreNode {
   }
 
   /** The error explaining why calls can't currently reach a leader. */
-  get unreachable(): KronError {
+  get unreachableError(): KronError {
     return (
       this.#failure?.error ??
       new KronError("KRON_UNREACHABLE", "This store has no leader right now", {
@@ -275,7 +275,7 @@ export class StoreNode {
    */
   async dial(): Promise<LeaderRoute & { readonly socket: Socket }> {
     const reached = await this.#reach();
-    if (reached === undefined) throw this.unreachable;
+    if (reached === undefined) throw this.unreachableError;
     this.#joinedEpoch = reached.epoch;
     const { epoch, socket } = reached;
     this.#watchLeader(epoch, socket);
@@ -453,7 +453,7 @@ export function noTablesError(schema: string): KronError {
 async function identifyDatabase({ database, schema }: LogTable): Promise<string> {
   const table = `"${schema}".head`;
   const text = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '${table}'::regclass::oid) as identity
-    from pg_database where datname = current_database() and ${onPrimary(table)}`;
+    from pg_database where datname = current_database() and ${requirePrimarySql(table)}`;
   return String((await database.query(text).catch(throwStoreError)).rows[0]?.identity);
 }
 

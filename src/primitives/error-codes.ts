@@ -373,11 +373,12 @@ export const ERROR_CODES = {
    */
   KRON_SNAPSHOT_CORRUPT: "the snapshots are damaged, and the journal no longer has every entry",
   /**
-   * - **When**: `kron.checkpoint()` fails, or `snapshot: "lmdb"` is set and LMDB doesn't work. If an automatic checkpoint fails, Kron logs
-   *   the error and tries again.
-   * - **What to do**: Free up space, check the disk, or use `snapshot: "file"`. Nothing is lost, since the journal still has every change.
+   * - **When**: `kron.checkpoint()` fails, `snapshot: "lmdb"` is set and LMDB doesn't work, or Kron can't read a snapshot at startup for a
+   *   reason other than damage, such as file permissions. If an automatic checkpoint fails, Kron logs the error and tries again.
+   * - **What to do**: Free up space, check the disk and file permissions, or use `snapshot: "file"`. To move an existing LMDB snapshot to
+   *   a machine that can't run LMDB, use `kron backup` and `kron restore`. Nothing is lost.
    */
-  KRON_SNAPSHOT_FAILED: "a snapshot couldn't be written",
+  KRON_SNAPSHOT_FAILED: "a snapshot couldn't be read or written",
   /**
    * - **When**: At startup, after files from one directory were copied into another.
    * - **What to do**: Restore a snapshot and journal from the same directory, or restore a backup into an empty one. See [mismatched

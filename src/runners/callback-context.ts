@@ -97,7 +97,7 @@ const maxProgressFraction = 1.01;
 
 const inspectSymbol = Symbol.for("nodejs.util.inspect.custom");
 
-/** One attempt's context. Handlers receive it through `forCallback`. */
+/** One attempt's context. Handlers receive it through `asRunContext`. */
 export class CallbackContext implements RunContext, AttemptHandle {
   readonly timerId: string;
   readonly attempt: number;
@@ -256,7 +256,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
  * Wraps the context so that it behaves like a plain object: spreading copies every property, and middleware can assign properties. A real
  * plain object would need an `AbortSignal` for every attempt, which costs more than the rest of the run.
  */
-export function forCallback(context: CallbackContext): RunContext {
+export function asRunContext(context: CallbackContext): RunContext {
   return new Proxy(context, plainObjectTraps);
 }
 

@@ -11,7 +11,7 @@ import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Run
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
 import { isThenable } from "../system/waiting.ts";
-import { type Callback, CallbackContext, forCallback, type OutputSink } from "./callback-context.ts";
+import { asRunContext, type Callback, CallbackContext, type OutputSink } from "./callback-context.ts";
 
 /**
  * Holds callbacks by timer index and task handlers by name. When an index is reused for another timer, its old callback no longer applies.
@@ -90,11 +90,11 @@ export class CallbackRunner implements Runner {
   }
 }
 
-/** The attempt whose handler is calling, if any. */
+/** The attempt whose handler started the current async context, if any. */
 const currentAttempt = new AsyncLocalStorage<CallbackContext>();
 
 /**
- * Call with the result of `finished(id)`. If a handler is the caller, its attempt gives back its shared slot until the result arrives, so
+ * Call with the result of `finished(id)`. If a handler is the caller, its attempt releases its shared slot until the result arrives, so
  * that handlers can't take every slot while waiting for jobs that need one.
  */
 export function lendSlotUntil<Result>(id: string, result: Promise<Result>): Promise<Result> {
@@ -103,7 +103,7 @@ export function lendSlotUntil<Result>(id: string, result: Promise<Result>): Prom
 }
 
 function callAsCurrent(callback: Callback, context: CallbackContext): unknown {
-  return currentAttempt.run(context, callback, forCallback(context));
+  return currentAttempt.run(context, callback, asRunContext(context));
 }
 
 /** Calls `callback` inside `span` and reports the result, possibly synchronously. The attempt fails if there is no callback. */

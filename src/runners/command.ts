@@ -22,11 +22,11 @@ import type {
 import { assert } from "../primitives/assert.ts";
 import { quote } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
-import { ownGroup, type PendingChild, type Reaper, signalTree } from "../system/process/reaper.ts";
+import { ownProcessGroup, type PendingChild, type Reaper, signalTree } from "../system/process/reaper.ts";
 import { Conditions, resolvesWithin } from "../system/waiting.ts";
 import { type Environment, inheritableEnvironment, resolveReferences } from "./environment.ts";
 import { findFailureReason } from "./failure-reason.ts";
-import { plainBytes } from "./plain-bytes.ts";
+import { serializePayload } from "./serialize-payload.ts";
 
 /** How long `close` waits for killed processes to exit. */
 const closeTimeoutMs = 2_000;
@@ -137,7 +137,7 @@ class CommandAttempt implements AttemptHandle {
       const { environment, reaper } = this.#deps;
       const variables = commandEnvironment(this.#target, this.#spec, environment());
       this.#envValues = Object.keys(this.#target.env).map((name) => variables[name] as string);
-      pending = reaper.expect();
+      pending = reaper.prepareSpawn();
       const [name, value] = pending.variable;
       const child = this.#spawn({ ...variables, [name]: value });
       this.#child = child;
@@ -165,12 +165,12 @@ class CommandAttempt implements AttemptHandle {
   #spawn(env: Record<string, string>): ChildProcess {
     const { command: argv, shell } = this.#target;
     const [program = "", ...args] = argv;
-    const input = plainBytes(this.#spec.payload);
+    const input = serializePayload(this.#spec.payload);
     const child = spawn(program, args, {
       cwd: this.#directory,
       env,
       shell,
-      ...ownGroup,
+      ...ownProcessGroup,
       stdio: [input.kind === "none" ? "ignore" : "pipe", "pipe", "pipe"],
     });
     // The program may exit without reading all of its input.
@@ -373,8 +373,8 @@ function exitError(target: CommandTarget, exit: CommandExit, details: Readonly<R
   const suffix = reason === "" ? "" : `: ${quote(reason, maxReasonChars)}`;
   const { command: argv } = target;
   // For `sh -c`, the script is more informative than the shell's name.
-  const isForShell = argv.at(-2) === "-c" && /^(?:.*\/)?(?:ba|da|z|k|a)?sh$/.test(argv[0] ?? "");
-  const message = `Command ${quoteCommand(argv.at(isForShell ? -1 : 0))} failed with ${status}${suffix}`;
+  const isShellScript = argv.at(-2) === "-c" && /^(?:.*\/)?(?:ba|da|z|k|a)?sh$/.test(argv[0] ?? "");
+  const message = `Command ${quoteCommand(argv.at(isShellScript ? -1 : 0))} failed with ${status}${suffix}`;
   const hint = "Something outside Kron killed the process, possibly the operating system because it ran out of memory";
   return new KronError("KRON_COMMAND_FAILED", message, { details, ...(signal === "SIGKILL" && { hint }) });
 }

@@ -13,8 +13,8 @@ import { parseExactJson } from "../primitives/exact-json.ts";
 import { ExchangeError, type HttpResponse, readResponse } from "../system/net/http-connections.ts";
 import { type Environment, resolveReferences } from "./environment.ts";
 import { OutboundHttp } from "./outbound-http.ts";
-import { type PlainBytes, plainBytes } from "./plain-bytes.ts";
 import { parseRetryAfter } from "./retry-after.ts";
+import { type SerializedPayload, serializePayload } from "./serialize-payload.ts";
 
 /** Dependencies for `HttpRunner`. */
 export interface HttpRunnerDeps {
@@ -89,12 +89,12 @@ export class HttpRunner implements TargetRunner {
       return await this.#send(target, next, signal, redirects + 1);
     } catch (error) {
       if (signal.aborted || isKronError(error)) throw error;
-      const isExchange = error instanceof ExchangeError;
-      if (isExchange && error.isStale && idempotentMethods.has(method)) {
+      const isExchangeError = error instanceof ExchangeError;
+      if (isExchangeError && error.isStale && idempotentMethods.has(method)) {
         return this.#send(target, request, signal, redirects);
       }
       // Anything else is an invalid header value, for example from an environment variable.
-      return networkFailure(request, isExchange ? error.cause : error);
+      return networkFailure(request, isExchangeError ? error.cause : error);
     }
   }
 }
@@ -286,11 +286,11 @@ function publicUrl(url: URL): string {
   return `${url.origin}${url.pathname}`;
 }
 
-function bodyOf({ method, body }: HttpTarget, { payload }: AttemptSpec): PlainBytes {
-  if (body !== undefined) return plainBytes(body);
+function bodyOf({ method, body }: HttpTarget, { payload }: AttemptSpec): SerializedPayload {
+  if (body !== undefined) return serializePayload(body);
   // A body is meaningless with these methods, and some servers reject it.
   const hasBody = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
-  return hasBody ? plainBytes(payload) : { kind: "none" };
+  return hasBody ? serializePayload(payload) : { kind: "none" };
 }
 
 /** Percent-encodes characters that are allowed in a timer ID but not in a header. */

@@ -2,7 +2,7 @@
  * Handles calls made on a `Kron` instance before it has started. Changes are queued, and `start()` applies them in order before any run
  * starts.
  *
- * Reads are served from an in-memory copy of the stored state (`files-engine.ts`), with the changes queued so far applied to it.
+ * Reads are served from an in-memory copy of the stored state (`offline-engine.ts`), with the changes queued so far applied to it.
  *
  * If the start is retried, it skips the changes that were already acknowledged. Otherwise a `cancel` followed by a `schedule` could run a
  * one-time job twice. When it does resend a change, it also resends that timer's later changes, so that the last one wins.
@@ -23,7 +23,7 @@ type StateCopy = TimerCalls & { close(): Promise<void> };
 export type ChangeScope = { readonly kind: "one"; readonly id: string } | { readonly kind: "many" };
 
 /** A queued change. */
-type Queued =
+type QueuedChange =
   | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
   | (ChangeScope & { readonly apply: (timers: TimerCalls) => Promise<unknown>; isRejected: boolean });
 
@@ -39,9 +39,9 @@ const copyTtlMs = 1_000;
 
 /** Queues changes and serves reads until the runtime starts. */
 export class BeforeStart {
-  #queue: Queued[] = [];
+  #queue: QueuedChange[] = [];
   /** The changes that the current start has applied. */
-  #applied = new Set<Queued>();
+  #applied = new Set<QueuedChange>();
   readonly #openCopy: () => Promise<StateCopy>;
   /** The copy, and how many of the queued changes it includes. */
   #loaded: { readonly copy: StateCopy; appliedCount: number } | undefined;
@@ -161,13 +161,17 @@ export class BeforeStart {
  * Applies the changes in batches as large as `timers` accepts, preserving each timer's order. A change is added to `applied` once it and
  * all of its timer's earlier changes have been acknowledged.
  */
-async function applyChanges(timers: TimerCalls, queue: readonly Queued[], applied?: Set<Queued>): Promise<void> {
+async function applyChanges(
+  timers: TimerCalls,
+  queue: readonly QueuedChange[],
+  applied?: Set<QueuedChange>,
+): Promise<void> {
   let inFlight: Promise<unknown>[] = [];
   let bytes = 0;
   // For each timer: its latest change, and the change that must be acknowledged before any more are sent.
-  const latest = new Map<string, { readonly kind: Queued["kind"]; readonly acknowledged: Promise<unknown> }>();
+  const latest = new Map<string, { readonly kind: QueuedChange["kind"]; readonly acknowledged: Promise<unknown> }>();
   const barriers = new Map<string, Promise<unknown>>();
-  const send = (id: string, queued: Queued, apply: () => Promise<unknown>): void => {
+  const send = (id: string, queued: QueuedChange, apply: () => Promise<unknown>): void => {
     const previous = latest.get(id);
     // An unacknowledged `cancel` gets resent, which must not happen after a later `schedule`.
     if (queued.kind === "schedule" && previous?.kind === "one") barriers.set(id, previous.acknowledged);

@@ -14,8 +14,8 @@ export interface DrainDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly calls: InFlightCalls;
-  /** Whether the app is going to close its web servers. If so, we also wait for new requests until it has closed one. */
-  readonly awaitsServers: () => boolean;
+  /** Whether the app is going to close its web servers. If so, the drain continues until it has closed one of them. */
+  readonly isAppClosingServers: () => boolean;
 }
 
 const pollIntervalMs = 10;
@@ -24,7 +24,7 @@ const callsTimeoutMs = 2_000;
 
 /** Drains `runtime` for up to `timeoutMs`, and resolves to the milliseconds remaining. Never rejects. */
 export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, deps: DrainDeps): Promise<number> {
-  const { logger, calls, awaitsServers } = deps;
+  const { logger, calls, isAppClosingServers } = deps;
   const clock = withRealTime(deps.clock);
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   const remainingMs = (): number => Math.max(0, deadlineMs - clock.monotonicMs());
@@ -33,7 +33,7 @@ export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, 
   };
   const servers = listeningServers();
   await resolvesWithin(clock, runtime.drain(), timeoutMs);
-  await waitWhile(() => awaitsServers() && servers.length > 0 && servers.every(({ listening }) => listening));
+  await waitWhile(() => isAppClosingServers() && servers.length > 0 && servers.every(({ listening }) => listening));
   // A server that's still listening may never be idle, so we ignore requests that reach it from now on.
   const initialResponses = new Set(openRequests().map(({ response }) => response));
   const pendingRequests = () =>

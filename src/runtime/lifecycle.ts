@@ -72,7 +72,7 @@ export class Lifecycle {
   /** Calls that a shutdown waits for. */
   readonly calls = new InFlightCalls();
   readonly beforeStart = new BeforeStart(async () => {
-    const { InMemoryCopy } = await import("./storage/files-engine.ts");
+    const { InMemoryCopy } = await import("./storage/offline-engine.ts");
     const { dataDir } = parseStartOptions({}, this.#settings.dataDir, supervision);
     return new InMemoryCopy(dataDir, this.#settings, this.#deps.recurrences);
   });
@@ -452,7 +452,7 @@ export class Lifecycle {
       const remainingMs = await drain(this.requireRuntime(), drainMs, {
         ...this.#settings,
         calls: this.calls,
-        awaitsServers: () => this.#isAppClosingServers?.() === true,
+        isAppClosingServers: () => this.#isAppClosingServers?.() === true,
       });
       await this.#deps.outbox?.close();
       this.#step("drained");

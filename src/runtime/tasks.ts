@@ -78,7 +78,7 @@ export class Tasks {
   addQueue(name: unknown, options: unknown, runtime: TaskRuntime | undefined): string {
     const queue = parseQueueName(name);
     if (options === undefined) {
-      this.queues.mention(queue);
+      this.queues.ensureRegistered(queue);
       return queue;
     }
     const settings = parseQueueOptions(options);

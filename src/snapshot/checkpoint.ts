@@ -13,11 +13,17 @@ import { packCopy } from "../journal/format/codec.ts";
 import type { Clock, Progress, SnapshotBackend, SnapshotBatch } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { TimeSlice } from "../system/time-slice.ts";
+import {
+  encodeAuxiliaryState,
+  type FrozenAuxiliaryState,
+  type FrozenTombstones,
+  freezeAuxiliaryState,
+  writeTombstones,
+} from "./codec/auxiliary-codec.ts";
 import { ByteWriter } from "./codec/byte-codec.ts";
-import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./codec/keys.ts";
+import { auxiliaryStateKey, definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf } from "./codec/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "./codec/meta.ts";
 import { type BacklogSink, PageEncoder, packRun } from "./codec/page-codec.ts";
-import { encodeWork, type FrozenTombstones, type FrozenWork, freezeWork, writeTombstones } from "./codec/work-codec.ts";
 
 /** Rough costs, in bytes, to charge against the time slice. */
 const definitionBytes = 256;
@@ -62,7 +68,7 @@ interface FrozenState {
   readonly meta: SnapshotMeta;
   readonly changes: FrozenChanges;
   readonly definitions: DefinitionChanges;
-  readonly work: FrozenWork;
+  readonly auxiliary: FrozenAuxiliaryState;
   readonly tombstones: FrozenTombstones;
 }
 
@@ -78,7 +84,7 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
     await backend.write(async (batch) => {
       const pages = new PageWriter(state, batch, new RunBacklogs(context.maxInlineRuns));
       frozen = freeze(context, serial, pages);
-      writeWork(batch, frozen.work);
+      writeAuxiliaryState(batch, frozen.auxiliary);
       await writeDefinitions(batch, frozen.definitions, slice);
       await writePages(context, frozen.changes, pages, slice);
       await pages.backlogs.write(batch, slice);
@@ -101,7 +107,7 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
 function freeze(context: CheckpointContext, serial: number, pages: PageWriter): FrozenState {
   const { state, uuid, clock } = context;
   const { timers, definitions, runs } = state;
-  const work = freezeWork(state);
+  const auxiliary = freezeAuxiliaryState(state);
   const changes = state.changes.freeze(
     (page) => pages.write(page),
     (run) => pages.capture(run),
@@ -126,12 +132,12 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     historyCount: state.historyCount,
     serial: serial + 1,
     writtenAtMs: clock.nowMs(),
-    workerCount: work.workers.length,
-    requestCount: work.requests.length,
+    workerCount: auxiliary.workers.length,
+    requestCount: auxiliary.requests.length,
     ...(context.members !== undefined && { members: context.members() }),
   };
   const tombstones = { head: state.tombstones.head, ...state.tombstones.takeChanges() };
-  return { meta, changes, definitions: definitions.takeChanges(), work, tombstones };
+  return { meta, changes, definitions: definitions.takeChanges(), auxiliary, tombstones };
 }
 
 function unfreeze(state: State, { changes, definitions, tombstones }: FrozenState): void {
@@ -140,10 +146,10 @@ function unfreeze(state: State, { changes, definitions, tombstones }: FrozenStat
   state.tombstones.returnChanges(tombstones);
 }
 
-function writeWork(batch: SnapshotBatch, work: FrozenWork): void {
-  const bytes = encodeWork(work);
-  if (bytes === undefined) batch.remove(workKey);
-  else batch.put(workKey, bytes);
+function writeAuxiliaryState(batch: SnapshotBatch, auxiliary: FrozenAuxiliaryState): void {
+  const bytes = encodeAuxiliaryState(auxiliary);
+  if (bytes === undefined) batch.remove(auxiliaryStateKey);
+  else batch.put(auxiliaryStateKey, bytes);
 }
 
 async function writeDefinitions(

@@ -31,11 +31,8 @@ export interface CheckpointedJournal {
   synced(index: number): Promise<void>;
   /** `writtenBytes` is that counter's value as of the entry before `index`. */
   dropBefore(index: number, writtenBytes: number): Promise<unknown>;
-  /**
-   * Whether a checkpoint and a new snapshot copy are due regardless of the triggers. PostgreSQL uses this to limit how many entries startup
-   * has to replay.
-   */
-  needsNewCopy?(): boolean;
+  /** Whether to `compact` now, regardless of the triggers. The PostgreSQL log uses this to limit how many entries startup has to replay. */
+  isCompactionDue?(): boolean;
 }
 
 /** Dependencies of `Checkpointer`. */
@@ -84,8 +81,8 @@ export class Checkpointer {
   /** The trusted time used by the last prune, and the monotonic time at that moment. */
   #lastPrune: { readonly nowMs: number; readonly monotonicMs: number } | undefined;
   #isReclaimingSpace = false;
-  /** True from skipped journal damage until the older generation has been replaced. */
-  #needsNewCopy: boolean;
+  /** Set if recovery skipped damage in the journal. Cleared once the older generation has been replaced. */
+  #mustReplaceOlderSnapshot: boolean;
   #failures = 0;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
@@ -93,7 +90,7 @@ export class Checkpointer {
 
   constructor(context: CheckpointerContext, last: LastCheckpoint) {
     this.#context = context;
-    this.#needsNewCopy = context.isJournalDamaged === true;
+    this.#mustReplaceOlderSnapshot = context.isJournalDamaged === true;
     this.#serial = last.serial;
     this.#lastIndex = last.index;
     this.#lastRecords = last.recordCount;
@@ -126,10 +123,10 @@ export class Checkpointer {
   /** Starts or schedules a checkpoint if one is needed. Cheap enough to call after every batch of entries. */
   onApplied(): void {
     const { state, journal, clock, triggers } = this.#context;
-    const needsNewCopy = journal.needsNewCopy?.() === true;
-    if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !needsNewCopy))
+    const isCompactionDue = journal.isCompactionDue?.() === true;
+    if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !isCompactionDue))
       return;
-    if (needsNewCopy || this.#isDue()) {
+    if (isCompactionDue || this.#isDue()) {
       if (clock.monotonicMs() >= this.#notBeforeMs) void this.#checkpointInBackground(false);
     } else {
       this.#cancelWake ??= clock.wakeAfter(Math.min(triggers.everyMs, maxWaitMs), () => this.#onWake(), false);
@@ -224,7 +221,7 @@ export class Checkpointer {
   #isDue(): boolean {
     const { state, journal, triggers } = this.#context;
     return (
-      this.#needsNewCopy ||
+      this.#mustReplaceOlderSnapshot ||
       state.recordCount - this.#lastRecords >= triggers.records ||
       journal.writtenBytes - this.#lastBytes >= triggers.bytes
     );
@@ -246,7 +243,7 @@ export class Checkpointer {
       this.#notBeforeMs = clock.monotonicMs() + delayMs;
       this.#failures += 1;
       if (this.#failures === 1) report({ kind: "checkpoint-failed", cause });
-      if (this.#needsNewCopy && !this.#isClosed) {
+      if (this.#mustReplaceOlderSnapshot && !this.#isClosed) {
         // There's no usable fallback snapshot, so don't wait for another change. The extra 1 ms allows for a timer that fires early.
         this.#cancelWake?.();
         this.#cancelWake = clock.wakeAfter(delayMs + 1, () => this.#onWake(), false);
@@ -293,14 +290,14 @@ export class Checkpointer {
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
     this.#lastBytes = bytes;
-    if (!this.#needsNewCopy) this.#resetBackoff();
+    if (!this.#mustReplaceOlderSnapshot) this.#resetBackoff();
     for (const listener of this.#listeners) listener();
-    const isCopyRequired = isCompacting || this.#needsNewCopy || journal.needsNewCopy?.() === true;
+    const isCopyRequired = isCompacting || this.#mustReplaceOlderSnapshot || journal.isCompactionDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.
     if (!isCopyRequired && journal.sealedBytes < Math.max(triggers.bytes, backend.bytes)) return;
     progress?.begin("copying the snapshot", "bytes");
     await backend.copyTo(this.#context.olderPath(backend.kind));
-    this.#needsNewCopy = false;
+    this.#mustReplaceOlderSnapshot = false;
     this.#resetBackoff();
     logger?.debug(
       { snapshotIndex: meta.appliedIndex },

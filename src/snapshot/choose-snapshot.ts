@@ -107,7 +107,7 @@ async function tryOpenNewest<Newest>(
     return { fact: newest.base === undefined ? "missing" : "intact", newest };
   } catch (cause) {
     if (isKronError(cause, "KRON_SNAPSHOT_FOREIGN")) return { fact: "foreign", cause };
-    if (!isUnusable(cause)) throw cause;
+    if (!isSnapshotCorrupt(cause)) throw cause;
     return { fact: "damaged", cause };
   }
 }
@@ -119,7 +119,7 @@ async function openOlder<Older>(generations: Generations<unknown, Older>): Promi
       if (opened !== undefined) return opened;
     } catch (error) {
       // Ignore damage here. The newest snapshot's error is the one we report.
-      if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
+      if (!isSnapshotCorrupt(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
     }
   }
   return undefined;
@@ -137,10 +137,10 @@ function damageAfter(
 }
 
 /**
- * Whether another generation might help after this error. It won't if a newer version wrote the snapshot, since that version wrote the
- * journal too.
+ * Whether `error` means the snapshot is damaged, so another generation might help. A snapshot from a newer version doesn't count, since
+ * that version wrote the journal too.
  */
-export function isUnusable(error: unknown): boolean {
+export function isSnapshotCorrupt(error: unknown): boolean {
   return isKronError(error, "KRON_SNAPSHOT_CORRUPT");
 }
 

@@ -8,7 +8,7 @@ import type { State } from "../core/state/state.ts";
 import type { SnapshotBackend } from "../ports.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "./backends/snapshot-files.ts";
-import { isContinuedBy, isUnusable, type JournalSummary, loadState } from "./choose-snapshot.ts";
+import { isContinuedBy, isSnapshotCorrupt, type JournalSummary, loadState } from "./choose-snapshot.ts";
 import { allKeys } from "./codec/keys.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
@@ -47,7 +47,7 @@ export async function inspectSnapshots(
 }
 
 /** Returns the newest-generation snapshot. If both kinds exist, picks the one with the higher index. */
-export function newestOf(snapshots: readonly InspectedSnapshot[]): InspectedSnapshot | undefined {
+export function findNewestSnapshot(snapshots: readonly InspectedSnapshot[]): InspectedSnapshot | undefined {
   const newest = snapshots.filter(({ generation }) => generation === "newest");
   return newest.reduce<InspectedSnapshot | undefined>(
     (best, candidate) => (isNewer(candidate, best) ? candidate : best),
@@ -56,7 +56,7 @@ export function newestOf(snapshots: readonly InspectedSnapshot[]): InspectedSnap
 }
 
 /** Returns the older generation, if it's intact and the journal continues from it. */
-export function olderOf(
+export function findUsableOlderSnapshot(
   snapshots: readonly InspectedSnapshot[],
   journal: JournalSummary,
 ): InspectedSnapshot | undefined {
@@ -106,7 +106,7 @@ async function inspectFile(
     });
     return { ...file, error: undefined, meta, digest: digest(state), verified };
   } catch (error) {
-    if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
+    if (!isSnapshotCorrupt(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
     return { ...file, error, meta, digest: undefined };
   } finally {
     await backend?.close();

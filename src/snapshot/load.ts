@@ -6,11 +6,18 @@ import { timersPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";
 import { unpackValue } from "../journal/format/codec.ts";
 import type { SnapshotBackend } from "../ports.ts";
+import { loadTombstones, restoreAuxiliaryState } from "./codec/auxiliary-codec.ts";
 import { ByteReader } from "./codec/byte-codec.ts";
-import { definitionsAndPages, isDefinitionKey, metaKey, numberOfKey, payloadKeyOf, workKey } from "./codec/keys.ts";
+import {
+  auxiliaryStateKey,
+  definitionsAndPages,
+  isDefinitionKey,
+  metaKey,
+  numberOfKey,
+  payloadKeyOf,
+} from "./codec/keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./codec/meta.ts";
 import { PageDecoder, restorePayload } from "./codec/page-codec.ts";
-import { loadTombstones, restoreWork } from "./codec/work-codec.ts";
 import { incompleteSnapshotError } from "./errors.ts";
 
 /** Reads a snapshot's metadata, or returns undefined if it's empty. Throws the same errors as `decodeMeta`. */
@@ -49,7 +56,7 @@ export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state
   for (const timerIndex of largePayloadIndexes) loadPayload(backend, state, timerIndex);
   for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
     state.evictable.add(timerIndex, evictableSince);
-  restoreWork(state, meta, backend.get(workKey));
+  restoreAuxiliaryState(state, meta, backend.get(auxiliaryStateKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   restoreDefinitionRefCounts(state);
   loadTombstones(backend, state.tombstones);

@@ -196,7 +196,7 @@ function enableSocketPassing(accepted: Socket): { socket: Socket; sendWith(line:
   pipe.close = (done) => {
     close.call(pipe, done);
     // The first handle will close the same descriptor number again, so make sure that another thread hasn't reused it.
-    if (occupy(fd)) accepted.destroy();
+    if (reserveDescriptor(fd)) accepted.destroy();
     else leakedHandles.push(accepted.unref());
   };
   return {
@@ -213,7 +213,7 @@ const leakedHandles: Socket[] = [];
 /**
  * Opens /dev/null as descriptor `fd`, or returns false if that number is taken. Relies on the OS always assigning the lowest free number.
  */
-function occupy(fd: number): boolean {
+function reserveDescriptor(fd: number): boolean {
   const opened: number[] = [];
   try {
     while ((opened.at(-1) ?? -1) < fd) opened.push(openSync("/dev/null", "r"));

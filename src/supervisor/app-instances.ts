@@ -21,7 +21,7 @@ export interface AppInstancesOptions {
   readonly clock: Clock;
   readonly report: (instance: number, report: ChildReport, pid: number | undefined) => void;
   /** Called with true when no instance can accept runs but one soon will, and with false when that's no longer the case. */
-  readonly awaited: (isAwaited: boolean) => void;
+  readonly onAwaitedChange: (isAwaited: boolean) => void;
 }
 
 /** A summary of an instance. */
@@ -186,7 +186,7 @@ export class AppInstances {
     const isAwaited = !isReady && willBeReady && !this.#isStopping;
     if (isAwaited === this.#isAwaited) return;
     this.#isAwaited = isAwaited;
-    this.#options.awaited(isAwaited);
+    this.#options.onAwaitedChange(isAwaited);
   }
 }
 

@@ -231,7 +231,7 @@ interface DelayedSigterm {
   /**
    * Keeps the process alive until the signal arrives. With its servers closed, it would otherwise exit before its listeners were called.
    */
-  expect(): void;
+  keepAlive(): void;
 }
 
 /**
@@ -277,7 +277,7 @@ function delaySigterm(): DelayedSigterm {
     };
   };
   (process as NodeJS.EventEmitter).once(loadedEvent, hold);
-  return { hold, expect: () => phase === "holding" && getStateConnection().socket.ref() };
+  return { hold, keepAlive: () => phase === "holding" && getStateConnection().socket.ref() };
 }
 
 /** For platforms that can't share sockets. Only reports that a server is listening. */
@@ -349,7 +349,7 @@ function listenOnShared(
     queueMicrotask(releaseConnects);
     if (message?.kron === "drain") {
       isDraining = true;
-      sigterm?.expect();
+      sigterm?.keepAlive();
       // A `node:cluster` primary has detached the socket from its server.
       if (!server._handle) shared?.close();
       void drainServer(server, sessions).then(() => connection.socket.destroy());
@@ -372,7 +372,8 @@ interface ConnectRequest {
 }
 
 /**
- * The OS refuses connections to a new socket until the app is listening on it, so hold the app's own until the returned function is called.
+ * The OS refuses connections to a new socket until the app is listening on it, so we delay the app's outgoing connections until the
+ * returned function is called.
  */
 function holdConnects(): () => void {
   const { prototype } = net.Socket;

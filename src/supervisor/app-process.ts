@@ -14,7 +14,14 @@ import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { Clock, Random } from "../ports.ts";
-import { liveGroups, ownGroup, type PendingChild, poll, signalGroup, signalTree } from "../system/process/reaper.ts";
+import {
+  liveGroups,
+  ownProcessGroup,
+  type PendingChild,
+  poll,
+  signalGroup,
+  signalTree,
+} from "../system/process/reaper.ts";
 import { randomId } from "../system/system.ts";
 import {
   type AppMessage,
@@ -44,7 +51,7 @@ export interface AppProcessesOptions {
   readonly random: Random;
   readonly clock: Clock;
   /** Registers an upcoming process with the reaper, which kills it if this process dies. */
-  readonly expect: () => PendingChild;
+  readonly prepareSpawn: () => PendingChild;
   /** Receives a new process's streams, and must consume them. */
   readonly output: (stream: "stdout" | "stderr", readable: Readable) => void;
   /** `drain` stops sending runs to the process with this key. `gone` marks its attempts as interrupted. */
@@ -103,7 +110,7 @@ export class AppProcesses implements ChildProcesses {
       recordReadiness: (isExplicit) => {
         this.#signalsReadiness = isExplicit;
       },
-      socketsNeeded: () => Math.max(...[...this.#processes.values()].map(({ servedCount }) => servedCount)),
+      socketsNeeded: () => Math.max(...[...this.#processes.values()].map(({ activeSocketCount }) => activeSocketCount)),
       gone: () => {
         this.#processes.delete(key);
         gone(key);
@@ -175,7 +182,7 @@ export class AppProcess implements ChildProcessHandle {
     this.#options = options;
     this.#listener = listener;
     this.#instance = instance;
-    const pending = options.expect();
+    const pending = options.prepareSpawn();
     [, this.#mark] = pending.variable;
     const child = this.#start(pending);
     this.#child = child;
@@ -205,7 +212,7 @@ export class AppProcess implements ChildProcessHandle {
   }
 
   /** How many shared sockets it's listening on if it's the instance's active process, and 0 otherwise. */
-  get servedCount(): number {
+  get activeSocketCount(): number {
     const isServing =
       this.#readiness === "ready" && this.#drained === undefined && !this.#isStopRequested && !this.#hasExited;
     return isServing ? this.#sharedCount() : 0;
@@ -247,14 +254,14 @@ export class AppProcess implements ChildProcessHandle {
       this.#isStopRequested = true;
       for (const { connection } of mains) connection.send({ kron: "terminate" });
       if (mains.length === 0) this.#child.kill("SIGTERM");
-    } else if (this.#options.app.isCommand || !ownGroup.detached) this.killAll();
+    } else if (this.#options.app.isCommand || !ownProcessGroup.detached) this.killAll();
     else this.#child.kill("SIGKILL");
   }
 
   /** Kills the process and all of its descendants. */
   killAll(): void {
     for (const group of this.#groups()) signalGroup(group, "SIGKILL");
-    if (!ownGroup.detached) signalTree(this.#child, "SIGKILL");
+    if (!ownProcessGroup.detached) signalTree(this.#child, "SIGKILL");
     this.#child.kill("SIGKILL");
   }
 
@@ -423,7 +430,7 @@ export class AppProcess implements ChildProcessHandle {
           [markName]: mark,
         },
         // Give it its own process group, so that we can kill the whole group, and so that Ctrl-C reaches only the supervisor.
-        ...ownGroup,
+        ...ownProcessGroup,
         stdio: ["ignore", "pipe", "pipe", "ipc"],
       },
     );

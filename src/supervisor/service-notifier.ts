@@ -13,7 +13,7 @@ import type { CancelWait, Clock, Logger } from "../ports.ts";
 import { machineMonotonicUs, maxWaitMs } from "../system/system.ts";
 
 /** Sends one message of `NAME=value` lines to the socket at `address`. Rejects if systemd didn't receive it. */
-export type SendNotice = (address: string, lines: readonly string[]) => Promise<void>;
+export type SdNotify = (address: string, lines: readonly string[]) => Promise<void>;
 
 /** A notifier's dependencies. */
 export interface NotifierDeps {
@@ -23,14 +23,14 @@ export interface NotifierDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Defaults to running `systemd-notify`. */
-  readonly send?: SendNotice;
+  readonly send?: SdNotify;
 }
 
 const maxQueuedMessages = 16;
 const sendTimeoutMs = 10_000;
 
 /** Sends a message with `systemd-notify`, which exits once systemd has read it. */
-export const sendNotice: SendNotice = (address, lines) => {
+export const sdNotify: SdNotify = (address, lines) => {
   const env = { PATH: process.env.PATH, NOTIFY_SOCKET: address };
   return new Promise((resolve, reject) => {
     execFile("systemd-notify", lines, { env, timeout: sendTimeoutMs }, (error) => {
@@ -45,7 +45,7 @@ export class ServiceNotifier {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #address: string;
-  readonly #sendNotice: SendNotice;
+  readonly #sdNotify: SdNotify;
   readonly #watchdogMs: number;
   /** Messages are sent one at a time, so that they arrive in order. */
   readonly #queue: (readonly string[])[] = [];
@@ -54,10 +54,10 @@ export class ServiceNotifier {
   #cancelWatchdog: CancelWait | undefined;
   #status = "";
 
-  constructor({ environment, pid, clock, logger, send = sendNotice }: NotifierDeps) {
+  constructor({ environment, pid, clock, logger, send = sdNotify }: NotifierDeps) {
     this.#clock = clock;
     this.#logger = logger;
-    this.#sendNotice = send;
+    this.#sdNotify = send;
     const { NOTIFY_SOCKET: address = "", WATCHDOG_USEC: watchdogUs, WATCHDOG_PID: watchdogPid } = environment;
     for (const name of ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"]) delete environment[name];
     this.#address = address;
@@ -123,7 +123,7 @@ export class ServiceNotifier {
     this.#isSending = true;
     for (let lines = this.#queue.shift(); lines !== undefined; lines = this.#queue.shift()) {
       try {
-        await this.#sendNotice(this.#address, lines);
+        await this.#sdNotify(this.#address, lines);
         this.#isFailing = false;
       } catch (error) {
         if (!this.#isFailing) this.#logger.warn({ err: error }, "Cannot send notifications to systemd");

@@ -13,7 +13,7 @@ import { quote, unsafeOnTerminal } from "../primitives/describe.ts";
 import { backgroundOf, colorDepth, toneCode } from "../text/palette.ts";
 import { runInRootContext } from "./async-context.ts";
 import { packageFile } from "./process/package-files.ts";
-import { writeStandard } from "./process/standard-streams.ts";
+import { writeStdio } from "./process/standard-streams.ts";
 import { systemClock } from "./system.ts";
 
 /** One log line. */
@@ -36,8 +36,8 @@ export type LineFormat = (line: LogLine) => string;
 const stderr = 2;
 
 /**
- * Returns the logger for a `logger` option: the default one for `undefined`, a silent one for `false`, or the caller's own. The result never
- * throws. Throws `KRON_OPTION_INVALID` for any other value.
+ * Returns the logger for a `logger` option: the default one for `undefined`, a silent one for `false`, or the caller's own. Its methods
+ * never throw. Throws `KRON_OPTION_INVALID` for any other value.
  */
 export function parseLogger(option: unknown): Logger {
   if (option === false) return createDefaultLogger({ KRON_LOG_LEVEL: "silent" });
@@ -113,7 +113,7 @@ export function neverThrowing(logger: Logger): Logger {
 
 function writeNow(text: string): void {
   try {
-    writeStandard(stderr, Buffer.from(text));
+    writeStdio(stderr, Buffer.from(text));
   } catch {
     // Whatever was reading stderr has closed it.
   }

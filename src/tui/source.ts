@@ -139,7 +139,7 @@ export interface JobsQuery {
 /** The data for the job view. */
 export interface JobInfo extends JobDetails {
   /** Its task, payload, result, and so on, as label and value pairs. */
-  readonly facts: readonly (readonly [name: string, value: string])[];
+  readonly fields: readonly (readonly [name: string, value: string])[];
   /** Its latest error with the stack trace, or empty if there is none. */
   readonly errorLines: readonly string[];
   readonly scanMs: number;

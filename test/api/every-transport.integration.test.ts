@@ -67,7 +67,7 @@ async function queryAll(transport: Transport) {
       await codeOf(() => transport.history("none")),
       await codeOf(() => transport.runs({ timerId: "none" })),
     ],
-    wrong: [
+    invalid: [
       await codeOf(() => transport.list({ stat: "dead" } as object)),
       await codeOf(() => transport.runs("null" as never)),
     ],

@@ -22,7 +22,7 @@ export const programPath =
   process.env.TEST_KRON_PROGRAM === undefined ? shippedPath : repositoryPath(process.env.TEST_KRON_PROGRAM);
 
 /** The body of a shell script that stands in for an installed `kron`. */
-export const programLine = `exec "${process.execPath}" "${programPath}" "$@"`;
+export const shimScriptBody = `exec "${process.execPath}" "${programPath}" "$@"`;
 
 let batch: KronBatch | undefined;
 
@@ -53,9 +53,9 @@ const instrumentedCommands = new Set<string>();
  * subcommands and flags is instrumented.
  */
 export function programFor(args: readonly string[]): { readonly path: string; readonly variables: NodeJS.ProcessEnv } {
-  const kind = args.filter((arg) => /^[a-z-]+$/.test(arg)).join(" ");
-  if (instrumentedCommands.has(kind)) return { path: shippedPath, variables: { NODE_V8_COVERAGE: undefined } };
-  instrumentedCommands.add(kind);
+  const signature = args.filter((arg) => /^[a-z-]+$/.test(arg)).join(" ");
+  if (instrumentedCommands.has(signature)) return { path: shippedPath, variables: { NODE_V8_COVERAGE: undefined } };
+  instrumentedCommands.add(signature);
   return { path: programPath, variables: {} };
 }
 

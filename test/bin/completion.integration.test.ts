@@ -9,7 +9,7 @@ import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
-import { fingerprint, kron, programLine, programPath, scratchDirectory } from "./command-line.ts";
+import { fingerprint, kron, programPath, scratchDirectory, shimScriptBody } from "./command-line.ts";
 import { type LiveProcess, startRuntime } from "./live-process.ts";
 
 const test = suite("shell completion");
@@ -40,7 +40,7 @@ let runtime: LiveProcess | undefined;
 
 test.before(async () => {
   mkdirSync(tools);
-  writeFileSync(join(tools, "kron"), `#!/bin/sh\n${programLine}\n`);
+  writeFileSync(join(tools, "kron"), `#!/bin/sh\n${shimScriptBody}\n`);
   chmodSync(join(tools, "kron"), 0o755);
   for (const shell of ["bash", "zsh", "fish"]) {
     const { exitCode, stdout, stderr } = kron(["completion", shell]);
@@ -59,9 +59,9 @@ function hasShell(name: string): boolean {
   return spawnSync(name, ["-c", "exit 0"], { stdio: "ignore" }).status === 0;
 }
 
-function shellTest(name: string, title: string, body: () => void | Promise<void>, needs = true): void {
-  if (hasShell(name) && needs) test(`${name} ${title}`, body);
-  else test.skip(`${name} ${title}`, `${needs ? name : "tmux"} is not installed`);
+function shellTest(name: string, title: string, body: () => void | Promise<void>, hasTerminal = true): void {
+  if (hasShell(name) && hasTerminal) test(`${name} ${title}`, body);
+  else test.skip(`${name} ${title}`, `${hasTerminal ? name : "tmux"} is not installed`);
 }
 
 /** Returns bash's completions for each line, using a single bash process. */

@@ -31,7 +31,7 @@ process.on("beforeExit", () => {
 
 // A command may exit the process, either explicitly or through an uncaught error.
 process.on("exit", (exitCode) => {
-  if (isWorking) writeSync(responseFd, `${exitCode} ended`);
+  if (isWorking) writeSync(responseFd, `${exitCode} exited`);
 });
 
 function nextRequest(): BatchRequest | undefined {

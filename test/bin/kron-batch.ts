@@ -47,7 +47,7 @@ export class KronBatch {
   #pipes: { readonly requests: number; readonly responses: number } | undefined;
 
   constructor() {
-    const mkfifo = spawnSync("mkfifo", [this.#path("requests"), this.#path("answers")]);
+    const mkfifo = spawnSync("mkfifo", [this.#path("requests"), this.#path("responses")]);
     if (mkfifo.status !== 0) throw new Error(`Cannot create named pipes: ${mkfifo.error ?? mkfifo.stderr}`);
     process.once("exit", () => {
       this.end();
@@ -98,7 +98,7 @@ export class KronBatch {
   #start(): { readonly requests: number; readonly responses: number } {
     const { KRON_HOME: _home, FORCE_COLOR: _force, NO_COLOR: _no, ...env } = process.env;
     const requests = this.#open("requests");
-    const responses = this.#open("answers");
+    const responses = this.#open("responses");
     const files = ["stdout", "stderr"].map((name) => openSync(this.#path(name), "a"));
     const child = spawn(process.execPath, [repositoryPath("dist/test/bin/kron-batch-child.js")], {
       env: { ...env, TZ: "UTC" },

@@ -94,9 +94,9 @@ test("rejects another journal's snapshot", () => {
 test("reads a snapshot with an empty journal", async () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
-    const { snapshot, reading } = await readDirectory(copy, nodeDisk, systemClock());
+    const { snapshot, journalResult } = await readDirectory(copy, nodeDisk, systemClock());
     await snapshot.file?.backend.close();
-    const { uuid, lastIndex } = reading;
+    const { uuid, lastIndex } = journalResult;
     for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
     createJournal(copy, nodeDisk, { uuid: uuid ?? new Uint8Array(16), firstIndex: lastIndex + 1 });
     assert.is((kronJson(argsFor(copy, "timer", "list")).timers as unknown[]).length, 3);
@@ -106,9 +106,9 @@ test("reads a snapshot with an empty journal", async () => {
 test("shows the snapshot's state and exits with 6 if there's a gap before the journal", async () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
-    const { snapshot, reading } = await readDirectory(copy, nodeDisk, systemClock());
+    const { snapshot, journalResult } = await readDirectory(copy, nodeDisk, systemClock());
     await snapshot.file?.backend.close();
-    const { uuid, lastIndex } = reading;
+    const { uuid, lastIndex } = journalResult;
     for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
     createJournal(copy, nodeDisk, { uuid: uuid ?? new Uint8Array(16), firstIndex: lastIndex + 5 });
     const { exitCode, stdout, stderr } = kron(argsFor(copy, "timer", "list"));

@@ -1,4 +1,4 @@
-/** Each health check raising and clearing on the Overview, in a real Chromium, on files and on PostgreSQL. */
+/** Checks in Chromium that each kind of health issue appears on the Overview and then clears, on files and on PostgreSQL. */
 
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -57,7 +57,7 @@ async function playInBrowser({ options, play }: Scenario, storage: KronOptions):
   };
   try {
     await Promise.all([kron.start(), once(server, "listening")]);
-    // Without any timer or recent run, the Overview shows its first-run page.
+    // With no timers or recent runs, the Overview shows its first-run page.
     await kron.schedule("yearly", { cron: "0 0 1 7 *" }, () => undefined);
     await play({ kron, clock, expect });
     assert.equal(pageErrors, []);

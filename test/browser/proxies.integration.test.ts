@@ -54,7 +54,7 @@ for (const status of [403, 419]) {
   });
 }
 
-test("opens from a link that contains a user name and password", async () => {
+test("opens from a link that contains a username and password", async () => {
   await withProxy(basicAuth(proxyTo(appPort)), async (page, host) => {
     await page.goto(`http://ada:secret@${host}/#/cron`);
     await page.getByText("Live", { exact: true }).waitFor();

@@ -1,6 +1,6 @@
 /**
- * The Queues, Queue, and Job screens in a real Chromium. Actions are tested on files and on PostgreSQL, by their effect on the jobs. Each
- * test has a queue of its own.
+ * The Queues, Queue, and Job screens in Chromium. Each action is verified by its effect on the jobs, on files and on PostgreSQL. Every
+ * test gets its own queue.
  */
 
 import { once } from "node:events";
@@ -35,7 +35,7 @@ const stores = new Stores(browserSuite);
 /** What a job's first attempt does. Later attempts succeed. */
 type Behavior = "succeed" | "fail" | "hang" | "snooze";
 
-/** A Kron with a dashboard, which records every attempt. */
+/** A Kron instance with a dashboard. Records every attempt. */
 class App {
   readonly kron: Kron;
   readonly attempts: {
@@ -71,15 +71,15 @@ class App {
   addQueue(): string {
     const queue = `q${++this.#queueCount}`;
     const options = { concurrency: 1, retry: { maxAttempts: 3, base: "1h" } };
-    this.kron.task<{ does: Behavior }>(
+    this.kron.task<{ behavior: Behavior }>(
       queue,
       options,
       async ({ timerId: id, idempotencyKey: key, payload, signal }) => {
         const isFirst = !this.attempts.some((attempt) => attempt.id === id);
         this.attempts.push({ id, queue, key, payload });
-        if (!isFirst || payload.does === "succeed") return { isDone: true };
-        if (payload.does === "snooze") throw new SnoozeError("1h");
-        if (payload.does === "hang") await once(signal, "abort");
+        if (!isFirst || payload.behavior === "succeed") return { isDone: true };
+        if (payload.behavior === "snooze") throw new SnoozeError("1h");
+        if (payload.behavior === "hang") await once(signal, "abort");
         throw new Error("no route to host");
       },
     );
@@ -89,25 +89,25 @@ class App {
   /** Enqueues a job, and brings it to `state`. For a waiting job, that means pausing its queue. */
   async addJob(queue: string, state: keyof typeof recipes, id = `${queue}:job`): Promise<string> {
     const { kron } = this;
-    const [does, options] = recipes[state];
+    const [behavior, options] = recipes[state];
     if (state === "waiting") await kron.queue(queue).pause();
-    await kron.enqueue(queue, { does, size: 1n }, { id, ...options });
+    await kron.enqueue(queue, { behavior, size: 1n }, { id, ...options });
     if (state === "paused") await kron.pause(id);
     if (state === "cancelled") await kron.cancel(id);
-    if (state === "dismissed") await this.reaches(id, "dead").then(() => kron.dismiss(id));
-    if (does !== "succeed") await until(() => this.idsRunIn(queue).includes(id), `${id} starts`);
-    await this.reaches(id, state === "snoozed" ? "scheduled" : state);
+    if (state === "dismissed") await this.waitForState(id, "dead").then(() => kron.dismiss(id));
+    if (behavior !== "succeed") await until(() => this.idsRunIn(queue).includes(id), `${id} starts`);
+    await this.waitForState(id, state === "snoozed" ? "scheduled" : state);
     return id;
   }
 
-  async reaches(id: string, state: string): Promise<void> {
+  async waitForState(id: string, state: string): Promise<void> {
     await until(async () => (await this.kron.status(id))?.state === state, `${id} is ${state}`);
   }
 
-  /** Resumes the queue and runs a last job through it, so that everything due has run. Returns the other attempts' job IDs, in order. */
+  /** Resumes the queue and runs a sentinel job through it, so that everything due has run. Returns the other attempts' job IDs, in order. */
   async drain(queue: string): Promise<string[]> {
     await this.kron.queue(queue).resume();
-    const last = await this.kron.enqueue(queue, { does: "succeed" }, { priority: 1_000 });
+    const last = await this.kron.enqueue(queue, { behavior: "succeed" }, { priority: 1_000 });
     await last.finished();
     return this.idsRunIn(queue).filter((id) => id !== last.timerId);
   }
@@ -174,9 +174,14 @@ function test(store: "files" | "PostgreSQL", name: string, body: (app: App, queu
     });
 }
 
-function jobs(queue: string, count: number, does: Behavior, options: JobOptions & { readonly group: string }) {
+function jobs(queue: string, count: number, behavior: Behavior, options: JobOptions & { readonly group: string }) {
   const idOf = (index: number): string => `${queue}:${options.group}:${String(index).padStart(4, "0")}`;
-  return Array.from({ length: count }, (_, index) => ({ task: queue, id: idOf(index), payload: { does }, ...options }));
+  return Array.from({ length: count }, (_, index) => ({
+    task: queue,
+    id: idOf(index),
+    payload: { behavior },
+    ...options,
+  }));
 }
 
 async function selectAll(count: string): Promise<void> {
@@ -202,7 +207,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
         await rig.page.locator(".result:focus").waitFor();
         assert.not.match((await rig.page.locator(".result").textContent()) ?? "", /nothing changed/i);
         const order = await app.drain(queue);
-        await app.reaches(id, finalState);
+        await app.waitForState(id, finalState);
         await rig.page.locator(".badge").getByText(finalState).waitFor();
         const own = app.attempts.filter((attempt) => attempt.id === id);
         assert.is(own.length, attemptCount);
@@ -212,7 +217,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
           const copies = app.attempts.filter((attempt) => attempt.id !== id && order.includes(attempt.id));
           assert.equal(
             copies.map(({ key, payload }) => [key === own[0]?.key, payload]),
-            [[false, { does: "succeed", size: 1n }]],
+            [[false, { behavior: "succeed", size: 1n }]],
           );
         }
       },
@@ -235,8 +240,8 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await rig.page.getByLabel("Filter jobs").fill("group:acme");
       await rig.link("Dead 55").waitFor();
       await selectAll("55");
-      const { timerId: newer } = await kron.enqueue(queue, { does: "fail" }, { group: "acme", retry: false });
-      await app.reaches(newer, "dead");
+      const { timerId: newer } = await kron.enqueue(queue, { behavior: "fail" }, { group: "acme", retry: false });
+      await app.waitForState(newer, "dead");
       await rig.button("Retry…").click();
       await rig.button("Retry 55 jobs").waitFor();
       await kron.dismiss(`${queue}:acme:0000`);
@@ -261,7 +266,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
 
   test(
     store,
-    "bulk actions on pending jobs spare the rest, and canceling 1,000 takes the queue's name",
+    "bulk actions affect only the selected jobs, and cancelling 1,000 requires typing the queue name",
     async (app, queue) => {
       const { kron } = app;
       await kron.queue(queue).pause();
@@ -341,7 +346,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
 
 test("files", "a job that starts while its cancellation is being confirmed keeps running", async (app, queue) => {
   await app.kron.queue(queue).pause();
-  const { timerId: id } = await app.kron.enqueue(queue, { does: "hang" });
+  const { timerId: id } = await app.kron.enqueue(queue, { behavior: "hang" });
   await app.open(`job/${id}`);
   await rig.button("Cancel job…").click();
   await app.kron.queue(queue).resume();
@@ -354,7 +359,7 @@ test("files", "a job that starts while its cancellation is being confirmed keeps
 
 test(
   "files",
-  "the list pages, holds still under a selection, and survives a bad filter and a failed request",
+  "the list paginates, freezes while rows are selected, and survives a bad filter and a failed request",
   async (app, queue) => {
     const { page } = rig;
     await app.kron.queue(queue).pause();
@@ -390,7 +395,7 @@ test("files", "jobs can be found, selected, and retried with the keyboard alone"
   await rig.link(queue).press("Enter");
   await page.getByLabel(`Select ${id}`).press("Space");
   await page.getByLabel("Filter jobs").focus();
-  // Past "Clear" and "Dismiss…" to "Retry…", and then past "Close".
+  // Tab past "Clear" and "Dismiss…" to "Retry…". In the dialog, tab past "Close".
   for (const key of ["Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
   await page.getByRole("dialog").waitFor();
   for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);

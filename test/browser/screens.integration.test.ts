@@ -1,5 +1,5 @@
 /**
- * The dashboard in a real Chromium, against a real Kron (`shop.ts`). The tests share one browser and one shop, and depend on their order. A
+ * The dashboard in Chromium, against a real Kron instance (`shop.ts`). The tests share one browser and one shop, and depend on their order. A
  * test also fails if the page throws, violates its Content-Security-Policy, or contacts another server.
  */
 
@@ -279,10 +279,10 @@ test("previews the effect of pausing and resuming everything", async () => {
   await page.getByLabel("Until resumed").check();
   await pageRig.waitForText("will be due within an hour.");
   await page.getByLabel("Until 10:41").check();
-  await page.getByLabel("Reason").fill("Warehouse moves");
+  await page.getByLabel("Reason").fill("Warehouse migration");
   await button("Pause all").click();
   await waitForHeading("Paused until 10:41.");
-  await pageRig.waitForText("Warehouse moves.");
+  await pageRig.waitForText("Warehouse migration.");
   await shop.clock.advance("5m");
   await button("Resume…").click();
   await pageRig.waitForText(`${dueCount - 5} runs are due.`);
@@ -427,7 +427,7 @@ test("shows the login after a logout, even if the stream is open and the app res
 });
 
 test("a user finds last night's failure among 1,000 timers, diagnoses it and reruns it", async () => {
-  await tour();
+  await diagnoseAndRetryFailure();
 });
 
 test("the same flow works a night later with 100,000 timers", async () => {
@@ -435,7 +435,7 @@ test("the same flow works a night later with 100,000 timers", async () => {
   await shop.grow(100_000);
   await open("timers");
   await pageRig.waitForText(" timers. 1 failed");
-  await tour();
+  await diagnoseAndRetryFailure();
 });
 
 test("kron ui requires its login link, and shows data from disk while Kron isn't running", async () => {
@@ -494,7 +494,7 @@ test("a server prompts for a token, then opens the shared view", async () => {
 
 browserSuite.run();
 
-async function tour(): Promise<void> {
+async function diagnoseAndRetryFailure(): Promise<void> {
   const importCount = shop.imported.length;
   await open("timeline");
   await page

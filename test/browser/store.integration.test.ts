@@ -1,4 +1,4 @@
-/** The dashboard on PostgreSQL in a real Chromium, served both by `kron ui --store` and by `dashboard()` in a second process. */
+/** The dashboard on PostgreSQL in Chromium, served both by `kron ui --store` and by `dashboard()` in a second process. */
 
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -29,7 +29,7 @@ const screens = [
   ["search?q=route&", "1 job mentions route"],
 ] as const;
 
-async function shows(page: Page, route: string, text: string): Promise<void> {
+async function expectText(page: Page, route: string, text: string): Promise<void> {
   await page.goto(`${new URL(page.url()).origin}/#/${route}`);
   await page.getByText(text).filter({ visible: true }).first().waitFor();
 }
@@ -61,31 +61,32 @@ test("every screen works for existing and new tenants, and survives a failover",
       await page.locator("main h1").waitFor();
       pages.push(page);
     }
-    const allShow = (route: string, text: string) => Promise.all(pages.map((page) => shows(page, route, text)));
-    await allShow("processes", "2 processes, all healthy.");
-    await allShow("overview?tenant=globex", "No jobs or timers yet.");
+    const expectTextOnAllPages = (route: string, text: string) =>
+      Promise.all(pages.map((page) => expectText(page, route, text)));
+    await expectTextOnAllPages("processes", "2 processes, all healthy.");
+    await expectTextOnAllPages("overview?tenant=globex", "No jobs or timers yet.");
     await kron.tenant("globex").schedule("welcome", { task: "fail", every: "1h" });
-    await allShow("timers?tenant=globex", "welcome");
+    await expectTextOnAllPages("timers?tenant=globex", "welcome");
     await killApplication(leader);
-    await allShow("processes", "1 process, healthy.");
-    await allShow("processes?tenant=acme", "This tenant has no workers.");
-    await allShow("overview?tenant=acme", "1 issue needs attention.");
-    await allShow("overview?tenant=", "2 issues need attention.");
-    await allShow("overview?tenant=", "Tenant acme has 1 issue");
+    await expectTextOnAllPages("processes", "1 process, healthy.");
+    await expectTextOnAllPages("processes?tenant=acme", "This tenant has no workers.");
+    await expectTextOnAllPages("overview?tenant=acme", "1 issue needs attention.");
+    await expectTextOnAllPages("overview?tenant=", "2 issues need attention.");
+    await expectTextOnAllPages("overview?tenant=", "Tenant acme has 1 issue");
     for (const tenant of ["", "acme"]) {
-      for (const [route, text] of screens) await allShow(`${route}tenant=${tenant}`, text);
+      for (const [route, text] of screens) await expectTextOnAllPages(`${route}tenant=${tenant}`, text);
     }
     for (const page of pages) {
-      await shows(page, "timers?tenant=acme", "digest");
+      await expectText(page, "timers?tenant=acme", "digest");
       await page.getByRole("button", { name: "Pause all…" }).click();
       await page.getByLabel("Reason").fill("move");
       await page.getByRole("button", { name: "Pause all", exact: true }).click();
       await until(async () => (await kron.pauses()).length === 1, "the pause takes effect");
-      await shows(page, "overview?tenant=acme", "Paused until");
+      await expectText(page, "overview?tenant=acme", "Paused until");
       await Promise.all([kron.resumeAll(), kron.tenant("acme").resumeAll()]);
     }
     await kron.shutdown();
-    await shows(pages[0] as Page, "overview?tenant=acme", "Kron isn't running.");
+    await expectText(pages[0] as Page, "overview?tenant=acme", "Kron isn't running.");
     assert.equal(pageErrors, []);
   } finally {
     await browser.close();

@@ -21,7 +21,7 @@ const timer = {
   state: "waiting",
   action: "created",
   retries_in_7_days: 2,
-  payload: { snake_case: 1, created_at: "as it is" },
+  payload: { snake_case: 1, created_at: "verbatim" },
   options: { cron: "0 8 * * *", day_match: "and", retry: { max_attempts: 5 }, task: "mail" },
   created_at: "2026-01-01T00:00:00.000Z",
   next_run_at: null,
@@ -58,7 +58,7 @@ test("schedule() converts options to snake_case but leaves the payload untouched
     [created.createdAtMs, created.nextRunAtMs, created.retriesIn7Days],
     [Date.UTC(2026, 0, 1), undefined, 2],
   );
-  assert.equal(created.payload, { snake_case: 1, created_at: "as it is" });
+  assert.equal(created.payload, { snake_case: 1, created_at: "verbatim" });
   assert.equal(created.options, {
     cron: "0 8 * * *",
     dayMatch: "and",

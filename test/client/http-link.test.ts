@@ -157,7 +157,7 @@ test("retries a follower that redirects to a dead leader until a new one is elec
   assert.equal(new Set(await Promise.all(many)), new Set(["new"]), "concurrent requests also reach the new leader");
 });
 
-test("skips unreachable addresses and fails when none is left", async () => {
+test("skips unreachable addresses and fails when none are left", async () => {
   const dead = await deadAddress();
   const server = await serve(() => ({ json: 1 }));
   assert.is(await linkTo(dead, server.address).request(post), 1);
@@ -308,7 +308,7 @@ test("retries 408 and 503, and maps other failures to errors with a code, hint a
   const replies: Reply[] = [
     { status: 408, json: { error: "the request took too long to arrive" } },
     { status: 503, text: "<html>Bad gateway</html>" },
-    { status: 404, json: { error: "no such timer", code: "KRON_TIMER_NOT_FOUND", hint: "Look again" } },
+    { status: 404, json: { error: "no such timer", code: "KRON_TIMER_NOT_FOUND", hint: "Check the ID" } },
     { status: 401, json: { error: "unauthorized" } },
     { status: 403, json: { error: "forbidden", required_role: "operator" } },
     { status: 200, text: "<html>A portal</html>" },
@@ -317,7 +317,10 @@ test("retries 408 and 503, and maps other failures to errors with a code, hint a
   const server = await serve(() => replies.shift());
   const link = linkTo(server.address);
   const missing = await failureOf(link.request(get));
-  assert.equal([missing.code, missing.message, missing.hint], ["KRON_TIMER_NOT_FOUND", "no such timer", "Look again"]);
+  assert.equal(
+    [missing.code, missing.message, missing.hint],
+    ["KRON_TIMER_NOT_FOUND", "no such timer", "Check the ID"],
+  );
   assert.is(missing.details?.status, 404);
   assert.is((await failureOf(link.request(get))).code, "KRON_UNAUTHORIZED");
   assert.match((await failureOf(link.request(get))).message, "the operator role");

@@ -13,7 +13,7 @@ import { KronError } from "../../src/primitives/errors.ts";
 
 interface PendingPoll {
   readonly request: WorkRequest;
-  readonly answer: (claims: readonly Claim[]) => void;
+  readonly respond: (claims: readonly Claim[]) => void;
 }
 
 /** Records what the worker sends, and lets the test script the responses. */
@@ -69,22 +69,22 @@ export class ScriptedServer implements WorkerTransport {
 
   claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]> {
     this.polls.push(request);
-    const before = this.#responses.get(request.requestId);
+    const cachedResponse = this.#responses.get(request.requestId);
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) reject(this.failure);
-      else if (before !== undefined) resolve(before);
+      else if (cachedResponse !== undefined) resolve(cachedResponse);
       else {
         const cancel = (): void => {
           const at = this.#waiting.indexOf(waiting);
           if (at >= 0) this.#waiting.splice(at, 1);
-          reject(new KronError("KRON_CANCELLED", "Taken back"));
+          reject(new KronError("KRON_CANCELLED", "Poll cancelled"));
         };
         const waiting = {
           request,
-          answer: (claims: readonly Claim[]): void => {
+          respond: (claims: readonly Claim[]): void => {
             this.#responses.set(request.requestId, claims);
             signal.removeEventListener("abort", cancel);
-            if (this.dropsClaims) reject(new KronError("KRON_DISCONNECTED", "Lost on the way"));
+            if (this.dropsClaims) reject(new KronError("KRON_DISCONNECTED", "Response lost"));
             else resolve(claims);
           },
         };
@@ -115,7 +115,7 @@ export class ScriptedServer implements WorkerTransport {
     while (this.#due.length > 0) {
       const waiting = this.#waiting.shift();
       if (waiting === undefined) return;
-      waiting.answer(this.#due.splice(0, waiting.request.max));
+      waiting.respond(this.#due.splice(0, waiting.request.max));
     }
   }
 

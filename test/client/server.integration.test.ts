@@ -120,7 +120,7 @@ test("a worker executes a run and its result appears in the history", async () =
   const seen: RunContext[] = [];
   worker.task("mail", (context) => {
     seen.push(context);
-    if (context.attempt === 1) throw new TypeError("No such box");
+    if (context.attempt === 1) throw new TypeError("No such mailbox");
     return { sent: 3 };
   });
   const running = worker.run();
@@ -130,7 +130,7 @@ test("a worker executes a run and its result appears in the history", async () =
   assert.is(action, "created");
   const { outcome, attempts, result, failures, workerId } = await waitForResult(id);
   assert.equal([outcome, attempts, result, workerId], ["SUCCEEDED", 2, { sent: 3 }, worker.id]);
-  assert.equal([failures[0]?.error.name, failures[0]?.error.message], ["TypeError", "No such box"]);
+  assert.equal([failures[0]?.error.name, failures[0]?.error.message], ["TypeError", "No such mailbox"]);
   assert.equal(seen[0]?.payload, payload);
   assert.is(seen[0]?.idempotencyKey, seen[1]?.idempotencyKey);
   assert.ok((seen[0]?.fencingToken ?? 0) < (seen[1]?.fencingToken ?? 0));
@@ -183,7 +183,7 @@ test("distinguishes null from undefined in payloads and results", async () => {
     return payload;
   });
   void worker.run();
-  await client.schedule("echoing", { every: "1h", task: "echo", payload: "of the timer" });
+  await client.schedule("echoing", { every: "1h", task: "echo", payload: "timer default" });
   const results = [
     (await (await client.enqueue("echo", null)).finished()).result,
     (await (await client.enqueue("echo")).finished()).result,
@@ -213,13 +213,13 @@ test("a worker executes the jobs of its registered tasks", async () => {
 test("a worker's tasks enforce their concurrency limits, rate limits and payload schemas", async () => {
   const worker = createWorker();
   const payload = z.object({ size: z.number() });
-  const counts = { began: 0, under: 0, most: 0 };
+  const counts = { started: 0, active: 0, peak: 0 };
   worker.task("resize", { concurrency: 1, rate: "4/1h", payload }, async ({ payload: { size } }) => {
-    counts.began += 1;
-    counts.under += 1;
-    counts.most = Math.max(counts.most, counts.under);
+    counts.started += 1;
+    counts.active += 1;
+    counts.peak = Math.max(counts.peak, counts.active);
     await new Promise((resolve) => setImmediate(resolve));
-    counts.under -= 1;
+    counts.active -= 1;
     return size * 2;
   });
   worker.task("other", () => "done");
@@ -236,7 +236,7 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
     ],
   );
   assert.is((await (await client.enqueue("other")).finished()).result, "done");
-  assert.equal(counts, { began: 3, under: 0, most: 1 });
+  assert.equal(counts, { started: 3, active: 0, peak: 1 });
   assert.is((await client.list({ state: "waiting" })).length, 2);
   assert.match((await client.status(jobs[4]?.timerId ?? ""))?.delayedBy ?? "", /^rate /);
   for (const { timerId } of jobs.slice(4)) await client.cancel(timerId);
@@ -244,12 +244,12 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
 
 test("a worker calls retry.when for each error", async () => {
   const when = (_error: unknown, attempt: number): number | false => (attempt === 2 ? false : 1);
-  const worker = createWorker().task("judged", { retry: { when } }, ({ attempt }) => {
+  const worker = createWorker().task("conditional", { retry: { when } }, ({ attempt }) => {
     throw new TypeError(`Attempt ${attempt}`);
   });
   assert.throws(() => worker.task("other", { retry: { maxAttempts: 5 } as never }, () => undefined), /retry/);
   void worker.run();
-  const { outcome, error } = await (await client.enqueue("judged")).finished();
+  const { outcome, error } = await (await client.enqueue("conditional")).finished();
   assert.equal([outcome, error?.name, error?.message], ["DEAD", "TypeError", "Attempt 2"]);
 });
 
@@ -283,12 +283,12 @@ test("cancelling a run aborts its signal on the worker", async () => {
 });
 
 test("a run survives a server restart and reports its result afterward", async () => {
-  const id = "lasting";
+  const id = "survivor";
   const worker = createWorker();
   let finish: () => void = () => undefined;
-  worker.task("lasting", () => new Promise<void>((resolve) => (finish = resolve)));
+  worker.task("survivor", () => new Promise<void>((resolve) => (finish = resolve)));
   void worker.run();
-  await client.schedule(id, { after: 1, task: "lasting" });
+  await client.schedule(id, { after: 1, task: "survivor" });
   while ((await client.runs({ timerId: id }))[0]?.state !== "running");
   await rig.stop();
   finish();
@@ -321,25 +321,25 @@ test("finished() waits for a job or run, even across a server restart", async ()
 
 test("events() streams live and resumes after a server restart", async () => {
   const seen: string[] = [];
-  const worker = createWorker().task("tell", () => undefined);
+  const worker = createWorker().task("notify", () => undefined);
   void worker.run();
   const controller = new AbortController();
   const reading = (async () => {
-    for await (const { type, timerId, tenant } of client.events({ timerId: "told", signal: controller.signal })) {
+    for await (const { type, timerId, tenant } of client.events({ timerId: "streamed", signal: controller.signal })) {
       assert.is(tenant, null);
       seen.push(`${type} ${timerId}`);
       if (type === "RUN_SUCCEEDED") return;
     }
   })();
-  while (!seen.includes("TIMER_CREATED told")) {
-    await client.cancel("told").catch(() => undefined);
-    await client.schedule("told", { after: "1h", task: "tell" });
+  while (!seen.includes("TIMER_CREATED streamed")) {
+    await client.cancel("streamed").catch(() => undefined);
+    await client.schedule("streamed", { after: "1h", task: "notify" });
   }
   await rig.stop();
   await rig.start();
-  await client.trigger("told");
+  await client.trigger("streamed");
   await reading;
-  assert.ok(seen.includes("RUN_CLAIMED told"), seen.join());
+  assert.ok(seen.includes("RUN_CLAIMED streamed"), seen.join());
   const { signal } = controller;
   controller.abort();
   for await (const _ of client.events({ signal })) assert.unreachable();

@@ -18,7 +18,7 @@ interface Started {
 }
 
 const succeeded: AttemptResult = { kind: "succeeded", result: undefined };
-const unreachable = new KronError("KRON_UNREACHABLE", "Nothing answers");
+const unreachable = new KronError("KRON_UNREACHABLE", "Connection refused");
 
 /** Creates a worker whose runs finish when the test calls `done`, or immediately if the second argument is true. */
 function rig(overrides: Partial<TaskWorkerDeps> = {}, finishesImmediately = false) {
@@ -77,12 +77,12 @@ test("reports a handler's error with its name, message and code", async () => {
   worker.work();
   server.offer("mail");
   await clock.settle();
-  started[0]?.done({ kind: "failed", error: Object.assign(new TypeError("No such box"), { code: "ENOBOX" }) });
+  started[0]?.done({ kind: "failed", error: Object.assign(new TypeError("No such mailbox"), { code: "ENOBOX" }) });
   await clock.settle();
   const [report] = server.reported;
   assert.is(report?.outcome, "failed");
   const error = report?.outcome === "failed" ? report.error : undefined;
-  assert.equal([error?.name, error?.message, error?.code], ["TypeError", "No such box", "ENOBOX"]);
+  assert.equal([error?.name, error?.message, error?.code], ["TypeError", "No such mailbox", "ENOBOX"]);
   await worker.stop(0);
 });
 
@@ -432,7 +432,8 @@ test("one invalid report doesn't block the others", async () => {
   const { clock, server, started, lines, worker } = rig();
   const { report } = server;
   server.report = (id, reports) => {
-    if (reports.some(({ fencingToken }) => fencingToken === 3)) throw new KronError("KRON_PAYLOAD_INVALID", "Too odd");
+    if (reports.some(({ fencingToken }) => fencingToken === 3))
+      throw new KronError("KRON_PAYLOAD_INVALID", "Invalid result");
     return report.call(server, id, reports);
   };
   worker.work();

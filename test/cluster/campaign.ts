@@ -14,7 +14,7 @@
 import { parseArgs } from "node:util";
 import { Seeded } from "../support/seeded.ts";
 import { ClusterLab } from "./cluster-lab.ts";
-import { embeddedFaults, wrongClockMissing } from "./embedded-faults.ts";
+import { embeddedFaults, wrongClockSkipReason } from "./embedded-faults.ts";
 import { EmbeddedLab } from "./embedded-lab.ts";
 import { faults } from "./faults.ts";
 import { machineFaults } from "./machine-faults.ts";
@@ -63,10 +63,10 @@ async function runEmbeddedRound(roundSeed: number): Promise<[label: string, numb
   const random = new Seeded(roundSeed);
   const network = new ProxyNetwork();
   const available = Object.entries(embeddedFaults).filter(
-    ([name]) => name !== "wrongClock" || wrongClockMissing === undefined,
+    ([name]) => name !== "wrongClock" || wrongClockSkipReason === undefined,
   );
   const injected: string[] = [];
-  // With a small journal, a node that has been away needs a snapshot to catch up.
+  // With a small journal, a node that was down needs a snapshot to catch up.
   const options = random.chance(0.5) ? { segmentSize: "64KiB", checkpoint: { size: "64KiB" } } : {};
   const lab = await EmbeddedLab.start({ ...options, profile: random.pick(["standard", "edge"] as const) }, network);
   try {

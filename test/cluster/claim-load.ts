@@ -95,7 +95,7 @@ export class ClaimLoad {
     const call = this.#recorder.begin(id);
     const report = { outcome: "succeeded", runId, fencingToken } as const;
     const [result] = (await tryRequest(() => transport.report(id, [report], randomUUID()))) ?? [];
-    if (result === undefined) call.lose(input);
+    if (result === undefined) call.endUnknown(input);
     else call.end(input, result.ok ? "ok" : "rejected");
   }
 }

@@ -17,7 +17,7 @@ import { leaderOf, type ServerProcess, slowDisk, startCluster, token, waitMs } f
 import { findRegisterViolation, RegisterLoad } from "./timer-register.ts";
 
 const everyMs = 250;
-const recurringIds = ["grid-1", "grid-2", "grid-3"];
+const recurringIds = ["recurring-1", "recurring-2", "recurring-3"];
 const claimedTimerId = "claimed";
 const workerCount = 3;
 /** If a leader dies before responding to a claim, the run is retried when its lease expires. Allow that any number of times. */
@@ -103,9 +103,9 @@ export class ClusterLab {
     return { leader, others: this.nodes.filter((node) => node !== leader) };
   }
 
-  /** Proves that the cluster is making progress, by scheduling a job and waiting for it to finish. */
+  /** Checks that the cluster is making progress by scheduling a job and waiting for it to finish. */
   async checkProgress(): Promise<void> {
-    const id = `proof-${this.random.int(0, 2 ** 31)}`;
+    const id = `probe-${this.random.int(0, 2 ** 31)}`;
     await this.schedule(id, { after: 1, task: "note", retry });
     this.#acknowledged.push(id);
     await until(async () => (await this.client.history(id))[0], `${id} has run`);
@@ -195,7 +195,7 @@ function throwIfViolated(
   calls: readonly Call<unknown, unknown>[],
 ): void {
   if (violation === undefined) return;
-  const trace = calls.toSorted((a, b) => a.beganAt - b.beganAt).map((call) => JSON.stringify(call));
+  const trace = calls.toSorted((a, b) => a.startedAt - b.startedAt).map((call) => JSON.stringify(call));
   throw new Error(`Not linearizable at ${JSON.stringify(violation)}:\n${trace.join("\n")}`);
 }
 

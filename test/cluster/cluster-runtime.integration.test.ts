@@ -123,7 +123,7 @@ class Node {
 }
 
 test("an embedded data directory can seed a cluster, which continues without the first node", async () => {
-  const directory = mkdtempSync(join(tmpdir(), "kron-founder-"));
+  const directory = mkdtempSync(join(tmpdir(), "kron-seed-"));
   const settings = parseKronOptions({ snapshot: "file", logger: silent });
   const standalone = await EngineHost.open(directory, {
     settings,
@@ -148,7 +148,7 @@ test("an embedded data directory can seed a cluster, which continues without the
   const second = await Node.create([first]);
   const third = await Node.create([second]);
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
-  await rejects(second.schedule("refused", { every: "1h" }), { code: "KRON_NOT_LEADER" });
+  await rejects(second.schedule("rejected", { every: "1h" }), { code: "KRON_NOT_LEADER" });
   equal(infoLines.filter((line) => /started|cluster leader/.test(line)).sort(), [
     "1: The engine has started",
     "1: This node is now the cluster leader and is running the timers",
@@ -268,10 +268,10 @@ test("an interrupted join resumes with the same node ID", async () => {
   const settings = { ...first.settings, listen: address, address, join: [first.settings.listen] };
   const second = new Node(mkdtempSync(join(tmpdir(), "kron-clustered-")), settings);
   const rename = (from: string, to: string): void => {
-    if (to.endsWith("kron.vote")) throw new Error("The power went");
+    if (to.endsWith("kron.vote")) throw new Error("Simulated power loss");
     nodeDisk.rename(from, to);
   };
-  await rejects(prepareNode(second.directory, settings, { ...context, disk: { ...nodeDisk, rename } }), /power went/);
+  await rejects(prepareNode(second.directory, settings, { ...context, disk: { ...nodeDisk, rename } }), /power loss/);
   await second.start();
   await until(() => first.journal.membership?.members.confState.voters.length === 2, "node 2 is a voter");
   equal([...(first.journal.membership?.members.nodes.keys() ?? [])], [1, 2]);
@@ -295,7 +295,8 @@ test("the leader upgrades the format only once all members support it, then reje
     });
     await until(
       () => hasRun,
-      () => `${id} runs. Its node is ${leader.host.engine.state}, after:\n${infoLines.slice(-20).join("\n")}`,
+      () =>
+        `${id} has run (the engine is ${leader.host.engine.state}). Recent log lines:\n${infoLines.slice(-20).join("\n")}`,
     );
     return leader.host.engine.data.format;
   };

@@ -114,8 +114,8 @@ test("a follower shows data that only the leader has", async () => {
   );
 });
 
-test("a follower responds to reads like the leader", async () => {
-  // These fill more than one part of a forwarded list, and only the leader knows that nothing can run them.
+test("a follower returns the same read results as the leader", async () => {
+  // These jobs span several chunks of a forwarded list, and only the leader knows that nothing can run them.
   const ids = Array.from({ length: 40 }, (_, at) => `stuck-${String(at).padStart(2, "0")}`);
   const client = new Client(leader.url, { token });
   await client.enqueue(ids.map((id) => ({ task: "nobody", id, payload: id.repeat(5_000) })));
@@ -148,7 +148,7 @@ else
     const screen = await terminal.shows(/\[8 Cluster\][\s\S]*led by node 1[\s\S]* 3 .*voter +ok/);
     match(screen, /\(here\) voter +ok/);
     terminal.press("q");
-    await terminal.shows(/ended with 0/);
+    await terminal.shows(/exited with 0/);
     terminal.close();
   });
 

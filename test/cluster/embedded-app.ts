@@ -83,8 +83,8 @@ process.on("disconnect", () => process.exit(1));
 process.on("unhandledRejection", (cause) => {
   throw new Error("Unhandled rejection", { cause });
 });
-process.on("message", async ([number, name, argument]: [number, keyof AppMethods, never]) => {
+process.on("message", async ([callId, name, argument]: [number, keyof AppMethods, never]) => {
   await started;
-  process.send?.([number, await methods[name](argument)]);
+  process.send?.([callId, await methods[name](argument)]);
 });
 await started;

@@ -1,4 +1,4 @@
-/** The shortest proof that an embedded cluster works. `npm run test:edge` also runs it under emulation. */
+/** A smoke test for embedded clusters. `npm run test:edge` also runs it under emulation. */
 
 import { suite } from "../support/suite.ts";
 import { embeddedFaults } from "./embedded-faults.ts";

@@ -2,7 +2,7 @@
 
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
-import { embeddedFaults, wrongClockMissing } from "./embedded-faults.ts";
+import { embeddedFaults, wrongClockSkipReason } from "./embedded-faults.ts";
 import { EmbeddedLab } from "./embedded-lab.ts";
 import { ProxyNetwork } from "./proxy-network.ts";
 
@@ -19,7 +19,7 @@ test.before(async () => {
 });
 for (const [name, inject] of Object.entries(embeddedFaults)) {
   const title = `the cluster recovers from ${name}`;
-  if (name === "wrongClock" && wrongClockMissing !== undefined) test.skip(title, wrongClockMissing);
+  if (name === "wrongClock" && wrongClockSkipReason !== undefined) test.skip(title, wrongClockSkipReason);
   else test(title, () => lab.withLogsOnFailure(() => inject(lab, random, network).then(() => lab.waitUntilHealthy())));
 }
 test("no acknowledged job is lost, and nothing runs early or twice", async () => {

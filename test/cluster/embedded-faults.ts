@@ -9,15 +9,15 @@ import type { NodeNetwork } from "./node-network.ts";
 
 type Fault = (lab: EmbeddedLab, random: Seeded, network: NodeNetwork) => Promise<void>;
 
-/** libfaketime, from Debian's `faketime` package. Unlike a stub for `Date.now`, it also reaches the node's thread. */
+/** libfaketime, from Debian's `faketime` package. Unlike a stub for `Date.now`, it also affects the node's thread. */
 const faketime = (existsSync("/usr/lib") ? readdirSync("/usr/lib") : [])
   .map((name) => `/usr/lib/${name}/faketime/libfaketimeMT.so.1`)
   .find((path) => existsSync(path));
 
 /** Why `wrongClock` can't be injected on this machine, if it can't. */
-export const wrongClockMissing = faketime === undefined ? "libfaketime is not installed" : undefined;
+export const wrongClockSkipReason = faketime === undefined ? "libfaketime is not installed" : undefined;
 
-/** How long a fault lasts once the others have recovered from it. The longest outlasts an app's lease and a link's receipt timeout. */
+/** How long a fault lasts after the other apps have recovered. The longest outlasts an app's lease and a link's receipt timeout. */
 const lingerMs = [0, 0, 3_000, 12_000] as const;
 
 /** Each function injects a fault, and asserts that the unaffected apps make progress during it. */
@@ -127,7 +127,7 @@ export const embeddedFaults = {
   },
 } satisfies Readonly<Record<string, Fault>>;
 
-/** Picks the app that a fault hits, which is usually the leader. */
+/** Picks a fault's victim, usually the leader. */
 async function pickVictim(
   lab: EmbeddedLab,
   random: Seeded,

@@ -19,7 +19,6 @@ import { allocateEndpoints } from "./proxy-network.ts";
 const everyMs = 500;
 const batchSize = 10;
 const laterId = "in-three-hours";
-/** A call that takes longer than this is hanging. */
 const callTimeoutMs = 120_000;
 
 /** One app and its data directory, across restarts of its process. */
@@ -53,20 +52,20 @@ export class AppProcess {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
     child.stderr?.on("data", (chunk) => (this.stderr += chunk));
-    child.on("message", ([number, result]: [number, unknown]) => this.#pending.get(number)?.(result ?? undefined));
+    child.on("message", ([callId, result]: [number, unknown]) => this.#pending.get(callId)?.(result ?? undefined));
     this.#exited = once(child, "exit");
     this.child = child;
   }
 
-  /** Calls a method once the app has started. Rejects if it exits first, or hangs. */
+  /** Calls a method once the app has started. Rejects if the app exits first or the call times out. */
   call<Name extends keyof AppMethods>(name: Name, ...args: Parameters<AppMethods[Name]>): ReturnType<AppMethods[Name]> {
-    const number = ++this.#callCount;
+    const callId = ++this.#callCount;
     const response = new Promise<unknown>((resolve, reject) => {
-      this.#pending.set(number, resolve);
+      this.#pending.set(callId, resolve);
       this.#exited.then(() => reject(new Error(`${this.name} exited during ${name}()`)), reject);
-      this.child?.send([number, name, ...args], () => undefined);
+      this.child?.send([callId, name, ...args], () => undefined);
     });
-    return unlessHanging(response, `${name}(${args.join().slice(0, 50)}) on ${this.name}`) as ReturnType<
+    return withTimeout(response, `${name}(${args.join().slice(0, 50)}) on ${this.name}`) as ReturnType<
       AppMethods[Name]
     >;
   }
@@ -76,7 +75,7 @@ export class AppProcess {
     const { child } = this;
     this.child = undefined;
     assert.ok(child?.kill(signal) !== false, `${this.name} has crashed`);
-    return (await unlessHanging(this.#exited, `The shutdown of ${this.name}`).finally(() => child?.kill("SIGKILL")))[0];
+    return (await withTimeout(this.#exited, `The shutdown of ${this.name}`).finally(() => child?.kill("SIGKILL")))[0];
   }
 
   /** Returns the cluster as this app's node sees it, or undefined if it doesn't respond. */
@@ -129,7 +128,7 @@ export class EmbeddedLab {
     await this.resumeLoad(apps);
   }
 
-  /** Restarts the load on any of `apps` that have been spawned again. Resolves once they have a leader. */
+  /** Restarts the load on any of `apps` that were respawned. Resolves once they have a leader. */
   async resumeLoad(apps = this.apps): Promise<void> {
     await Promise.all(apps.map((app) => (this.#isLoaded ? app.call("startLoad", everyMs) : app.call("runCount"))));
   }
@@ -151,7 +150,7 @@ export class EmbeddedLab {
     }, "all nodes are healthy");
   }
 
-  /** Proves that each of `apps` can enqueue a job and see it succeed, and that the recurring timer is keeping up. */
+  /** Checks that each of `apps` can enqueue a job and see it succeed, and that the recurring timer is keeping up. */
   async checkProgress(apps = this.apps): Promise<void> {
     const startMs = Date.now();
     const check = async (app: AppProcess): Promise<void> => {
@@ -203,7 +202,7 @@ export class EmbeddedLab {
       assert.deepEqual(
         history.map(({ outcome }) => outcome),
         ["SUCCEEDED"],
-        `${jobs[index]} was acknowledged`,
+        `acknowledged job ${jobs[index]} succeeded exactly once`,
       );
     const lastTokens = new Map<string | undefined, number>();
     for (const { runId, fencingToken } of executions)
@@ -249,9 +248,9 @@ async function inBatches<Result>(ids: readonly string[], call: (id: string) => P
   return results;
 }
 
-function unlessHanging<Result>(pending: Promise<Result>, description: string): Promise<Result> {
+function withTimeout<Result>(pending: Promise<Result>, description: string): Promise<Result> {
   return new Promise((resolve, reject) => {
-    const deadline = new Deadline(callTimeoutMs, () => reject(new Error(`${description} is hanging`)));
+    const deadline = new Deadline(callTimeoutMs, () => reject(new Error(`${description} timed out`)));
     void pending.then(resolve, reject).finally(() => deadline.clear());
   });
 }

@@ -61,7 +61,7 @@ export async function checkJob(client: Client, id: string, executions: Execution
   equal(
     history.map(({ outcome }) => outcome),
     ["SUCCEEDED"],
-    `${id} was acknowledged`,
+    `acknowledged job ${id} succeeded exactly once`,
   );
   checkRuns(id, history, executions);
 }

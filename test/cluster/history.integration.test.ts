@@ -21,9 +21,9 @@ test.before(async () => {
   worker = new Worker(urls, { token, logger: quiet, concurrency: 1_000 });
   worker.task("mail", () => undefined);
   worker.task("refund", { tags: ["money"] }, ({ payload, isManual, log, progress }) => {
-    log.info("asked the bank");
+    log.info("contacted the bank");
     progress(0.5);
-    if (!isManual) throw new Error("The bank refuses");
+    if (!isManual) throw new Error("Declined by the bank");
     refunded.push(payload);
   });
   void worker.run();
@@ -49,7 +49,7 @@ test("a node that catches up from a snapshot has the full history when it become
     const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${offset + n}`, payload }));
     await (await client.enqueue(jobs)).at(-1)?.finished();
   }
-  await client.pauseAll({ for: "2h", reason: "move" });
+  await client.pauseAll({ for: "2h", reason: "migration" });
   const { next: cursor } = await client.search({ task: "mail", limit: 3 });
   const secondPage = await client.search({ task: "mail", limit: 3, cursor });
   const isUnresponsive = async () =>
@@ -69,14 +69,14 @@ test("a node that catches up from a snapshot has the full history when it become
   await first.kill();
 
   equal(await client.search({ task: "mail", limit: 3, cursor }), secondPage);
-  const [found] = (await client.search("dead tag:money asked")).items;
+  const [found] = (await client.search("dead tag:money contacted")).items;
   const { log, progress, process: executor } = found?.entry ?? {};
-  equal([found?.timerId, log?.map(({ message }) => message)], ["refund:42", ["asked the bank"]]);
+  equal([found?.timerId, log?.map(({ message }) => message)], ["refund:42", ["contacted the bank"]]);
   equal([progress, executor?.pid], [{ fraction: 0.5 }, process.pid]);
   is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
   // A follower forwards the change to the leader.
   is(((await second.command("timer", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
-  is((await lagging.status())?.pauses[0]?.reason, "move");
+  is((await lagging.status())?.pauses[0]?.reason, "migration");
   is((await client.resumeAll()).waitingCount, 1);
   is((await client.finished("refund:42")).outcome, "SUCCEEDED");
   equal(refunded, [{ order: 42 }]);

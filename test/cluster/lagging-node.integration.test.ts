@@ -41,12 +41,12 @@ test("a node that was suspended catches up without a restart", async () => {
   lagging.process.stderr = "";
   lagging.process.child.kill("SIGSTOP");
   try {
-    await leaveBehind("frozen", lagging);
+    await leaveBehind("suspended", lagging);
   } finally {
     lagging.process.child.kill("SIGCONT");
   }
   // The node may not need a snapshot, because the entries could still be in its socket buffers.
-  await checkCaughtUp("frozen", lagging);
+  await checkCaughtUp("suspended", lagging);
 });
 
 test.after(async () => {

@@ -4,13 +4,13 @@
  * returns, so finished calls are never revisited (Lowe, "Testing for linearizability", 2017).
  */
 
-/** A recorded call. `beganAt` and `endedAt` come from one logical clock, so no two finite values are equal. */
+/** A recorded call. `startedAt` and `endedAt` come from one logical clock, so no two finite values are equal. */
 export interface Call<Input, Output> {
   readonly by: string;
   readonly input: Input;
   /** Undefined if there was no response. The call may have taken effect at any time since it started, or never. */
   readonly output: Output | undefined;
-  readonly beganAt: number;
+  readonly startedAt: number;
   /** Infinity if there was no response. */
   readonly endedAt: number;
 }
@@ -33,11 +33,11 @@ export function findViolation<Input, Output>(
 ): Call<Input, Output> | undefined {
   const inFlight = new Set<number>();
   let linearizations: readonly Linearization[] = [{ state: initial, done: [] }];
-  const events = calls.flatMap(({ beganAt, endedAt }, at) => [
-    { at, time: beganAt, isEnd: false },
+  const events = calls.flatMap(({ startedAt, endedAt }, at) => [
+    { at, time: startedAt, isEnd: false },
     { at, time: endedAt, isEnd: true },
   ]);
-  for (const { at, time, isEnd } of events.sort((one, other) => one.time - other.time)) {
+  for (const { at, time, isEnd } of events.sort((a, b) => a.time - b.time)) {
     if (time === Number.POSITIVE_INFINITY) break;
     if (!isEnd) inFlight.add(at);
     else {
@@ -60,8 +60,8 @@ function linearize(
   const seen = new Set<string>();
   const found = new Map<string, Linearization>();
   const stack = [...before];
-  for (let one = stack.pop(); one !== undefined; one = stack.pop()) {
-    const { state, done } = one;
+  for (let candidate = stack.pop(); candidate !== undefined; candidate = stack.pop()) {
+    const { state, done } = candidate;
     const key = `${done.join()} ${state}`;
     if (seen.has(key)) continue;
     seen.add(key);
@@ -78,7 +78,7 @@ function linearize(
   return [...found.values()];
 }
 
-/** Records a history of calls. Omit both `end` and `lose` for a call that's known to have had no effect. */
+/** Records a history of calls. Omit both `end` and `endUnknown` for a call that's known to have had no effect. */
 export class CallRecorder<Input, Output> {
   readonly calls: Call<Input, Output>[] = [];
   #now = 0;
@@ -87,13 +87,13 @@ export class CallRecorder<Input, Output> {
     return this.calls.filter(({ output }) => output === undefined).length;
   }
 
-  /** Marks the start of a call. Call `end` with the response, or `lose` if the outcome is unknown. */
-  begin(by: string): { end(input: Input, output: Output): void; lose(input: Input): void } {
-    const beganAt = this.#tick();
+  /** Marks the start of a call. Call `end` with the response, or `endUnknown` if the outcome is unknown. */
+  begin(by: string): { end(input: Input, output: Output): void; endUnknown(input: Input): void } {
+    const startedAt = this.#tick();
     return {
-      end: (input, output) => void this.calls.push({ by, input, output, beganAt, endedAt: this.#tick() }),
-      lose: (input) => {
-        this.calls.push({ by, input, output: undefined, beganAt, endedAt: Number.POSITIVE_INFINITY });
+      end: (input, output) => void this.calls.push({ by, input, output, startedAt, endedAt: this.#tick() }),
+      endUnknown: (input) => {
+        this.calls.push({ by, input, output: undefined, startedAt, endedAt: Number.POSITIVE_INFINITY });
       },
     };
   }

@@ -32,7 +32,7 @@ test("keeps requesting a snapshot, with a delay between attempts, until it's sto
     wakeAfter(ms, wake, keepAlive) {
       if (ms === 5_000) {
         pauses.push(ms);
-        if (pauses.length === 2) opening.abort(new KronError("KRON_STOPPED", "Enough"));
+        if (pauses.length === 2) opening.abort(new KronError("KRON_STOPPED", "Stopped by the test"));
       }
       return system.wakeAfter(ms === 5_000 ? 0 : ms, wake, keepAlive);
     },

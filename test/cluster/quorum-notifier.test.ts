@@ -8,7 +8,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("quorum notifications");
 
-test("reports an outage and its end once, retries a failed delivery, and honors repeat", async () => {
+test("reports an outage and its recovery once each, retries a failed delivery, and honors repeat", async () => {
   const clock = new VirtualClock("2027-01-01T00:00:00Z");
   const http = "https://example.org/hook";
   const rules = parseNotify([{ http }, { http, on: ["dead"] }, { http, match: ["n2"] }, { task: "page" }]);

@@ -111,7 +111,7 @@ export class TcpNode implements LogSink {
       snapshots: undefined,
       onBehind: () => undefined,
       onMembers: () => undefined,
-      onReplaced: (error) => {
+      onFatalRejection: (error) => {
         node.replacedBy = error;
       },
       onFailed: (error) => {

@@ -22,27 +22,27 @@ export type RegisterInput =
   | { readonly kind: "GET" };
 
 /** For a write, whether the timer existed (`unchanged` means it already had these values). For a read, the `payload/timeout` it saw. */
-export type RegisterOutput = "updated" | "unchanged" | "created" | "not found" | `read ${number}/${number}`;
+export type RegisterOutput = "existed" | "unchanged" | "absent" | "not found" | `read ${number}/${number}`;
 export type RegisterCall = Call<RegisterInput, RegisterOutput>;
 
-const nothing = "nothing";
+const noTimer = "no timer";
 
 /** Returns the register's state after a call, or undefined if the call's output is impossible in `state`. */
 export function stepRegister(state: string, { input, output }: RegisterCall): string | undefined {
-  const exists = state !== nothing;
+  const exists = state !== noTimer;
   const expectedRead = exists ? `read ${state}` : "not found";
   if (input.kind === "GET") return output === undefined || output === expectedRead ? state : undefined;
   if (output === "unchanged")
     return input.kind === "PUT" && state === `${input.payload}/${input.timeout}` ? state : undefined;
-  if (output !== undefined && output !== (exists ? "updated" : "created")) return undefined;
+  if (output !== undefined && output !== (exists ? "existed" : "absent")) return undefined;
   if (input.kind === "PUT") return `${input.payload}/${input.timeout}`;
-  if (input.kind === "DELETE" || !exists) return nothing;
+  if (input.kind === "DELETE" || !exists) return noTimer;
   return `${state.split("/")[0]}/${input.timeout}`;
 }
 
 /** Returns the first call that violates linearizability, if any. */
 export function findRegisterViolation(calls: readonly RegisterCall[]): RegisterCall | undefined {
-  return findViolation(calls, nothing, stepRegister);
+  return findViolation(calls, noTimer, stepRegister);
 }
 
 /** Errors that guarantee nothing changed, then errors that leave the outcome unknown. Any other error is a bug. */
@@ -101,7 +101,7 @@ export class RegisterLoad {
       const request = requestOf(`/v1/timers/register-${this.#recorders.length}`, input);
       const call = recorder.begin(name);
       const response = await send(input.kind === "GET" ? reads : writes, request);
-      if (response === "unknown") call.lose(input);
+      if (response === "unknown") call.endUnknown(input);
       else if (response !== "rejected") call.end(input, response);
       await waitMs(pauseMs);
     }
@@ -141,7 +141,7 @@ async function send(link: HttpLink, request: ApiRequest): Promise<RegisterOutput
   try {
     return outputOf(request.method, await link.request(request));
   } catch (error) {
-    if (isKronError(error, "KRON_TIMER_NOT_FOUND") || isKronError(error, "KRON_TIMER_STATE")) return "created";
+    if (isKronError(error, "KRON_TIMER_NOT_FOUND") || isKronError(error, "KRON_TIMER_STATE")) return "absent";
     if (!isKronError(error)) throw error;
     if (definiteErrors.includes(error.code)) return "rejected";
     if (indefiniteErrors.includes(error.code)) return request.method === "GET" ? "rejected" : "unknown";
@@ -150,10 +150,10 @@ async function send(link: HttpLink, request: ApiRequest): Promise<RegisterOutput
 }
 
 function outputOf(method: ApiRequest["method"], response: unknown): RegisterOutput {
-  if (method === "PATCH") return "updated";
+  if (method === "PATCH") return "existed";
   const { action, changed } = (response ?? {}) as { readonly action?: string; readonly changed?: boolean };
-  if (method === "PUT") return action === "created" ? "created" : action === "updated" ? "updated" : "unchanged";
-  if (method === "DELETE") return changed === true ? "updated" : "created";
+  if (method === "PUT") return action === "created" ? "absent" : action === "updated" ? "existed" : "unchanged";
+  if (method === "DELETE") return changed === true ? "existed" : "absent";
   if (response === null || response === undefined) return "not found";
   const { state, payload, options } = response as TimerView;
   return state === "cancelled" ? "not found" : `read ${Number(payload)}/${parseDuration(options.timeout, "timeout")}`;

@@ -72,7 +72,7 @@ const stripsTypes = Boolean((process.features as { readonly typescript?: unknown
 
 test("loads TypeScript if Node can strip types, and otherwise suggests .mjs", async () => {
   write("package.json", '{"type":"module"}');
-  write("kron.config.ts", "const many: number = 1;\nexport default { concurrency: many };");
+  write("kron.config.ts", "const limit: number = 1;\nexport default { concurrency: limit };");
   if (stripsTypes) assert.equal(await load(), { concurrency: 1 });
   else assert.match((await loadError()).hint ?? "", /kron\.config\.mjs/);
 });

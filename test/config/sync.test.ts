@@ -37,7 +37,7 @@ function createStore(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly
       for (const mark of changed) marks.set(mark);
       markWriteCount += changed.length;
     },
-    recorded: async (ids) => new Map([...timers].filter(([id]) => ids.has(id))),
+    getTimers: async (ids) => new Map([...timers].filter(([id]) => ids.has(id))),
     apply: async (changes) => {
       for (const change of changes) {
         if (applied.length === failAt) throw new Error("killed");
@@ -96,7 +96,7 @@ test("prunes only marked timers, and only when asked to", async () => {
   assert.equal(markedIds(), ["a"]);
 });
 
-test("the timers of an interrupted sync can still be pruned", async () => {
+test("timers from an interrupted sync can still be pruned", async () => {
   await run({ a: every, b: every, c: every }, {}, createStore(2)).then(
     () => assert.unreachable(),
     (error: Error) => assert.is(error.message, "killed"),
@@ -107,7 +107,7 @@ test("the timers of an interrupted sync can still be pruned", async () => {
   assert.is(timers.size, 0);
 });
 
-test("the timers of an interrupted update can still be pruned", async () => {
+test("timers from an interrupted update can still be pruned", async () => {
   const other = { ...every, every: "2h" };
   for (const failAt of [0, 1]) {
     await run({ a: every, z: every });
@@ -149,10 +149,10 @@ test("doesn't recreate a one-time timer that ran and was evicted", async () => {
 test("leaves it to the store to compare redacted secrets", async () => {
   const withRedactedSecrets = (target: TimerStore): TimerStore => ({
     ...target,
-    recorded: async (ids) =>
+    getTimers: async (ids) =>
       new Map(
-        [...(await target.recorded(ids))].map(([id, timer]) => {
-          return [id, { ...timer, definition: redactDefinition(timer.definition), hidesSecrets: true }];
+        [...(await target.getTimers(ids))].map(([id, timer]) => {
+          return [id, { ...timer, definition: redactDefinition(timer.definition), hasRedactedSecrets: true }];
         }),
       ),
   });

@@ -63,7 +63,7 @@ test("crontab: runs its commands and stores their output", async () => {
   assert.is(readdirSync(join(cwd, "backups")).length, 1);
 });
 
-test("three boards: only n2 opens the valve, and it carries on when n1 dies", async () => {
+test("three boards: only n2 opens the valve, and it keeps running when n1 dies", async () => {
   const addresses = await Promise.all([1, 2, 3].map(async () => `127.0.0.1:${await freePort()}`));
   const env = { PEERS: addresses.join(), CLUSTER_SECRET: "an-example-secret-for-local-use-only" };
   const startBoard = (id: string) => startExample("three-boards", [id], env);
@@ -78,7 +78,7 @@ test("three boards: only n2 opens the valve, and it carries on when n1 dies", as
 
 test.skipRest(postgresMissing);
 
-test("replicas: share the invoices, and one carries on when the other dies", async () => {
+test("replicas: share the invoices, and one keeps running when the other dies", async () => {
   const server = await PostgresServer.start("fsync=off");
   try {
     const startReplica = () => startExample("replicas", [], { DATABASE_URL: server.url });

@@ -10,7 +10,6 @@ export interface Exclusion {
   readonly reason: string;
 }
 
-/** Every exclusion. */
 export const excluded: readonly Exclusion[] = [
   { page: "README.md", what: "npm ci && npm start", reason: "run in a fresh clone by test/registry/first-commands" },
   { page: "README.md", what: "npm ci && npm test", reason: "run in a fresh clone by test/registry/first-commands" },

@@ -45,11 +45,11 @@ test("rejects blocks that would go unchecked", () => {
   const problemOf = (text: string): string => pageOf(text).problems.join();
   assert.match(problemOf(`${fence}\nkron doctor\n${fence}`), /known kind .*got ""/);
   assert.match(problemOf(`${fence}bash\nkron doctor\n${fence}`), /got "bash"/);
-  assert.match(problemOf("Text:\n\n    kron doctor\n"), /^3: an indented block/);
-  assert.match(problemOf(`${fence}text\n$ ls\n${fence}`), /make it sh or console/);
-  assert.match(problemOf(`${fence}text\nnpx kron doctor\n${fence}`), /make it sh or console/);
+  assert.match(problemOf("Text:\n\n    kron doctor\n"), /^3: indented code blocks/);
+  assert.match(problemOf(`${fence}text\n$ ls\n${fence}`), /use sh or console/);
+  assert.match(problemOf(`${fence}text\nnpx kron doctor\n${fence}`), /use sh or console/);
   assert.match(problemOf(`${fence}ts fresh\na;\n${fence}`), /got "fresh"/);
-  assert.match(problemOf(`${fence}ts file=../a.ts\na;\n${fence}`), /below the page's directory/);
+  assert.match(problemOf(`${fence}ts file=../a.ts\na;\n${fence}`), /inside the page's directory/);
   assert.is(problemOf("- a list\n\n  - with more\n    in it\n"), "");
 });
 

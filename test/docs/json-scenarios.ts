@@ -1,4 +1,4 @@
-/** Scenarios that, between them, get output from every command that prints JSON. */
+/** Scenarios that together exercise every command that prints JSON. */
 
 import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -69,9 +69,9 @@ if (postgresMissing !== undefined) test.skip("store commands print the documente
 else test("store commands print the documented JSON", () => printFromStore(outputs));
 
 test("every documented type is exercised, and every output matches its type", () => {
-  const isMissing = (type: string): boolean => postgresMissing !== undefined && type.includes("store ");
+  const isSkipped = (type: string): boolean => postgresMissing !== undefined && type.includes("store ");
   assert.equal(
-    outputs.unseen().filter((type) => !isMissing(type)),
+    outputs.unseen().filter((type) => !isSkipped(type)),
     [],
   );
   const { text, commandAt } = outputs.program("../json/kron-json.ts");

@@ -45,7 +45,7 @@ export function parsePage(path: string, text: string): Page {
     const fence = /^( {0,3})(`{3,}|~{3,})\s*(.*)$/.exec(lines[index] ?? "");
     if (fence === null) {
       const isCode = /^(\t| {4})\s*\S/.test(lines[index] ?? "") && (lines[index - 1] ?? "").trim() === "";
-      if (isCode) problems.push(`${index + 1}: an indented block has no kind; fence it`);
+      if (isCode) problems.push(`${index + 1}: indented code blocks can't be checked; use a fenced block`);
       continue;
     }
     const [, indent = "", delimiter = "", info = ""] = fence;
@@ -79,14 +79,14 @@ function parseBlock(info: string, line: number, text: string): Block | string {
   if (!isKind(kind)) return `expected a block of a known kind (${Object.keys(blockKinds).join(", ")}), got "${kind}"`;
   const file = words.find((word) => word.startsWith("file="))?.slice("file=".length);
   const unknown = words.find((word) => !word.startsWith("file="));
-  if (unknown !== undefined) return `expected file=<path> behind ${kind}, got "${unknown}"`;
+  if (unknown !== undefined) return `expected file=<path> after ${kind}, got "${unknown}"`;
   if (file !== undefined && (file.startsWith("/") || file.split("/").includes(".."))) {
-    return `expected a file below the page's directory, got "${file}"`;
+    return `expected a file inside the page's directory, got "${file}"`;
   }
   const treatment = blockKinds[kind];
   if (treatment === "shown") {
     const command = text.split("\n").find((line) => /^(\$ |(npx )?kron [a-z]|npm [a-z]|node )/.test(line));
-    if (command !== undefined) return `a command in a block of text is not run; make it sh or console: ${command}`;
+    if (command !== undefined) return `commands in a ${kind} block aren't run; use sh or console: ${command}`;
   }
   return { kind, treatment, file, line, text };
 }

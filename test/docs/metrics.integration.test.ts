@@ -43,7 +43,7 @@ async function shopMetrics(): Promise<string> {
   const dataDir = scratchDirectory();
   await using kron = createKron({ clock, dataDir });
   const fail = (): never => {
-    throw new Error("No stock");
+    throw new Error("Out of stock");
   };
   kron.task("mail", () => undefined);
   await kron.schedule("import", { cron: "0 2 * * *", retry: false }, () => clock.nowMs() < 86_400_000 || fail());
@@ -71,8 +71,8 @@ else {
   test("promtool accepts the metrics, rules, and dashboard queries", async () => {
     for (const input of [serverMetrics, await shopMetrics()]) check(["check", "metrics"], { input });
     check(["check", "rules", rulesPath], {});
-    const rules = queries.map((expr, at) => ({
-      record: `panel${at}`,
+    const rules = queries.map((expr, index) => ({
+      record: `panel${index}`,
       expr: expr.replaceAll("$__rate_interval", "5m"),
     }));
     check(["check", "rules"], { file: { groups: [{ name: "dashboard", rules }] } });

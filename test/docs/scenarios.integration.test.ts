@@ -3,7 +3,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import * as assert from "uvu/assert";
-import { programLine } from "../bin/command-line.ts";
+import { shimScriptBody } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { scenarios } from "./scenarios.ts";
@@ -40,7 +40,7 @@ for (const path of pages) {
       const running = await startScenario();
       const binDirectory = join(running.directory, "bin");
       mkdirSync(binDirectory);
-      const script = `#!/bin/sh\n${programLine}\n`;
+      const script = `#!/bin/sh\n${shimScriptBody}\n`;
       writeFileSync(join(binDirectory, "kron"), script, { mode: 0o755 });
       const path = `${binDirectory}${delimiter}${process.env.PATH ?? ""}`;
       const shell = new ShellSession(running.directory, { PATH: path, KRON_HOME: running.dataDir });

@@ -38,14 +38,14 @@ export const scenarios: Readonly<Record<string, () => Promise<RunningScenario>>>
   "cluster-lost": clusterLost,
 };
 
-function place(): { readonly directory: string; readonly dataDir: string } {
+function createPaths(): { readonly directory: string; readonly dataDir: string } {
   const directory = scratchDirectory();
   return { directory, dataDir: join(directory, "data") };
 }
 
 /** Several hours of history, with a paused timer, a slow run, failures, and a five-hour suspension. */
 async function day(): Promise<RunningScenario> {
-  const { directory, dataDir } = place();
+  const { directory, dataDir } = createPaths();
   const clock = new VirtualClock("2026-11-24T00:00:00Z");
   const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
   const retry = { maxAttempts: 2, base: "10s" } as const;
@@ -75,7 +75,7 @@ async function shutDown(kron: Kron, clock: VirtualClock): Promise<void> {
 
 /** A run that was interrupted by a shutdown and succeeded after the restart. */
 async function lost(): Promise<RunningScenario> {
-  const { directory, dataDir } = place();
+  const { directory, dataDir } = createPaths();
   const clock = new VirtualClock("2026-11-24T09:00:00Z");
   const options = { after: "1m", retry: { base: "10s" } } as const;
   for (const callback of [stuck, () => "charged"]) {
@@ -93,7 +93,7 @@ async function live(
   options: KronOptions,
   callbacks: Readonly<Record<string, () => unknown>>,
 ): Promise<RunningScenario> {
-  const { directory, dataDir } = place();
+  const { directory, dataDir } = createPaths();
   const kron = new Kron({ dataDir, logger: quiet, ...options });
   for (const [id, callback] of Object.entries(callbacks)) await kron.schedule(id, { after: 0 }, callback);
   const started = nextRun(kron, "RUN_STARTED");
@@ -113,8 +113,8 @@ async function damaged(): Promise<RunningScenario> {
   const frames = Array.from({ length: bytes.length / 8 }, (_, at) => at * 8).filter(
     (at) => bytes.readUInt16LE(at) === 0x4e4b && bytes[at + 3] !== 0,
   );
-  const place = (frames[3] ?? 0) + 44;
-  bytes[place] = (bytes[place] ?? 0) ^ 0xff;
+  const offset = (frames[3] ?? 0) + 44;
+  bytes[offset] = (bytes[offset] ?? 0) ^ 0xff;
   writeFileSync(path, bytes);
   return scenario;
 }
@@ -135,7 +135,7 @@ async function full(): Promise<RunningScenario> {
       return nodeDisk.write(file, from, position);
     },
   };
-  const { directory, dataDir } = place();
+  const { directory, dataDir } = createPaths();
   const kron = new Kron({ dataDir, logger: quiet, disk, ipc: true });
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
@@ -153,7 +153,7 @@ async function full(): Promise<RunningScenario> {
 
 /** A stored timer whose handler no longer exists. */
 async function orphaned(): Promise<RunningScenario> {
-  const { directory, dataDir } = place();
+  const { directory, dataDir } = createPaths();
   const before = new Kron({ dataDir, logger: quiet });
   await before.schedule("old-name", { every: "1h" }, () => "sent");
   await before.start();
@@ -165,7 +165,7 @@ async function orphaned(): Promise<RunningScenario> {
 }
 
 async function brokenModule(): Promise<RunningScenario> {
-  const { directory, dataDir } = place();
+  const { directory, dataDir } = createPaths();
   mkdirSync(join(directory, "jobs"));
   writeFileSync(join(directory, "jobs", "broken.mjs"), "export default () => { retrun 1; };\n");
   const kron = new Kron({ dataDir, logger: quiet, baseDir: directory });
@@ -178,7 +178,7 @@ async function brokenModule(): Promise<RunningScenario> {
 
 /** A journal written while the clock stepped back an hour. */
 async function clock(): Promise<RunningScenario> {
-  const { directory, dataDir } = place();
+  const { directory, dataDir } = createPaths();
   const virtual = new VirtualClock("2026-11-24T09:00:00Z");
   const kron = new Kron({ dataDir, clock: virtual, disk: fastSyncDisk, logger: quiet });
   await kron.schedule("report", { every: "1m", overlap: "skip" }, () => "sent");

@@ -6,7 +6,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
-import { programLine } from "../bin/command-line.ts";
+import { shimScriptBody } from "../bin/command-line.ts";
 import { Deadline } from "../support/deadline.ts";
 import { killOnExit } from "../support/processes.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -46,11 +46,20 @@ export class Scratch {
     this.directory = directory;
     this.#harnessDirectory = hidden;
     for (const path of [directory, join(hidden, "bin"), join(hidden, "root")]) mkdirSync(path, { recursive: true });
-    this.#writeShim("kron", programLine);
-    this.#writeShim("npx", `[ "$1" = kron ] || { echo "npx: only kron, not $1" >&2; exit 1; }; shift; ${programLine}`);
+    this.#writeShim("kron", shimScriptBody);
+    this.#writeShim(
+      "npx",
+      `[ "$1" = kron ] || { echo "npx shim: unsupported command: $1" >&2; exit 1; }; shift; ${shimScriptBody}`,
+    );
+    this.#writeShim(
+      "crontab",
+      '[ "$1" = -l ] || { echo "crontab shim: only -l is supported" >&2; exit 1; }; cat "$HOME/crontab.txt"',
+    );
     // The package is already linked, so the npm shim only checks its arguments.
-    this.#writeShim("crontab", '[ "$1" = -l ] || { echo "crontab: only -l" >&2; exit 1; }; cat "$HOME/crontab.txt"');
-    this.#writeShim("npm", '[ "$*" = "install ../kron" ] || { echo "npm: not $*" >&2; exit 1; }');
+    this.#writeShim(
+      "npm",
+      '[ "$*" = "install ../kron" ] || { echo "npm shim: unsupported arguments: $*" >&2; exit 1; }',
+    );
     writeFileSync(join(hidden, "state"), "");
   }
 

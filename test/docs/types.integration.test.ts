@@ -31,13 +31,13 @@ export async function use(shared: typeof run, client: Client, options: TimerOpti
 
 export async function optional(kron: Kron, tx?: Transaction): Promise<string[]> {
   const mail = kron.task("mail", ({ payload }: RunContext<{ to: string }>) => payload.to);
-  // @ts-expect-error: the payload has its type in a transaction, too
+  // @ts-expect-error: the payload is type-checked in a transaction too
   if (tx) await mail.within(tx).enqueue({ to: 5 });
   const one = await (tx ? kron.within(tx) : kron).enqueue("mail", { to: "ada" }, { id: "a" });
   const typed = await (tx ? mail.within(tx) : mail).enqueue({ to: "ada" });
-  const ofTenant = await (tx ? kron.tenant("a").within(tx) : kron.tenant("a")).enqueue("mail", { to: "ada" });
+  const tenantJob = await (tx ? kron.tenant("a").within(tx) : kron.tenant("a")).enqueue("mail", { to: "ada" });
   const later = await (tx ? kron.within(tx) : kron).schedule("b", { task: "mail", after: "1h" });
-  return [one, typed, ofTenant, later].map(({ timerId }) => timerId);
+  return [one, typed, tenantJob, later].map(({ timerId }) => timerId);
 }
 `;
 
@@ -50,21 +50,21 @@ import { z } from "zod";
 
 const kron = new Kron();
 const worker = new Worker("localhost");
-const byZod = { payload: z.object({ to: z.string() }) };
-const byValibot = { payload: v.object({ to: v.string() }) };
-const byArktype = { payload: type({ to: "string" }) };
+const zodOptions = { payload: z.object({ to: z.string() }) };
+const valibotOptions = { payload: v.object({ to: v.string() }) };
+const arktypeOptions = { payload: type({ to: "string" }) };
 export const tasks = [
-  kron.task("zod", byZod, ({ payload }) => payload.to.length),
-  kron.task("valibot", byValibot, ({ payload }) => payload.to.length),
-  kron.task("arktype", byArktype, ({ payload }) => payload.to.length),
+  kron.task("zod", zodOptions, ({ payload }) => payload.to.length),
+  kron.task("valibot", valibotOptions, ({ payload }) => payload.to.length),
+  kron.task("arktype", arktypeOptions, ({ payload }) => payload.to.length),
 ];
 for (const task of tasks) {
-  // @ts-expect-error: the schemas want a string
+  // @ts-expect-error: the schemas require a string
   void task.enqueue({ to: 5 });
 }
-worker.task("zod", byZod, ({ payload }) => payload.to.length);
-worker.task("valibot", byValibot, ({ payload }) => payload.to.length);
-worker.task("arktype", byArktype, ({ payload }) => payload.to.length);
+worker.task("zod", zodOptions, ({ payload }) => payload.to.length);
+worker.task("valibot", valibotOptions, ({ payload }) => payload.to.length);
+worker.task("arktype", arktypeOptions, ({ payload }) => payload.to.length);
 `;
 
 for (const module of casesOf(["nodenext", "node16"])) {

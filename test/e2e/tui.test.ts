@@ -30,7 +30,7 @@ test("shows a running app's timers, triggers one, and quits", async () => {
   let screen = "";
   for (const stream of [tui.stdout, tui.stderr]) stream.on("data", (chunk) => (screen += chunk));
 
-  /** The screen only receives what changed, so look for a single word that the key makes appear. */
+  /** The TUI only redraws what changed, so wait for a single word that appears after the key press. */
   async function press(key: string, expected: string): Promise<void> {
     screen = "";
     tui.stdin.write(key);

@@ -39,9 +39,9 @@ test("records that belong together are rejected together", async () => {
   const rig = new EngineRig();
   const { logWriter, data } = rig.engine;
   logWriter.propose(pause("before"));
-  logWriter.together(undefined, () => {
+  logWriter.inSameEntry(undefined, () => {
     logWriter.propose(pause("first"));
-    logWriter.together("request", () => logWriter.propose(pause("bad", -1)));
+    logWriter.inSameEntry("request", () => logWriter.propose(pause("bad", -1)));
     logWriter.propose(pause("last"));
   });
   logWriter.propose(pause("after"));

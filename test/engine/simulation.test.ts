@@ -174,7 +174,7 @@ class Simulation implements WorkersHost {
         return this.#restoreHandlers();
       case 15:
         // The module host dies.
-        for (const attempt of [...this.#hosted]) attempt.end({ kind: "lost", error: new Error("The host ended") });
+        for (const attempt of [...this.#hosted]) attempt.end({ kind: "lost", error: new Error("The host exited") });
         return;
       case 22:
         void rig.commands.promote(id).catch(ignore);
@@ -185,7 +185,7 @@ class Simulation implements WorkersHost {
   }
 
   get #runs(): RunCommands {
-    return new RunCommands(this.rig.engine, this.rig.commands, this.rig.source);
+    return new RunCommands(this.rig.engine, this.rig.commands, this.rig.runHistory);
   }
 
   async #crash(): Promise<void> {
@@ -257,7 +257,7 @@ class Simulation implements WorkersHost {
     return [...this.#options.keys()].filter((id) => timers.indexOf(id) !== undefined);
   }
 
-  /** Registers tasks and the module host. Most modules finish unprompted, some when aborted, some when terminated, and some never. */
+  /** Registers tasks and the module host. Most modules finish on their own, some when aborted, some when terminated, and some never. */
   #registerHandlers(): void {
     const generation = this.#generation;
     if (this.#hasWorkers) new SimulatedWorkers(this, generation);
@@ -327,7 +327,7 @@ class Simulation implements WorkersHost {
           if (honorsAbort) context.signal.addEventListener("abort", () => reject(context.signal.reason));
         });
         if (random.chance(0.3)) throw new Error("boom");
-        return { life: generation };
+        return { generation };
       } finally {
         if (generation === this.#generation) this.#executing.get(id)?.delete(executing);
       }

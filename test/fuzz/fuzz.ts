@@ -1,6 +1,6 @@
 /**
  * Runs a fuzzer: `npm run fuzz -- <target> [--seconds N] [--seed N] [--round N]`, by default for 10 seconds with a random seed. Each round's
- * seed follows from the campaign's, and a failure prints the command that repeats the round.
+ * seed is derived from the campaign's, and a failure prints the command to reproduce it.
  */
 
 import { parseArgs } from "node:util";
@@ -53,7 +53,7 @@ try {
   console.log(`${rounds} rounds, ${isEnough ? "no bugs found" : "FAILED: too few distinct outcomes"}`);
   if (!isEnough) process.exitCode = 1;
 } catch (error) {
-  console.log(`Round ${round} failed. Repeat it with: npm run fuzz -- ${name} --seed ${seed} --round ${round}`);
+  console.log(`Round ${round} failed. Reproduce it with: npm run fuzz -- ${name} --seed ${seed} --round ${round}`);
   console.log(error instanceof Error ? error.stack : error);
   process.exitCode = 1;
 }

@@ -7,7 +7,7 @@ import { HttpFuzzer } from "./http-fuzz.ts";
 
 const test = suite("fuzz/http");
 
-test("random pipelined requests without a token neither crash nor stall any port", async () => {
+test("random unauthenticated, pipelined requests neither crash nor stall any port", async () => {
   const fuzzer = await HttpFuzzer.start();
   const labels = new Set<string>();
   try {

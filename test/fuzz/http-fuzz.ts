@@ -1,5 +1,5 @@
 /**
- * Sends random pipelined requests without a token to the ports of real `kron` processes. A process must not crash, stall, outgrow a small
+ * Sends random unauthenticated, pipelined requests to the ports of real `kron` processes. A process must not crash, stall, outgrow a small
  * heap, emit a warning, respond with 500, reveal a payload, or keep an abandoned connection open.
  */
 
@@ -226,7 +226,7 @@ const headerSets = [
 /** Repeated to fill a body or a header. Each is a worst case for some parser. */
 const fillers = ['\\"', "[", '{"a":', "1", " ", "\\", "{},", "\xff", "a="];
 
-/** Several requests back to back. One template is often repeated, because leaks only show with volume. */
+/** Several requests back to back. They're sometimes repeated many times, because leaks only show up at volume. */
 function randomBurst(random: Seeded, name: PortName): string {
   const requests = Array.from({ length: random.pick([1, 1, 2, 3, 6]) }, () => randomRequest(random, name)).join("");
   const burst = requests.length < 2_000 && random.chance(0.15) ? requests.repeat(random.int(2, 200)) : requests;

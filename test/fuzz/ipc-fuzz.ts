@@ -146,7 +146,7 @@ function startedClient(): { session: ClientSession; time: ManualClock } {
     requests.begin(stream);
     const read = (): void =>
       void stream.next().then(
-        ({ done: mutations }) => mutations || read(),
+        ({ done }) => done || read(),
         () => undefined,
       );
     read();

@@ -76,7 +76,7 @@ interface Fixture {
   readonly client: IpcClient;
 }
 
-/** Reads change nothing, so all rounds share the servers. */
+/** Reads have no side effects, so all rounds share the servers. */
 let fixtures: readonly Fixture[] | undefined;
 
 export async function runRound(random: Seeded, step: Step): Promise<string> {

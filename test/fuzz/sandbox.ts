@@ -48,7 +48,7 @@ export function startSandbox(name: string): Sandbox {
       const fail = (reason: string): void => reject(new Error(`${reason}\nLast request: ${lastStep}`));
       const restartDeadline = (): void => {
         deadline?.clear();
-        deadline = new Deadline(hangTimeoutMs, () => fail("The request hangs"));
+        deadline = new Deadline(hangTimeoutMs, () => fail("The request hung"));
       };
       child.on("message", ({ kind, text }: Report) => {
         restartDeadline();

@@ -18,7 +18,7 @@ test("reads with extreme arguments neither crash nor stall the server", async ()
   ok((await countLabels("reads", 300)) >= 40);
 });
 
-test("odd keys and lone surrogates harm no other job, and survive a restart", async () => {
+test("unusual keys and lone surrogates survive a restart and don't affect other jobs", async () => {
   ok((await countLabels("values", 6)) >= 2);
 });
 

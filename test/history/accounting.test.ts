@@ -48,7 +48,7 @@ for (const [name, damage] of [
   ["truncated", (path: string) => truncateSync(path, 150)],
   ["deleted", (path: string) => rmSync(path)],
 ] as const) {
-  test(`the log, search, backup, and doctor all report a ${name} segment`, async () => {
+  test(`the logger, search, backup, and doctor all report a ${name} segment`, async () => {
     const dataDir = scratchDirectory();
     const first = await start(dataDir);
     await runJobs(first.kron, "fail", 5);
@@ -57,7 +57,7 @@ for (const [name, damage] of [
     assert.is(kronJson(["search", "dead", "--data-dir", dataDir]).isDamaged, true);
     assert.is(kronJson(["backup", join(scratchDirectory(), "backup"), "--data-dir", dataDir]).isHistoryDamaged, true);
     const { kron, notices } = await start(dataDir);
-    await until(() => notices.includes("history-missing"), "the log reports it without a query");
+    await until(() => notices.includes("history-missing"), "the missing history is logged without a query");
     assert.equal(await kron.search("dead"), { items: [], isDamaged: true });
     await kron.shutdown();
     const { problems, history } = doctor(dataDir, 6);
@@ -65,7 +65,7 @@ for (const [name, damage] of [
   });
 }
 
-test("journal compact writes off missing rows that it can't restore", async () => {
+test("journal compact marks missing rows as lost if it can't restore them", async () => {
   const source = scratchDirectory();
   const { kron } = await start(source);
   await runJobs(kron, "work", 5);
@@ -91,7 +91,7 @@ test("rows recreated by a replay after pruning are counted once, and don't mask 
     await kron.checkpoint().catch(() => undefined);
   }
   rmSync(obstacle, { recursive: true });
-  // A copy of a running directory is what a crash would leave.
+  // Copying the directory while Kron is running simulates a crash.
   cpSync(dataDir, crashed, { recursive: true });
   await kron.shutdown();
   const totalOf = ({ history: { retained, dropped, inJournal } }: Report): number =>

@@ -239,14 +239,14 @@ test("hides and prunes expired rows, unless their timer has a longer retention",
   const lab = new FilesLab({ ...unlimitedRetention, ageMs: 8 * dayMs });
   const currentIds = async (): Promise<string[]> => (await readAll(lab.history)).map(({ timerId }) => timerId);
   lab.job("dead", { isDead: true });
-  lab.job("usual");
+  lab.job("default");
   await lab.checkpoint();
   lab.atMs += 2 * dayMs;
   lab.job("long", { definition: { history: { ageMs: 20 * dayMs } } });
   lab.job("short", { definition: { history: { ageMs: dayMs } } });
   lab.atMs += 6 * dayMs;
   await lab.checkpoint();
-  assert.equal(await currentIds(), ["long", "usual", "dead"]);
+  assert.equal(await currentIds(), ["long", "default", "dead"]);
   lab.atMs += 10 * dayMs;
   assert.equal(await currentIds(), ["long"]);
   await lab.checkpoint();

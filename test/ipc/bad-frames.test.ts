@@ -100,15 +100,15 @@ test("rejects frame kinds that are unknown, belong to the journal or Raft, or go
 });
 
 test("rejects an oversized length from the header alone", () => {
-  const headOf = (bytes: number, kind: number = FRAME_KIND.request): Uint8Array =>
+  const headerWithLength = (bytes: number, kind: number = FRAME_KIND.request): Uint8Array =>
     withLength(frame(kind, ["echo", 0, "x"], { seq: 2 }), bytes).subarray(0, 40);
-  is(verdictOf(headOf(0xffff_ffff)), "KRON_IPC_PROTOCOL length");
-  is(verdictOf(headOf(16 * 1024 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
-  is(verdictOf(headOf(16 * 1024 * 1024)), "continues");
-  is(verdictOf(headOf(4 * 1024 + 1, FRAME_KIND.cancel)), "KRON_IPC_PROTOCOL length");
-  const helloHead = (bytes: number): Uint8Array => withLength(helloFrame(), bytes).subarray(0, 40);
-  is(verdictBeforeHandshake(helloHead(4 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
-  is(verdictBeforeHandshake(helloHead(4 * 1024)), "continues");
+  is(verdictOf(headerWithLength(0xffff_ffff)), "KRON_IPC_PROTOCOL length");
+  is(verdictOf(headerWithLength(16 * 1024 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
+  is(verdictOf(headerWithLength(16 * 1024 * 1024)), "continues");
+  is(verdictOf(headerWithLength(4 * 1024 + 1, FRAME_KIND.cancel)), "KRON_IPC_PROTOCOL length");
+  const helloHeader = (bytes: number): Uint8Array => withLength(helloFrame(), bytes).subarray(0, 40);
+  is(verdictBeforeHandshake(helloHeader(4 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
+  is(verdictBeforeHandshake(helloHeader(4 * 1024)), "continues");
   const { session } = openClient();
   session.feed(withLength(frame(FRAME_KIND.response, [1], { seq: 1 }), 16 * 1024 * 1024 + 1).subarray(0, 40));
   is(verdict(session), "KRON_IPC_PROTOCOL length");
@@ -267,7 +267,7 @@ test("ignores late messages for a link that was abandoned while opening", () => 
     deadlineAtMs: Number.POSITIVE_INFINITY,
     seq: 0,
     link: undefined,
-    onResponse: () => calls.push("answered") > 0,
+    onResponse: () => calls.push("responded") > 0,
     failed: () => calls.push("failed"),
   };
   session.requests.begin(exchange);
@@ -317,7 +317,7 @@ test("rejects bodies with missing, extra or mistyped fields", () => {
     is(verdictBeforeHandshake(helloFrame(good.with(index, { odd: 1 }))), "KRON_IPC_PROTOCOL");
     is(verdictBeforeHandshake(helloFrame(good.slice(0, index))), "KRON_IPC_PROTOCOL");
   });
-  is(verdictBeforeHandshake(helloFrame([...good, "of a later version"])), "continues");
+  is(verdictBeforeHandshake(helloFrame([...good, "a field from a later version"])), "continues");
 });
 
 test("both sides reject a peer that doesn't know the token", () => {

@@ -1,6 +1,6 @@
 /** Calls, streams and links between a server and a client over a real socket. */
 
-import { equal, is, ok } from "uvu/assert";
+import { equal, is } from "uvu/assert";
 import type { IpcMethod } from "../../src/ipc/server.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
@@ -46,7 +46,7 @@ test("a call returns its method's sync or async result, or its error with all fi
     fail: {
       kind: "unary",
       call() {
-        throw new KronError("KRON_TIMER_NOT_FOUND", "No such timer", { hint: "Look", details: { id: "a" } });
+        throw new KronError("KRON_TIMER_NOT_FOUND", "No such timer", { hint: "Check the ID", details: { id: "a" } });
       },
     },
     crash: { kind: "unary", call: () => Promise.reject(new TypeError("oops")) },
@@ -58,7 +58,7 @@ test("a call returns its method's sync or async result, or its error with all fi
   const failed = (await rejection(client.call("fail"))) as KronError;
   equal(
     [failed.code, failed.message, failed.hint, failed.details],
-    ["KRON_TIMER_NOT_FOUND", "No such timer", "Look", { id: "a" }],
+    ["KRON_TIMER_NOT_FOUND", "No such timer", "Check the ID", { id: "a" }],
   );
   const crashed = (await rejection(client.call("crash"))) as KronError;
   equal([crashed.code, crashed.message], ["KRON_INTERNAL", "oops"]);
@@ -120,7 +120,6 @@ test("a link carries messages both ways until one side closes it", async () => {
   const closed = new Promise((resolve) => link.onClose(resolve));
   link.close();
   is(await closed, undefined);
-  ok(link.queuedBytes >= 0);
   await rig.stop();
 });
 

@@ -73,7 +73,7 @@ test("a signal cancels a call before or during execution, and has no effect afte
   is(await slow.aborted(), "KRON_CANCELLED");
   const withCause = new AbortController();
   const other = client.call("slow", 1, { signal: withCause.signal });
-  withCause.abort(new KronError("KRON_STOPPED", "That is why"));
+  withCause.abort(new KronError("KRON_STOPPED", "Custom abort reason"));
   is(await codeOf(other), "KRON_STOPPED");
   const late = new AbortController();
   is(await client.call("echo", 1, { signal: late.signal }), 1);
@@ -116,7 +116,8 @@ test("a server can disconnect a client, with or without a reason", async () => {
   const rig = await serve({
     leave: {
       kind: "unary",
-      call: (params, { peer }) => peer.close(params === true ? new KronError("KRON_CONFLICT", "No more") : undefined),
+      call: (params, { peer }) =>
+        peer.close(params === true ? new KronError("KRON_CONFLICT", "Disconnected by the server") : undefined),
     },
   });
   const withReason = await rig.connect();
@@ -168,7 +169,7 @@ test("breaking out of a stream cancels it, and a method's error terminates it", 
       },
     },
     broken: { kind: "stream", open: () => Promise.reject(new KronError("KRON_CONFLICT", "No")) },
-    worse: {
+    crashing: {
       kind: "stream",
       open() {
         throw new TypeError("oops");
@@ -178,7 +179,7 @@ test("breaking out of a stream cancels it, and a method's error terminates it", 
       kind: "stream",
       open(_params, opened) {
         opened.push(1);
-        throw new KronError("KRON_QUEUE_FULL", "Enough");
+        throw new KronError("KRON_QUEUE_FULL", "Queue is full");
       },
     },
   });
@@ -193,7 +194,7 @@ test("breaking out of a stream cancels it, and a method's error terminates it", 
   is(stream?.push("late"), false);
   await stream?.ready();
   is(await codeOf(client.stream("broken").next() as Promise<unknown>), "KRON_CONFLICT");
-  is(await codeOf(client.stream("worse").next() as Promise<unknown>), "KRON_INTERNAL");
+  is(await codeOf(client.stream("crashing").next() as Promise<unknown>), "KRON_INTERNAL");
   const short = client.stream("short");
   equal(await short.next(), { done: false, value: 1 });
   is(await codeOf(short.next()), "KRON_QUEUE_FULL");
@@ -225,8 +226,8 @@ test("a link closes on both sides after a close, a listener error, a failed open
     open: {
       kind: "link",
       open(params, link) {
-        if (params === "refuse") throw new KronError("KRON_CONFLICT", "Not you");
-        if (params === "unfit") return new Map([[1, 2]]);
+        if (params === "reject") throw new KronError("KRON_CONFLICT", "Link rejected");
+        if (params === "unserializable") return new Map([[1, 2]]);
         if (params === "close") link.close();
         links.push(link);
         link.onClose((error) => {
@@ -242,8 +243,8 @@ test("a link closes on both sides after a close, a listener error, a failed open
     },
   });
   const client = await rig.connect();
-  is(await codeOf(client.link("open", "refuse")), "KRON_CONFLICT");
-  is(await codeOf(client.link("open", "unfit")), "KRON_PAYLOAD_INVALID");
+  is(await codeOf(client.link("open", "reject")), "KRON_CONFLICT");
+  is(await codeOf(client.link("open", "unserializable")), "KRON_PAYLOAD_INVALID");
   is(await codeOf(client.link("open", "close")), "KRON_CANCELLED");
   links.length = 0;
 

@@ -115,7 +115,7 @@ export function verdict(session: Session): string {
   const wasPeerNotified =
     lastFrame?.kind === FRAME_KIND.error && lastFrame.seq === 0 && lastFrame.body[0] === endError.code;
   const fault = endError.details?.fault;
-  return `${endError.code}${typeof fault === "string" ? ` ${fault}` : ""}${wasPeerNotified ? "" : ", and nobody was told"}`;
+  return `${endError.code}${typeof fault === "string" ? ` ${fault}` : ""}${wasPeerNotified ? "" : " (peer not notified)"}`;
 }
 
 /** A clock that the test advances by assignment. */

@@ -44,7 +44,7 @@ async function codeOf(promise: Promise<unknown>): Promise<string> {
   return isKronError(error) ? error.code : String(error);
 }
 
-test("creates the socket and token for their owner only, and removes the socket on close", async () => {
+test("creates the socket and token with owner-only permissions, and removes the socket on close", async () => {
   const rig = await serve(echo);
   equal(rig.server.endpoint, { kind: "unix", path: socketIn(rig.directory) });
   is(lstatSync(socketIn(rig.directory)).mode & 0o777, 0o600);
@@ -349,7 +349,7 @@ test("limits the number and lifetime of unauthenticated connections", async () =
 
 test("a client suspended during the handshake gets KRON_UNREACHABLE", async () => {
   const rig = await serve(echo, { limits: { handshakeTimeoutMs: 50 } });
-  const realSocketPath = join(rig.directory, "behind.sock");
+  const realSocketPath = join(rig.directory, "real.sock");
   renameSync(socketIn(rig.directory), realSocketPath);
   // Discard everything the client sends.
   const blackHole = createServer((client) => void connect(realSocketPath).pipe(client.resume()));

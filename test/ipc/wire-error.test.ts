@@ -16,10 +16,10 @@ function roundTrip(error: KronError): KronError {
 }
 
 test("preserves code, message, hint and details, including their absence", () => {
-  const full = roundTrip(new KronError("KRON_CONFLICT", "No", { hint: "Ask again", details: { at: 1, list: ["a"] } }));
+  const full = roundTrip(new KronError("KRON_CONFLICT", "No", { hint: "Try again", details: { at: 1, list: ["a"] } }));
   equal(
     [full.code, full.message, full.hint, full.details],
-    ["KRON_CONFLICT", "No", "Ask again", { at: 1, list: ["a"] }],
+    ["KRON_CONFLICT", "No", "Try again", { at: 1, list: ["a"] }],
   );
   const bare = roundTrip(new KronError("KRON_CONFLICT", "No"));
   equal([bare.hint, bare.details], [undefined, undefined]);
@@ -36,8 +36,8 @@ test("drops unserializable or oversized details, truncates long messages and rep
 });
 
 test("maps an unknown code to KRON_INTERNAL and preserves it in the details", () => {
-  const unknownCode = parseErrorFrame(["KRON_OF_TOMORROW", "Something", null, { a: 1 }]);
-  equal([unknownCode.code, unknownCode.details], ["KRON_INTERNAL", { a: 1, code: "KRON_OF_TOMORROW" }]);
+  const unknownCode = parseErrorFrame(["KRON_FUTURE_CODE", "Something", null, { a: 1 }]);
+  equal([unknownCode.code, unknownCode.details], ["KRON_INTERNAL", { a: 1, code: "KRON_FUTURE_CODE" }]);
   is(parseErrorFrame(["toString", "x", null, null]).code, "KRON_INTERNAL");
 });
 
@@ -65,7 +65,7 @@ test("converts any thrown value to a KronError, and rethrows failed assertions a
   const kronError = new KronError("KRON_CONFLICT", "No");
   is(toKronError(kronError), kronError);
   const uncaught = new Promise((resolve) => process.once("uncaughtException", resolve));
-  const failed = new AssertionError("cannot be");
+  const failed = new AssertionError("invariant violated");
   is(toKronError(failed).code, "KRON_INTERNAL");
   is(await uncaught, failed);
 });

@@ -26,7 +26,7 @@ function assertRecovers(disk: SimDisk, acknowledged: number, proposed: number, w
   );
 }
 
-/** Yields every way for `count` sectors to be either written or `lost`. */
+/** Yields every combination of `count` sectors being written or `lost`. */
 function* subsets(count: number, lost: SectorFate): Generator<SectorFate[]> {
   for (let bits = 0; bits < 2 ** count; bits += 1) {
     yield Array.from({ length: count }, (_, index) => ((bits >> index) & 1 ? "new" : lost));

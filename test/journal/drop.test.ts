@@ -337,14 +337,14 @@ test("close() completes while a drop is also waiting on the sync marker", async 
   is(disk.openCount, 0);
 });
 
-test("SealedSegments.below() stops at the active segment", () => {
+test("SealedSegments.findBefore() stops at the active segment", () => {
   const file = (firstIndex: number) => ({ name: String(firstIndex), firstIndex, bytes: 10 });
   const sealed = new SealedSegments([file(1), file(5)]);
-  equal(sealed.below(5, undefined), { files: [file(1)], firstIndex: 5 });
-  equal(sealed.below(9, undefined).firstIndex, 5);
-  equal(sealed.below(8, 9).firstIndex, 5);
-  equal(sealed.below(9, 9), { files: [file(1), file(5)], firstIndex: 9 });
-  equal(sealed.below(4, 9), { files: [], firstIndex: 0 });
+  equal(sealed.findBefore(5, undefined), { files: [file(1)], firstIndex: 5 });
+  equal(sealed.findBefore(9, undefined).firstIndex, 5);
+  equal(sealed.findBefore(8, 9).firstIndex, 5);
+  equal(sealed.findBefore(9, 9), { files: [file(1), file(5)], firstIndex: 9 });
+  equal(sealed.findBefore(4, 9), { files: [], firstIndex: 0 });
 });
 
 test.run();

@@ -28,8 +28,8 @@ const noLock = { clock: new TestClock(), acquireLock: () => ({ release: () => un
 
 function read(disk: SimDisk, options: ReadOptions = {}) {
   const indexes: number[] = [];
-  const reading = readJournal(directory, disk, (index) => indexes.push(index), options);
-  return { indexes, reading, kind: reading.verdict.kind };
+  const journalResult = readJournal(directory, disk, (index) => indexes.push(index), options);
+  return { indexes, journalResult, kind: journalResult.verdict.kind };
 }
 
 /** Returns the disk as left by a process that was killed after `dropBefore(index)`. */
@@ -45,19 +45,19 @@ test("readJournal() starts at the requested index, or at the first one retained"
   const firstIndexes = sealedFirstIndexes(disk);
   const first = firstIndexes[2] ?? 0;
   const after = await droppedDisk(first);
-  const { indexes, reading } = read(after);
+  const { indexes, journalResult } = read(after);
   equal(indexes, range(first, count));
-  equal([reading.verdict, reading.firstIndex, reading.lastIndex], [{ kind: "clean" }, first, count]);
-  is(reading.segments, firstIndexes.length - 2 + 1);
+  equal([journalResult.verdict, journalResult.firstIndex, journalResult.lastIndex], [{ kind: "clean" }, first, count]);
+  is(journalResult.segments, firstIndexes.length - 2 + 1);
   is(
-    reading.bytes,
+    journalResult.bytes,
     [...sealedPaths(after), active].reduce((sum, path) => sum + after.contents(path).length, 0),
   );
   for (let from = 0; from <= count + 2; from += 1) {
     equal(read(after, { from }).indexes, range(Math.max(first, from), count));
     is(read(after, { from }).kind, "clean");
-    is(read(after, { from }).reading.segments, reading.segments, "counts skipped segments too");
-    is(read(after, { from }).reading.entries, Math.max(0, count + 1 - Math.max(first, from)));
+    is(read(after, { from }).journalResult.segments, journalResult.segments, "counts skipped segments too");
+    is(read(after, { from }).journalResult.entries, Math.max(0, count + 1 - Math.max(first, from)));
     equal(read(disk, { from }).indexes, range(Math.max(1, from), count));
   }
   // Older segments aren't opened.
@@ -75,7 +75,7 @@ test("readJournal() reports whether the journal continues from the given snapsho
     const { indexes, kind } = read(after, { base: baseAt(index) });
     equal([kind, indexes], ["clean", range(index + 1, count)]);
   }
-  const { verdict } = read(after, { base: baseAt(first - 2) }).reading;
+  const { verdict } = read(after, { base: baseAt(first - 2) }).journalResult;
   equal(verdict, { kind: "dropped", firstIndex: first });
   is(read(after, { base: baseAt(count + 1) }).kind, "corrupt");
   const foreign: Base = { ...baseAt(count), uuid: new Uint8Array(16) };
@@ -105,8 +105,8 @@ test("readJournal() stays consistent when a writer appends and drops segments be
           for (const path of later.paths()) live.put(path, later.contents(path));
           return undefined;
         };
-        const { indexes, reading } = read(live, options);
-        const { verdict } = reading;
+        const { indexes, journalResult } = read(live, options);
+        const { verdict } = journalResult;
         const where = `call ${call}: ${JSON.stringify(verdict)}`;
         kinds.add(verdict.kind);
         ok(["clean", "torn", "dropped"].includes(verdict.kind), where);
@@ -114,9 +114,9 @@ test("readJournal() stays consistent when a writer appends and drops segments be
         equal(indexes, range(first, first + indexes.length - 1), where);
         if (verdict.kind === "dropped") {
           is(verdict.firstIndex, opened.journal.firstIndex, where);
-          ok(verdict.firstIndex > reading.lastIndex + 1, where);
+          ok(verdict.firstIndex > journalResult.lastIndex + 1, where);
         } else {
-          ok(reading.lastIndex >= count, where);
+          ok(journalResult.lastIndex >= count, where);
           if ("base" in options) ok(indexes.length === 0 || first === options.base.index + 1, where);
         }
       }
@@ -135,7 +135,7 @@ test("readJournal() reports corruption when a segment disappears without being d
       else if (isListed && call === "openRead" && at === path) live.drop(path);
       return undefined;
     };
-    const { verdict } = read(live).reading;
+    const { verdict } = read(live).journalResult;
     is(verdict.kind, "corrupt");
     if (verdict.kind !== "corrupt") continue;
     equal([verdict.fault, verdict.firstIndex], ["missing", Number.parseInt(path.slice(-16), 16)]);
@@ -160,7 +160,7 @@ test("repairJournal() truncates a journal with dropped segments so that it reope
       is(report.lastIndex, expectedLastIndex, what);
       if (report.outcome === "repaired") {
         ok(
-          report.quarantined.some((aside) => damaged.contents(aside).includes(before.subarray(1024, 1100))),
+          report.quarantined.some((file) => damaged.contents(file).includes(before.subarray(1024, 1100))),
           what,
         );
         ok(expectedLastIndex >= (readable.at(-1) ?? first - 1), what);

@@ -136,16 +136,16 @@ test("writtenBytes grows by whole sectors with each write", async () => {
 test("journalLimits() scales the other limits down with the segment size", () => {
   equal(journalLimits("standard"), profileLimits.standard);
   equal(journalLimits("edge", {}), profileLimits.edge);
-  const kibi = 1024;
-  const small = journalLimits("standard", { maxSegmentBytes: 64 * kibi });
+  const kib = 1024;
+  const small = journalLimits("standard", { maxSegmentBytes: 64 * kib });
   equal(
     [small.minSegmentBytes, small.lowSpaceSegmentBytes, small.maxBatchBytes],
-    [64 * kibi, 4 * kibi, 32 * kibi],
+    [64 * kib, 4 * kib, 32 * kib],
     "64 KiB",
   );
-  const middle = journalLimits("standard", { maxSegmentBytes: 4096 * kibi });
-  equal([middle.minSegmentBytes, middle.lowSpaceSegmentBytes], [1024 * kibi, 64 * kibi]);
-  equal(middle.maxBatchBytes, 2048 * kibi);
+  const middle = journalLimits("standard", { maxSegmentBytes: 4096 * kib });
+  equal([middle.minSegmentBytes, middle.lowSpaceSegmentBytes], [1024 * kib, 64 * kib]);
+  equal(middle.maxBatchBytes, 2048 * kib);
   const tiny = journalLimits("edge", { maxSegmentBytes: 2048 });
   equal([tiny.minSegmentBytes, tiny.lowSpaceSegmentBytes], [2048, 1024]);
   const custom = { ...smallLimits, maxBatchBytes: 700, maxPendingBytes: 900 };

@@ -82,7 +82,7 @@ function assertRecovers(disk: SimDisk, result: WorkloadResult | undefined, what:
       equal(found.slice(0, common), acknowledged.slice(0, common), `${what}: order`);
     }
     ok(!found.some((number) => rejected.includes(number)), `${what}: rejected entries reappeared`);
-    equal(found, [...new Set(found)], `${what}: doubled`);
+    equal(found, [...new Set(found)], `${what}: duplicates`);
   }
 }
 
@@ -158,14 +158,14 @@ test("reports a failed write only after committing the previous batch", async ()
   const { journal, sink } = open(disk);
   const events: string[] = [];
   sink.committed = (index) => events.push(`committed ${index}`);
-  sink.rejected = (entries) => events.push(`refused ${entries.length}`);
+  sink.rejected = (entries) => events.push(`rejected ${entries.length}`);
   disk.holdSyncs = true;
   journal.propose(entryOf(1));
   await turns();
   journal.propose(entryOf(2));
   disk.failIf = (call, path) => (call === "write" && path.endsWith(".aof") ? "EIO" : undefined);
   disk.releaseSyncs();
-  equal(events, ["committed 1", "refused 1"]);
+  equal(events, ["committed 1", "rejected 1"]);
 });
 
 test("rejects the batch when a rotation's first rename fails, and accepts later batches", async () => {

@@ -69,7 +69,7 @@ function exampleBytes(): Buffer {
 
 test("the example in docs/internals/journal-format.md decodes to the documented values", () => {
   const bytes = exampleBytes();
-  is(bytes.length, 144, "the segment head and one entry");
+  is(bytes.length, 144, "the segment header and one entry");
   const head = emptyHeader();
   is(readHeader(bytes, 0, head, 0), undefined);
   is(head.kind, 1);
@@ -83,7 +83,7 @@ test("the example in docs/internals/journal-format.md decodes to the documented 
   is(crc32(bytes, bodyAt, bytes.length), header.bodyCrc);
   equal(unpackEntry(bytes, bodyAt, bodyAt + header.bodyBytes), entries[0]);
   const sealed = readFileSync(join(golden, "kron.aof.0000000000000001"));
-  ok(bytes.subarray(0, 72).equals(sealed.subarray(0, 72)), "matches the golden file's head");
+  ok(bytes.subarray(0, 72).equals(sealed.subarray(0, 72)), "matches the golden file's segment header");
   ok(bytes.subarray(72).equals(sealed.subarray(512, 584)), "matches the golden file's first entry");
 });
 

@@ -371,7 +371,7 @@ test("propagates an error from the replay callback, and releases the files and l
   } as const;
   let thrown: unknown;
   await openJournal(options, () => {
-    throw new RangeError("mine");
+    throw new RangeError("replay failed");
   }).catch((error: unknown) => {
     thrown = error;
   });

@@ -29,29 +29,29 @@ async function createJournal(count = 30): Promise<SimDisk> {
   return disk;
 }
 
-function read(disk: SimDisk): { numbers: unknown[]; reading: ReturnType<typeof readJournal> } {
+function read(disk: SimDisk): { numbers: unknown[]; journalResult: ReturnType<typeof readJournal> } {
   const entries: ReturnType<typeof entryOf>[] = [];
-  const reading = readJournal(directory, disk, (_index, _term, entry) => entries.push(entry));
-  return { numbers: numbersOf(entries), reading };
+  const journalResult = readJournal(directory, disk, (_index, _term, entry) => entries.push(entry));
+  return { numbers: numbersOf(entries), journalResult };
 }
 
 test("readJournal() yields every entry with its position and writes nothing", async () => {
   const disk = await createJournal();
   disk.trace.length = 0;
   const positions: string[] = [];
-  const reading = readJournal(directory, disk, (index, _term, _entry, { segment, offset, bytes }) => {
+  const journalResult = readJournal(directory, disk, (index, _term, _entry, { segment, offset, bytes }) => {
     ok(disk.contents(`${directory}/${segment}`).length >= offset + bytes);
     positions.push(`${segment}:${offset}:${index}`);
   });
   is(new Set(positions).size, 30);
-  equal(reading.verdict, { kind: "clean" });
-  is(reading.entries, 30);
-  is(reading.firstIndex, 1);
-  is(reading.lastIndex, 30);
+  equal(journalResult.verdict, { kind: "clean" });
+  is(journalResult.entries, 30);
+  is(journalResult.firstIndex, 1);
+  is(journalResult.lastIndex, 30);
 
-  is(reading.durableIndex, 30);
-  ok(reading.segments > 2 && reading.bytes > 30 * 300);
-  is(reading.uuid?.length, 16);
+  is(journalResult.durableIndex, 30);
+  ok(journalResult.segments > 2 && journalResult.bytes > 30 * 300);
+  is(journalResult.uuid?.length, 16);
   is(
     disk.trace.some((call) => writeCalls.includes(call)),
     false,
@@ -60,9 +60,9 @@ test("readJournal() yields every entry with its position and writes nothing", as
 
 test("readJournal() reports a missing journal", () => {
   const disk = new SimDisk();
-  is(read(disk).reading.verdict.kind, "missing");
+  is(read(disk).journalResult.verdict.kind, "missing");
   disk.createDirectory(directory);
-  is(read(disk).reading.verdict.kind, "missing");
+  is(read(disk).journalResult.verdict.kind, "missing");
 });
 
 test("readJournal() stays consistent when a writer appends between any two disk calls", async () => {
@@ -85,8 +85,11 @@ test("readJournal() stays consistent when a writer appends between any two disk 
       if (callCount === call) for (const path of later.paths()) live.put(path, later.contents(path));
       return undefined;
     };
-    const { numbers, reading } = read(live);
-    ok(["clean", "torn"].includes(reading.verdict.kind), `call ${call}: ${JSON.stringify(reading.verdict)}`);
+    const { numbers, journalResult } = read(live);
+    ok(
+      ["clean", "torn"].includes(journalResult.verdict.kind),
+      `call ${call}: ${JSON.stringify(journalResult.verdict)}`,
+    );
     ok(numbers.length >= acknowledged);
     equal(
       numbers,
@@ -107,10 +110,10 @@ test("readJournal() reports a half-written batch as torn, not corrupt", async ()
     size: () => "new",
     names: (count) => count,
   });
-  const { numbers, reading } = read(half);
+  const { numbers, journalResult } = read(half);
   equal(numbers, [1]);
-  is(reading.verdict.kind, "torn");
-  if (reading.verdict.kind === "torn") is(reading.verdict.offset, 1024);
+  is(journalResult.verdict.kind, "torn");
+  if (journalResult.verdict.kind === "torn") is(journalResult.verdict.offset, 1024);
 });
 
 test("readJournal() reports the location of corruption", async () => {
@@ -118,11 +121,11 @@ test("readJournal() reports the location of corruption", async () => {
   const damaged = disk.copy();
   const path = `${directory}/kron.aof.0000000000000001`;
   damaged.put(path, damaged.contents(path).fill(0, 1024, 1536));
-  const { reading, numbers } = read(damaged);
-  is(reading.verdict.kind, "corrupt");
-  if (reading.verdict.kind !== "corrupt") return;
-  is(reading.verdict.segment, "kron.aof.0000000000000001");
-  is(reading.verdict.firstIndex, numbers.length + 1);
+  const { journalResult, numbers } = read(damaged);
+  is(journalResult.verdict.kind, "corrupt");
+  if (journalResult.verdict.kind !== "corrupt") return;
+  is(journalResult.verdict.segment, "kron.aof.0000000000000001");
+  is(journalResult.verdict.firstIndex, numbers.length + 1);
 });
 
 const noLock = { clock: new TestClock(), acquireLock: () => ({ release: () => undefined }) };
@@ -147,7 +150,7 @@ test("repairJournal() truncates at the damage, saves the removed bytes, and leav
   for (const path of disk.paths().filter((name) => name.includes(".aof") && !name.endsWith(".next"))) {
     for (const offset of [0, 512, 1024, 2048]) {
       const damaged = disk.copy();
-      // Damage to the segment head alone wouldn't need a repair.
+      // Damage to the segment header alone wouldn't need a repair.
       const before = damaged.contents(path).fill(0xaa, offset, Math.max(1024, offset + 512));
       damaged.put(path, before);
       const readable = read(damaged).numbers;
@@ -155,10 +158,10 @@ test("repairJournal() truncates at the damage, saves the removed bytes, and leav
       is(report.outcome, "repaired", `${path}:${offset}`);
       is(report.lastIndex, readable.length);
       is(damaged.openCount, 0);
-      const isSaved = report.quarantined.some((aside) =>
-        damaged.contents(aside).includes(before.subarray(offset, offset + 512)),
+      const isSaved = report.quarantined.some((file) =>
+        damaged.contents(file).includes(before.subarray(offset, offset + 512)),
       );
-      ok(isSaved, `${path}:${offset}: the damaged bytes are set aside`);
+      ok(isSaved, `${path}:${offset}: the damaged bytes are quarantined`);
       const reopened = open(damaged);
       equal(numbersOf(reopened.replayed), readable);
       await commit(reopened, entryOf(777));
@@ -219,14 +222,14 @@ test("repairJournal() replaces another journal's sync marker, and fails if no se
   }
 });
 
-test("repairJournal() sets nothing aside when the tail is simply missing", async () => {
+test("repairJournal() quarantines nothing when the tail is simply missing", async () => {
   const disk = await createJournal();
   let lastAt = 0;
   readJournal(directory, disk, (_index, _term, _entry, { offset }) => {
     lastAt = offset;
   });
   disk.put(active, disk.contents(active).subarray(0, lastAt));
-  is(read(disk).reading.verdict.kind, "corrupt");
+  is(read(disk).journalResult.verdict.kind, "corrupt");
   const report = repairJournal(directory, disk, { ...noLock, acceptLoss: true });
   equal([report.outcome, report.lastIndex, report.quarantined], ["repaired", 29, []]);
   is(numbersOf(open(disk).replayed).length, 29);
@@ -271,9 +274,9 @@ test("continues from the sync marker's index when a snapshot has replaced every 
   await commit(opened, entryOf(5));
   is(opened.sink.committedEntries[0]?.[0], 5);
   const indexes: number[] = [];
-  const reading = readJournal(directory, disk, (index) => indexes.push(index));
+  const journalResult = readJournal(directory, disk, (index) => indexes.push(index));
   equal(indexes, [5]);
-  is(reading.verdict.kind, "clean");
+  is(journalResult.verdict.kind, "clean");
 });
 
 test.run();

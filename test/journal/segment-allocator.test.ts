@@ -7,7 +7,7 @@ import { suite } from "../support/suite.ts";
 import { directory, TestClock, testRandom } from "./harness.ts";
 
 const test = suite("segment allocator");
-const mebi = 1024 * 1024;
+const mib = 1024 * 1024;
 const next = `${directory}/kron.aof.next`;
 
 interface Fixture {
@@ -43,59 +43,59 @@ const count = (disk: SimDisk, call: string): number => disk.trace.filter((name) 
 
 test("prepare() writes in paced chunks and syncs every 4 MiB, one sync at a time", () => {
   const { allocator, disk, clock } = createFixture();
-  allocator.prepare(9 * mebi);
-  is(count(disk, "write"), 1, "only the head is written immediately");
+  allocator.prepare(9 * mib);
+  is(count(disk, "write"), 1, "only the segment header is written immediately");
   clock.advance(1);
   is(count(disk, "write"), 2);
   clock.advance(100);
-  is(disk.contents(next).length, 9 * mebi);
-  is(disk.heldCount, 1, "the second 4 MiB wait for the first sync");
+  is(disk.contents(next).length, 9 * mib);
+  is(disk.heldCount, 1, "the second sync waits for the first");
   disk.releaseSyncs();
   is(disk.heldCount, 1);
   disk.releaseSyncs();
   is(disk.heldCount, 0);
   equal(disk.dirtySectors(next), []);
   const { calls } = disk;
-  is(allocator.take().capacity, 9 * mebi);
+  is(allocator.take().capacity, 9 * mib);
   is(disk.calls, calls, "taking a prepared segment makes no disk calls");
 });
 
 test("prepare() is a no-op while a segment is already being prepared", () => {
   const { allocator, disk, clock } = createFixture();
-  allocator.prepare(mebi);
+  allocator.prepare(mib);
   clock.advance(1);
   const { calls } = disk;
-  allocator.prepare(2 * mebi);
+  allocator.prepare(2 * mib);
   is(disk.calls, calls);
   clock.advance(100);
-  is(disk.contents(next).length, mebi);
+  is(disk.contents(next).length, mib);
 });
 
 test("reports low disk space once, and again only after allocating a full-size segment", () => {
   const { allocator, disk, clock, notices } = createFixture();
   const shortages = (): number => notices.filter(({ kind }) => kind === "low-disk-space").length;
   const allocate = (): void => {
-    allocator.prepare(9 * mebi);
+    allocator.prepare(9 * mib);
     clock.advance(100);
     allocator.discard();
   };
   const failWritesAfter = (bytes: number): void => {
     disk.failIf = (call) => (call === "write" && disk.contents(next).length >= bytes ? "ENOSPC" : undefined);
   };
-  failWritesAfter(4 * mebi);
+  failWritesAfter(4 * mib);
   allocate();
   allocate();
   is(shortages(), 1);
   disk.failIf = undefined;
   allocate();
-  failWritesAfter(4 * mebi);
+  failWritesAfter(4 * mib);
   allocate();
   is(shortages(), 2);
 });
 
 test("treats a sync failure as fatal once the segment is in use", () => {
   const { allocator, disk, clock, failures, notices } = createFixture();
-  allocator.prepare(mebi);
+  allocator.prepare(mib);
   clock.advance(100);
   is(disk.heldCount, 1);
   allocator.take();
@@ -108,13 +108,13 @@ test("treats a sync failure as fatal once the segment is in use", () => {
 
 test("ignores a successful sync of a segment in use and a failed sync of a discarded one", () => {
   const taken = createFixture();
-  taken.allocator.prepare(mebi);
+  taken.allocator.prepare(mib);
   taken.clock.advance(100);
   taken.allocator.take();
   taken.disk.releaseSyncs();
   equal(taken.failures, []);
   const discarded = createFixture();
-  discarded.allocator.prepare(mebi);
+  discarded.allocator.prepare(mib);
   discarded.clock.advance(100);
   discarded.allocator.discard();
   ok(!discarded.disk.exists(next));

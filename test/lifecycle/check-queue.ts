@@ -144,7 +144,7 @@ class QueueChecker {
     const describe = (): string =>
       `Expected ${JSON.stringify(model.counts)}, got ${JSON.stringify(actual)}. Not started: [${model.candidates.map(({ id }) => id).join(", ")}]`;
     if (this.#deployment.settle === undefined) {
-      // Jobs that different steps make due must not tie, so let the clock move on.
+      // Wait for the clock to advance, so jobs from different steps never have the same due time.
       await until(async () => (await isSettled()) && Date.now() > steppedAtMs + 1, describe, 20_000);
     } else {
       await this.#deployment.settle();

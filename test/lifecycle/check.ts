@@ -29,7 +29,7 @@ export async function checkSequence(sequence: Sequence, deployment: Deployment):
   }
 }
 
-/** Returns the error for a minimal failing subset of a sequence's steps. `check` must be deterministic. */
+/** Shrinks a failing sequence by dropping steps, and returns the shortest one's error. `check` must be deterministic. */
 export async function shrink(
   sequence: Sequence,
   error: unknown,
@@ -122,7 +122,7 @@ class Checker {
     this.#models = distinct(agreeing.map(([model]) => model));
   }
 
-  /** Keeps the models that agree with the deployment. If it can't tell when it's idle, this polls until two observations in a row agree. */
+  /** Keeps the models that match the deployment. Without `settle`, polls until one does, twice in a row if several models remain. */
   async #compare(): Promise<void> {
     let actual: Record<string, Observation> = {};
     const agreeing = (): Model[] => this.#models.filter((model) => isDeepStrictEqual(model.observe(), actual));

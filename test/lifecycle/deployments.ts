@@ -23,7 +23,7 @@ export interface Deployment {
   start(ledger: Ledger): Promise<void>;
   /** Moves the clock forward by one tick. */
   advance(): Promise<void>;
-  /** Resolves once Kron is idle. Only a virtual clock can tell. */
+  /** Resolves once Kron is idle. Only available with a virtual clock. */
   settle?(): Promise<void>;
   /** Restarts the process that runs the handlers. */
   restart(): Promise<Interruption>;

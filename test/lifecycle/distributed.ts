@@ -190,7 +190,7 @@ export class Servers extends Distributed implements Deployment {
     await this.#waitForVoters();
     this.#ledger = ledger;
     this.#startWorker();
-    // A worker only hears of a cancellation when it sends a heartbeat, which it does sooner if it has progress to report.
+    // A worker only learns of a cancellation when it sends a heartbeat, which it does sooner if it has progress to report.
     this.#progressTimer = setInterval(() => ledger.reportProgress(), 100);
   }
 
@@ -199,7 +199,7 @@ export class Servers extends Distributed implements Deployment {
     return this.failover();
   }
 
-  /** A node that reverted its files would forget what it has acknowledged since the copy, so a cluster only fails over. */
+  /** Reverting a cluster node's files would lose entries that it acknowledged after the copy, so a cluster fails over instead. */
   async crash(): Promise<Interruption> {
     if (this.#count > 1) return this.failover();
     const leader = await this.#leader();

@@ -6,7 +6,7 @@ import type { BoundCall } from "./model.ts";
 import { ids, type Settings, type When } from "./sequence.ts";
 import type { Observation, Result } from "./timer-model.ts";
 
-/** Either way to call Kron. */
+/** The API under test: an in-process `Kron` or an HTTP `Client`. */
 export type Api = Kron | Client;
 
 /** The task that every job and timer runs. */
@@ -141,7 +141,7 @@ function withoutSkips(outcome: RunOutcome): RunOutcome {
 
 function resultOf(response: object): Result {
   const { changed, action } = response as { readonly changed?: boolean; readonly action?: string };
-  // A later `schedule` call took the place of this one.
+  // A later `schedule` call superseded this one.
   if (action === "replaced") return "accepted";
   return changed === false || action === "unchanged" ? "unchanged" : "changed";
 }

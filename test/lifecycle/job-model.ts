@@ -16,7 +16,7 @@ export class JobModel extends TimerModel {
   /** The pending run, if there is one. */
   protected readonly queue: Run[] = [];
   protected declaration: When | undefined;
-  /** No run is scheduled for a time before an earlier run's, which keeps their keys apart. */
+  /** A new run is never scheduled before this one, which keeps their idempotency keys distinct. */
   protected latest: Work = noWork;
 
   get #pending(): Run | undefined {
@@ -93,7 +93,7 @@ export class JobModel extends TimerModel {
     const { last, world } = this;
     if (this.isRetrying(this.#pending)) this.#move({ after: 0 });
     else if (last === undefined || !this.isFinished || last.outcome === "SUCCEEDED") return wrongState;
-    // A job that was cancelled before it was due has no key to keep.
+    // A job that was cancelled before it was due has no key to reuse.
     else this.queue.push(this.createRun(world.now, false, last.work.scheduledAt > world.now ? undefined : last.work));
     return "accepted";
   }
@@ -140,7 +140,7 @@ export class JobModel extends TimerModel {
     return isChange ? "changed" : "unchanged";
   }
 
-  /** Asks for a run. A pending run is moved if it hasn't started, and replaced if it has. */
+  /** Requests a run. A pending run is moved if it hasn't started, and replaced if it has. */
   #request(when: When, settings: Settings): Result {
     const older = this.#pending;
     this.when = when;

@@ -15,7 +15,7 @@ interface Entry {
 
 /** Provides the handler, and records its calls. */
 export class Ledger {
-  /** The invariants that handlers have seen broken. */
+  /** Invariant violations detected as handlers started. */
   readonly violations: string[] = [];
   /** Whether handlers keep running after their signal is aborted. */
   hangs: boolean;

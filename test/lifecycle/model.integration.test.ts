@@ -1,4 +1,4 @@
-/** The sequences of `model.test.ts`, in every deployment mode that has more than one process. */
+/** Runs the random sequences from `model.test.ts` in every deployment mode that has more than one process. */
 
 import { Stores } from "../postgres/stores.ts";
 import { postgresMissing } from "../support/postgres-server.ts";

@@ -21,7 +21,7 @@ export class Model {
   );
   readonly hangs: boolean;
 
-  /** `hangs` is whether handlers ignore their abort signal. */
+  /** With `hangs`, handlers ignore their abort signal. */
   constructor(hangs: boolean) {
     this.hangs = hangs;
   }
@@ -45,7 +45,7 @@ export class Model {
     return later.#progress() ? [...outcomes, ...later.race(calls, results)] : outcomes;
   }
 
-  /** Makes every change that needs no call. */
+  /** Applies automatic transitions until there are none left. */
   settle(): this {
     while (this.#progress());
     return this;

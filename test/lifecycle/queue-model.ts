@@ -1,6 +1,6 @@
 /**
- * A reference model of one queue's ordering and limits. The rules leave some choices open, such as where a returning group joins the round,
- * so instead of predicting each start, the model checks the actual one and throws if it breaks a rule.
+ * A reference model of one queue's ordering and limits. The rules leave some choices open, such as where a returning group rejoins the
+ * rotation, so instead of predicting each start, the model checks the actual one and throws if it breaks a rule.
  */
 
 import type { Ending } from "./sequence.ts";
@@ -99,7 +99,7 @@ export class QueueModel {
     job.state = "running";
   }
 
-  /** Call after a step that can reorder the round, such as a change of priority or of leader. */
+  /** Call after a step that can reorder the rotation, such as a priority change or a failover. */
   forgetTurns(): void {
     this.#passedBy.clear();
   }

@@ -27,10 +27,10 @@ export interface Settings {
 /** How a handler ends. `die` throws `NonRetriableError`. */
 export type Ending = "succeed" | "fail" | "die" | "snooze";
 
-/** The operations that `changeSelection` offers too. */
+/** The operations that `changeSelection` also supports. */
 export type Action = "pause" | "resume" | "cancel" | "trigger" | "retry" | "promote" | "remove";
 
-/** Something that happens to one job or timer. */
+/** An operation on one job or timer. */
 export type Call = { readonly id: string } & (
   | { readonly op: "enqueue"; readonly when: When; readonly settings: Settings; readonly unique: "ever" | "waiting" }
   | { readonly op: "schedule"; readonly when: When; readonly settings: Settings; readonly declare: boolean }
@@ -47,7 +47,7 @@ export type Call = { readonly id: string } & (
   | { readonly op: "end"; readonly ending: Ending }
 );
 
-/** A fault. Each deployment decides what it means there. */
+/** A fault, which each deployment implements in its own way. */
 export type Fault = "restart" | "crash" | "failover";
 
 /** One step of a sequence. `calls` are made concurrently. */

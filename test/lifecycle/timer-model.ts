@@ -1,4 +1,4 @@
-/** What the models of jobs and recurring timers share: runs, their attempts, and how an attempt's ending decides a run's outcome. */
+/** The base of the job and recurring timer models: runs, their attempts, and how an attempt's result determines the run's outcome. */
 
 import type { RunOutcome, TimerState } from "../../src/index.ts";
 import type { Ending, Settings, When } from "./sequence.ts";
@@ -52,7 +52,7 @@ export interface Attempt {
   readonly snoozeCount: number;
 }
 
-/** Everything that the test can see of one job or timer. */
+/** The observable state of one job or timer. */
 export interface Observation {
   readonly state: TimerState | undefined;
   readonly payload: unknown;
@@ -64,7 +64,7 @@ export interface Observation {
   readonly handler: "idle" | "running" | "aborted";
 }
 
-/** A job or recurring timer. Subclasses implement the operations, which are only called if the timer exists, except for those that create it. */
+/** A job or recurring timer. Subclasses implement the operations. All but `enqueue` and `schedule` can assume that the timer exists. */
 export abstract class TimerModel {
   readonly attempts: Attempt[] = [];
   /** Undefined while the ID is unknown. */
@@ -93,7 +93,7 @@ export abstract class TimerModel {
   abstract trigger(payload: string | undefined): Result;
   abstract retry(): Result;
   abstract cancel(abort: boolean): Result;
-  /** Takes the next run if it's due and nothing about the timer holds it back. Records any occurrences that it's too late for. */
+  /** Takes the next run if it's due and the timer can start it. Records occurrences that are too late to run as missed. */
   protected abstract takeDueRun(): Run | undefined;
   /** The unfinished runs other than the active one. */
   protected abstract get queue(): Run[];
@@ -144,7 +144,7 @@ export abstract class TimerModel {
     else if (this.finished !== "pending") this.finished = this.isBusy ? "pending" : this.lastResult;
   }
 
-  /** Makes one change that needs no call: an attempt starts, times out, or obeys its signal. Returns false if there's none to make. */
+  /** Applies one automatic transition: an attempt starts, times out, or obeys its signal. Returns false if there is none. */
   progress(hangs: boolean): boolean {
     const { active } = this;
     if (active === undefined) return this.#start();

@@ -50,7 +50,7 @@ test("counts existing content toward the size limit", () => {
   assert.equal([read(), read(".1")], ["abc\n", "1234567\n"]);
 });
 
-test("starts the file over when no rotated files are retained", () => {
+test("truncates the file when no rotated files are retained", () => {
   const { log, path, read } = createLog({ maxRotatedFiles: 0 });
   log.write("1234567\n");
   log.write(Buffer.from("abc\n"));
@@ -69,7 +69,7 @@ test("creates a new file after the current one is moved or deleted", () => {
   rmSync(path);
   log.write("three\n");
   log.close();
-  log.write("after the end\n");
+  log.write("after close()\n");
   assert.equal([read(), read(".moved")], ["three\n", "one\n"]);
 });
 

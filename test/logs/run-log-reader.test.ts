@@ -137,12 +137,12 @@ test("followLog() starts over after truncation and stops after deletion", async 
     () => undefined,
     () => {
       truncateSync(path, 0);
-      appendFileSync(path, "anew\n");
+      appendFileSync(path, "restarted\n");
     },
     () => rmSync(path),
     () => undefined,
   ]);
-  assert.is(text, "a long beginning\nanew\n");
+  assert.is(text, "a long beginning\nrestarted\n");
 });
 
 test("followLog() drains a rotated file before switching to its replacement", async () => {

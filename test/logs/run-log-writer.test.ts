@@ -13,7 +13,7 @@ test.after(dispose);
 
 function freshPath(): string {
   files += 1;
-  return join(directory, `folder${files}`, "run_1.log");
+  return join(directory, `dir${files}`, "run_1.log");
 }
 
 function createWriter(path: string, maxBytes = 1_000, options: { attempt?: number; files?: AppendFiles } = {}) {
@@ -57,7 +57,7 @@ test("creates a private directory and file with a header on the first write", ()
   write("a");
   write("b\n");
   log.close();
-  write("after the end");
+  write("after close()");
   assert.is(readFileSync(path, "latin1"), `${header}ab\n`);
   assert.is(statSync(path).mode & 0o777, 0o600);
   assert.is(statSync(join(path, "..")).mode & 0o777, 0o700);
@@ -74,12 +74,12 @@ test("write() doesn't buffer", () => {
 test("starts a later attempt on a new line", () => {
   const path = freshPath();
   const first = createWriter(path);
-  first.write("no line end");
+  first.write("no newline");
   first.log.close();
   const second = createWriter(path, 1_000, { attempt: 2 });
   second.write("more");
   second.log.close();
-  assert.is(readFileSync(path, "latin1"), `${header}no line end\n\u001e{"attempt":2,"at":5}\nmore`);
+  assert.is(readFileSync(path, "latin1"), `${header}no newline\n\u001e{"attempt":2,"at":5}\nmore`);
 });
 
 test("truncates output at the limit and writes one marker, even across attempts", () => {
@@ -148,7 +148,7 @@ test("writes the header later if the disk starts out full", () => {
 });
 
 test("reports once, without throwing, when it can't create the directory", () => {
-  const { log, write, errors } = createWriter("/dev/null/folder/run_1.log");
+  const { log, write, errors } = createWriter("/dev/null/dir/run_1.log");
   write("a");
   write("b");
   log.close();

@@ -87,8 +87,8 @@ async function queryDashboard(query: string): Promise<string> {
 }
 
 /** Returns the response body. Avoids `fetch`, which sets a socket option that Wine doesn't support. */
-async function post(url: string, body: object, more = {}): Promise<string> {
-  const headers = { "x-kron": "1", "content-type": "application/json", ...more };
+async function post(url: string, body: object, extraHeaders = {}): Promise<string> {
+  const headers = { "x-kron": "1", "content-type": "application/json", ...extraHeaders };
   const [response] = await once(
     request(url, { method: "POST", headers, agent: false }).end(JSON.stringify(body)),
     "response",
@@ -131,7 +131,7 @@ test("tasks, modules, commands, and HTTP requests run, time out, appear in the h
     import { createServer } from "node:http";
     import { Kron } from "kron-scheduler";
     const server = createServer((request, response) => response.end("from a server")).listen(0, "127.0.0.1");
-    await new Promise((listens) => server.once("listening", listens));
+    await new Promise((resolve) => server.once("listening", resolve));
     const kron = new Kron({ snapshot: "${largeSnapshots}", logger: { debug() {}, info() {}, warn() {}, error() {} } });
     kron.task("double", ({ payload }) => payload * 2);
     await kron.start();
@@ -262,11 +262,11 @@ test("kron supervise recovers a web app from a crash, restarts it, and shuts it 
     import { kron } from "kron-scheduler";
     kron.task("crash", ({ attempt }) => (attempt === 1 ? process.exit(1) : console.log("second attempt")));
     const server = createServer((request, response) => response.end(String(process.pid))).listen(${port}, "127.0.0.1");
-    await new Promise((listens) => server.once("listening", listens));
+    await new Promise((resolve) => server.once("listening", resolve));
     await kron.start();
     console.log("started");
     process.on("SIGTERM", () => {
-      console.log("asked to end");
+      console.log("got SIGTERM");
       process.exit();
     });
   `;
@@ -280,7 +280,7 @@ test("kron supervise recovers a web app from a crash, restarts it, and shuts it 
   await supervisor.prints(...Array<string>(3).fill("app-0 | started"));
   assert.is.not(await pid(), before);
   await kron("runtime", "shutdown");
-  assert.is((await supervisor.succeeds()).match(/asked to end/g)?.length, 2, supervisor.text);
+  assert.is((await supervisor.succeeds()).match(/got SIGTERM/g)?.length, 2, supervisor.text);
 });
 
 test.run();

@@ -59,5 +59,5 @@ export function checkEverySecond(history: readonly HistoryEntry[]): void {
 /** Asserts that no occurrence started twice across the given processes. */
 export function checkNoDuplicateRuns(...applications: readonly Application[]): void {
   const started = applications.flatMap((application) => linesAfter(application, "run"));
-  is(new Set(started).size, started.length, `twice: ${started.sort().join(" ")}`);
+  is(new Set(started).size, started.length, `an occurrence started twice: ${started.sort().join(" ")}`);
 }

@@ -146,9 +146,9 @@ test("the leader's statements don't read more pages as changes pile up behind a 
     const measured = database.transaction(async (txQuery) => {
       const { rows } = await txQuery(`explain (analyze, buffers, format json) ${sql}`, values);
       pages += JSON.parse(String(rows[0]?.["QUERY PLAN"]))[0].Plan["Shared Hit Blocks"];
-      throw new Error("undone");
+      throw new Error("rollback");
     });
-    await measured.catch((error) => is(error.message, "undone"));
+    await measured.catch((error) => is(error.message, "rollback"));
     return database.query(sql, values);
   };
   const table = new LogTable(

@@ -275,10 +275,10 @@ test("rejects a change with --offline while an app is running, with a hint to dr
 });
 
 test("when the app is unreachable, reads use the database and writes fail with the app's address", async () => {
-  const application = await startApplication(server.url, "walled", "1h");
-  const store = `${server.url}?schema=walled`;
+  const application = await startApplication(server.url, "unreachable", "1h");
+  const store = `${server.url}?schema=unreachable`;
   const database = Database.open(server.url);
-  await database.query(`update walled.head set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
+  await database.query(`update unreachable.head set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
   await database.close();
   equal(listTimerIds(store), ["tick"]);
   const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);

@@ -168,7 +168,7 @@ for (const hasLeader of [true, false]) {
     is(kronJson(["timer", "list", "--store", store]).dataDir, null);
   });
 
-  test(`sync --prune remembers what an earlier sync declared, ${mode}`, async () => {
+  test(`sync --prune cancels a timer that an earlier sync declared, ${mode}`, async () => {
     const { store, leader } = await open("sync");
     run(store, "sync", "--config", writeConfig("house", { a: yearly, b: yearly }));
     equal(activeIds(store), ["a", "b"]);
@@ -180,7 +180,7 @@ for (const hasLeader of [true, false]) {
     if (leader !== undefined) await stop(leader);
   });
 
-  test(`import crontab --prune remembers an earlier import, ${mode}`, async () => {
+  test(`import crontab --prune drops a timer from an earlier import, ${mode}`, async () => {
     const { store, leader } = await open("crontab");
     run(store, "import", "crontab", writeFile("pruned", "0 0 1 1 * echo one\n0 0 2 1 * echo two\n"));
     is(activeIds(store).length, 2);

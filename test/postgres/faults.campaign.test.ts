@@ -70,9 +70,9 @@ test("removes a dead process's temp directory even if its PID has been reused", 
 });
 
 test("a suspended leader starts no runs when it resumes, and attaches to its successor", async () => {
-  const first = await startApplication(server.url, "frozen");
+  const first = await startApplication(server.url, "suspended");
   await until(() => linesAfter(first, "end").length > 0, "the first process runs the timer");
-  const second = await startApplication(server.url, "frozen");
+  const second = await startApplication(server.url, "suspended");
   first.process.kill("SIGSTOP");
   await until(() => linesAfter(second, "end").length > 1, "the second process runs the timer");
   const before = first.lines.length;
@@ -91,7 +91,7 @@ test("a suspended leader starts no runs when it resumes, and attaches to its suc
 test("shutdown() settles when the network drops all traffic to the database", async () => {
   const relay = await Relay.to(server.port);
   const url = urlThrough(relay);
-  const kron = createKron({ dataDir: undefined, store: { url, schema: "silent", lease: "1h" } });
+  const kron = createKron({ dataDir: undefined, store: { url, schema: "blackholed", lease: "1h" } });
   let runs = 0;
   await kron.schedule("tick", { every: "20ms" }, () => {
     runs += 1;
@@ -217,7 +217,7 @@ test("losing a connection during a transaction affects only that transaction", a
 test("timers resume after a database outage that outlasts the lease", async () => {
   const messages: string[] = [];
   const warn = (_fields: object, message: string): void => void messages.push(message);
-  const store = { url: server.url, schema: "away", lease: "1s" };
+  const store = { url: server.url, schema: "outage", lease: "1s" };
   const kron = createKron({ dataDir: undefined, store, logger: { ...quiet, warn } });
   let runs = 0;
   await kron.schedule("tick", { every: "20ms" }, () => {

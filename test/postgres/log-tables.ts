@@ -21,11 +21,11 @@ export async function freshLogTable(server: PostgresServer, leaseMs = 60_000): P
 /** How a statement fails: `lost` executes it and drops the response, `unsent` drops the request, and an error is thrown as is. */
 export type Fault = "none" | "lost" | "unsent" | Error;
 
-/** Wraps `table` so that each statement fails as `faultOf` specifies. */
-export function faultyLogTable(table: LogTable, faultOf: (sql: string) => Fault): LogTable {
+/** Wraps `table` so that each statement fails as `chooseFault` specifies. */
+export function faultyLogTable(table: LogTable, chooseFault: (sql: string) => Fault): LogTable {
   const reset = (): Error => Object.assign(new Error("Connection terminated unexpectedly"), { code: "ECONNRESET" });
   const query = async (sql: string, values: unknown[] = []): Promise<PgResult> => {
-    const fault = faultOf(sql);
+    const fault = chooseFault(sql);
     if (fault instanceof Error) throw fault;
     if (fault === "unsent") throw reset();
     const result = await table.database.query(sql, values);

@@ -47,7 +47,7 @@ async function echo(kron: Kron, payload: number): Promise<void> {
   is((await (await kron.enqueue("echo", payload)).finished()).result, payload);
 }
 
-async function failureOf(call: Promise<unknown>): Promise<string> {
+async function describeFailure(call: Promise<unknown>): Promise<string> {
   const { code, message, hint } = (await call.then(() => ({})).catch((error) => error)) as KronError;
   return `${code}: ${message}\n${hint}`;
 }
@@ -91,7 +91,7 @@ test("processes attach, fail over and write snapshots after their temp files are
 test("start() names the temp directory when it isn't writable", () =>
   withTempDirectory("/dev/null/tmp", async () => {
     match(
-      await failureOf(node("unwritable").start()),
+      await describeFailure(node("unwritable").start()),
       /^KRON_DIR_UNUSABLE: .* temp directory \/dev\/null\/tmp: .*\n.*TMPDIR/,
     );
   }));
@@ -117,13 +117,13 @@ test("calls succeed with an exhausted custom pool, even after Kron's connection 
   const { Pool } = createRequire(import.meta.url)("pg") as {
     Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
   };
-  const inner = new Pool({ connectionString: stores.url, max: 3, application_name: "own-way" });
+  const inner = new Pool({ connectionString: stores.url, max: 3, application_name: "custom-pool" });
   inner.on("error", () => undefined);
   const pool: PgPool = { connect: () => inner.connect(), query: (text, values) => inner.query(text, values) };
-  const kron = node("own_way", { pool });
+  const kron = node("custom_pool", { pool });
   await kron.start();
   await stores.pool.query(
-    "select pg_terminate_backend(pid, 30000) from pg_stat_activity where application_name = 'own-way'",
+    "select pg_terminate_backend(pid, 30000) from pg_stat_activity where application_name = 'custom-pool'",
   );
   await echo(kron, 0);
   const request = async (payload: number): Promise<void> => {
@@ -139,7 +139,10 @@ test("start() rejects with the address of an unreachable database, and succeeds 
   const relay = await Relay.to(await freePort());
   const { port } = new URL(stores.url);
   const kron = node("late", { url: stores.url.replace(port, `${relay.port}`) });
-  match(await failureOf(kron.start()), `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} is unreachable`);
+  match(
+    await describeFailure(kron.start()),
+    `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} is unreachable`,
+  );
   relay.target = Number(port);
   await kron.start();
   await kron.shutdown();
@@ -148,13 +151,13 @@ test("start() rejects with the address of an unreachable database, and succeeds 
 
 test("an unreachable leader keeps its lease, and the error gives its address and a hint", async () => {
   const advertise = `127.0.0.1:${await freePort()}`;
-  const leader = node("walled", { advertise });
+  const leader = node("firewalled", { advertise });
   await leader.start();
   const deps = { clock: systemClock(), random: systemRandom() };
-  const other = await StoreNode.open(parseStore({ url: stores.url, schema: "walled" }), deps);
+  const other = await StoreNode.open(parseStore({ url: stores.url, schema: "firewalled" }), deps);
   const failureWith = async (change: string): Promise<string> => {
-    await stores.pool.query(`update walled.head set address = (address::jsonb ${change})::text`);
-    const failure = await failureOf(other.dial());
+    await stores.pool.query(`update firewalled.head set address = (address::jsonb ${change})::text`);
+    const failure = await describeFailure(other.dial());
     is(await other.findExitedLeader(), undefined);
     return failure;
   };
@@ -188,7 +191,7 @@ test("a command waits a limited time for a leader that's starting", async () => 
   };
   const command = await StoreNode.open(settings, { ...deps, clock });
   try {
-    match(await failureOf(command.connectToLeader()), /^KRON_UNREACHABLE: .*starting or stopping/);
+    match(await describeFailure(command.connectToLeader()), /^KRON_UNREACHABLE: .*starting or stopping/);
     onPause = () => leader.serve({ admit: (socket: Socket) => void socket.on("error", noop).resume() } as IpcServer);
     ok((await command.connectToLeader())?.destroy());
   } finally {
@@ -227,11 +230,11 @@ test("a command keeps waiting across a change of leader", async () => {
 
 test("a process listening on 0.0.0.0 advertises a concrete address, and can't lead if its port is taken", async () => {
   const listen = `0.0.0.0:${await freePort()}`;
-  const [leader, other] = [node("wide", { listen }), node("wide", { listen })];
+  const [leader, other] = [node("wildcard", { listen }), node("wildcard", { listen })];
   await Promise.all([leader.start(), other.start()]);
-  const { rows } = await stores.pool.query("select address from wide.head");
+  const { rows } = await stores.pool.query("select address from wildcard.head");
   ok(JSON.parse(String(rows[0]?.address)).host !== "0.0.0.0");
-  match(await failureOf(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
+  match(await describeFailure(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
   for (const kron of [leader, other]) await kron.shutdown();
 });
 

@@ -62,7 +62,7 @@ const inTransaction = async (end: "commit" | "rollback", work: (tx: PgPool) => P
   client.release();
 };
 
-const tablesOf = async (database: PgPool): Promise<string[]> => {
+const listTables = async (database: PgPool): Promise<string[]> => {
   const text = "select schemaname || '.' || tablename as name from pg_tables where schemaname !~ '^(pg_|information)'";
   return (await database.query(text)).rows.map(({ name }) => String(name)).sort();
 };
@@ -202,7 +202,7 @@ test("a Prisma URL never puts Kron's tables in the app's schema", async () => {
   const shop = new Pool({ connectionString: url });
   await shop.query("create table store (name text); create table outbox (topic text)");
   await shop.query("create schema shop; create table shop.orders (id int)");
-  const before = await tablesOf(shop);
+  const before = await listTables(shop);
   for (const option of ["outbox", "store"]) {
     const startAt = (parameters: string) =>
       start({ [option]: `${url}?${parameters}`, ...(option === "store" && noFiles) });
@@ -216,7 +216,7 @@ test("a Prisma URL never puts Kron's tables in the app's schema", async () => {
     }
   }
   equal(
-    (await tablesOf(shop)).filter((name) => !name.startsWith("kron.")),
+    (await listTables(shop)).filter((name) => !name.startsWith("kron.")),
     before,
   );
   await shop.end();
@@ -245,14 +245,14 @@ test("a job runs no matter how late it's picked up, unless it has a misfire cuto
 test("every process finds a job as soon as its transaction has committed", async () => {
   const options = { store: { url: server.url, schema: newSchema() }, ...noFiles };
   const processes = [(await start(options)).kron, (await start(options)).kron];
-  for (const [at, kron] of [...processes, ...processes].entries()) {
+  for (const [index, kron] of [...processes, ...processes].entries()) {
     await inTransaction("commit", async (tx) => {
-      await kron.within(tx).enqueue("note", at, { id: `job-${at}` });
-      await kron.within(tx).schedule(`later-${at}`, { task: "note", after: "1h" });
+      await kron.within(tx).enqueue("note", index, { id: `job-${index}` });
+      await kron.within(tx).schedule(`later-${index}`, { task: "note", after: "1h" });
     });
-    const [first, second] = at % 2 === 0 ? processes : [...processes].reverse();
-    is((await first?.finished(`job-${at}`))?.outcome, "SUCCEEDED");
-    ok(await second?.cancel(`later-${at}`));
+    const [first, second] = index % 2 === 0 ? processes : [...processes].reverse();
+    is((await first?.finished(`job-${index}`))?.outcome, "SUCCEEDED");
+    ok(await second?.cancel(`later-${index}`));
   }
   await Promise.all(processes.map((kron) => kron.shutdown()));
 });
@@ -532,7 +532,7 @@ test("a payload can contain any character, and a row with invalid bytes doesn't 
   await windows.end();
 });
 
-test("after is measured from the call, regardless of clock skew between the writer and the database", async () => {
+test("the `after` delay is measured from the call, regardless of clock skew between the writer and the database", async () => {
   const outbox = { url: server.url, schema: newSchema() };
   const clock = skewedClock(-86_400_000);
   const { kron } = await start({ outbox, clock });
@@ -582,9 +582,9 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     settings,
     recurrences: new Recurrences(systemZones()),
     tasks: { check: () => undefined },
-    finished: () => Promise.reject(new Error("Not asked for")),
+    finished: () => Promise.reject(new Error("Unexpected call")),
     starting: () => undefined,
-    isResponsible: () => true,
+    isPrimaryPoller: () => true,
     call: (operation) => operation({ enqueue } as unknown as Runtime),
   });
   await consumer.open();

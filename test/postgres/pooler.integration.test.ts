@@ -42,7 +42,7 @@ default_pool_size = 2
   );
   const user = process.getuid?.() === 0 ? ["-u", "postgres"] : [];
   const child = spawn(String(program), ["-q", ...user, settings], { stdio: "ignore" });
-  await until(() => isListening(port), "the pooler listens");
+  await until(() => isListening(port), "the pooler is listening");
   return {
     url: `postgres://postgres@127.0.0.1:${port}/postgres`,
     stop: async () => {

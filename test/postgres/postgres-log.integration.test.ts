@@ -49,7 +49,7 @@ async function createLeader(direct: LogTable): Promise<Leader> {
   return { table, log: new PostgresLog({ table, lease, clock, sink, lastIndex: term.seq }), sink, lease, faults };
 }
 
-async function entriesOf(table: LogTable): Promise<Entry[]> {
+async function readEntries(table: LogTable): Promise<Entry[]> {
   const entries: Entry[] = [];
   await readLog(table, (_index, _term, entry) => entries.push(entry));
   return entries;
@@ -121,7 +121,7 @@ test("drain() resolves if the lease is lost during the backoff after a rejected 
   log.propose(entryOf(2));
   await until(() => sink.rejections.length === 1, "the first entry is rejected");
   const drained = log.drain();
-  lease.lose("the test wants it");
+  lease.lose("forced by the test");
   await drained;
   equal(
     sink.rejections.map(({ code }) => code),
@@ -181,7 +181,7 @@ for (const fault of ["lost", "unsent"] as const) {
       sink.committedEntries.map(([index, , entry]) => [index, entry]),
       entries.map((entry, offset) => [offset + 1, entry]),
     );
-    equal(await entriesOf(table), entries);
+    equal(await readEntries(table), entries);
     await lease.close();
     await table.database.close();
   });
@@ -230,7 +230,7 @@ test("rejects writes from a leader of an earlier epoch", async () => {
   await first.log.drain();
   equal([first.sink.rejectedEntries, first.sink.rejections[0]?.code], [[entryOf(2)], "KRON_NOT_LEADER"]);
   is(first.lease.lost?.code, "KRON_NOT_LEADER");
-  equal(await entriesOf(table), [entryOf(1)]);
+  equal(await readEntries(table), [entryOf(1)]);
   is(await table.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
   is(await table.append(0, 1, second, new Uint8Array(0)), false, "a position before the end");
   is(await table.append(2, 3, second, new Uint8Array(0)), false, "a position past the end");
@@ -291,7 +291,7 @@ test("an entry written just before the lease was lost counts as committed", asyn
   log.propose(entryOf(1));
   await until(async () => (await table.lastSeq()) === 1, "the entry is in the database");
   await acquireFrom(table, lease.epoch);
-  lease.lose("another node has the log");
+  lease.lose("another node acquired the log");
   await log.drain();
   equal([sink.committedEntries.length, sink.rejectedEntries.length], [1, 0]);
   await table.database.close();
@@ -304,7 +304,7 @@ test("an in-flight entry has an unknown outcome if the database stays down until
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
   log.propose(entryOf(2));
-  lease.lose("the database is away");
+  lease.lose("the database is down");
   await log.drain();
   equal(
     sink.rejections.map(({ code }) => code),
@@ -323,7 +323,7 @@ test("detects that the database has lost committed entries before writing more",
   is(await table.renew(lease.epoch, table.confirmedSeq), false, "an idle leader detects the loss too");
   log.propose(entryOf(2));
   await log.drain();
-  equal([sink.rejectedEntries, await entriesOf(table)], [[entryOf(2)], []]);
+  equal([sink.rejectedEntries, await readEntries(table)], [[entryOf(2)], []]);
   match(String(lease.lost?.message), /lost committed entries/);
   match(String((await table.findLoss(false))?.message), /committed entries 1 to 1 \(changes made after 20/);
   is(await table.findLoss(false), undefined, "the loss is reported once");
@@ -339,7 +339,7 @@ test("rejects entries while the disk is full, and later entries reuse their inde
   log.propose(entryOf(2));
   await log.close();
   equal([sink.rejectedEntries, sink.rejections[0]?.code], [[entryOf(1)], "KRON_DISK_FULL"]);
-  equal(await entriesOf(table), [entryOf(2)]);
+  equal(await readEntries(table), [entryOf(2)]);
   await lease.close();
   await table.database.close();
 });

@@ -66,7 +66,7 @@ test("calls stay in order while their process isn't the leader", async () => {
   const warn = (_: object, message: string): void => {
     if (message.includes("no longer the leader")) checked ??= setImmediate().then(() => checkOrder(leader));
   };
-  const leader = stores.make({ logger: { ...quiet, warn } })();
+  const leader = stores.createFactory({ logger: { ...quiet, warn } })();
   await leader.start();
   await leader.schedule("t", { task: "none", every: "1h", overlap: "allow" });
   const deps = { clock: systemClock(), random: systemRandom() };
@@ -74,7 +74,7 @@ test("calls stay in order while their process isn't the leader", async () => {
   const term = await other.table.acquire((await other.table.head()).epoch);
   await other.table.release(term?.epoch ?? 0);
   await other.close();
-  await leader.schedule("refused", { task: "none", every: "1h" });
+  await leader.schedule("fenced", { task: "none", every: "1h" });
   ok(checked !== undefined);
   await checked;
   await leader.shutdown();
@@ -85,7 +85,7 @@ test("calls that are waiting for a leader don't leak memory on each retry", asyn
   const warn = (_: object, message: string): void => {
     hasLost ||= message.includes("no longer the leader");
   };
-  const leader = stores.make({ logger: { ...quiet, warn } })();
+  const leader = stores.createFactory({ logger: { ...quiet, warn } })();
   await leader.start();
   const deps = { clock: systemClock(), random: systemRandom() };
   const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
@@ -111,7 +111,7 @@ test("calls that are waiting for a leader don't leak memory on each retry", asyn
 });
 
 test("jobs enqueued for tenants while the only process is draining run after the restart", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [old, next] = [make(), make()];
   const ran: string[] = [];
   for (const [name, kron] of Object.entries({ old, next })) kron.task("mail", () => ran.push(name));
@@ -134,7 +134,7 @@ test("jobs enqueued for tenants while the only process is draining run after the
 });
 
 test("two instances run each occurrence exactly once, and the second continues after the first shuts down", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [first, second] = [make(), make()];
   const { counts, callback } = createCounter();
   for (const kron of [first, second]) await kron.schedule("tick", { cron: "* * * * * *" }, callback);
@@ -150,7 +150,7 @@ test("two instances run each occurrence exactly once, and the second continues a
 });
 
 test("runs in other processes continue when the leader shuts down", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [first, second, third] = [make(), make(), make()];
   for (const kron of [first, second, third]) await kron.start();
   let context: RunContext | undefined;
@@ -176,7 +176,7 @@ test("runs in other processes continue when the leader shuts down", async () => 
 });
 
 test("every instance accepts reads and writes, whichever one is the leader", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [first, second] = [make(), make()];
   await first.start();
   await second.start();
@@ -196,12 +196,12 @@ test("every instance accepts reads and writes, whichever one is the leader", asy
 });
 
 test("a checkpoint uploads a snapshot and prunes the entries it covers", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const first = make();
   first.task("add", ({ payload }) => payload);
   await first.start();
   const countQuery = (name: string): string => `select count(*)::int as count from ${stores.schema}.${name}`;
-  const countOf = async (name: string): Promise<number> =>
+  const countRows = async (name: string): Promise<number> =>
     Number((await stores.pool.query(countQuery(name))).rows[0]?.count);
   let jobs = 0;
   for (let round = 0; round < 4; round += 1) {
@@ -215,7 +215,7 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
     await Promise.all(created.map((job) => job.finished()));
     await first.checkpoint();
   }
-  equal([await countOf("snapshot where part = -1"), await countOf("log where frames is not null")], [1, 1]);
+  equal([await countRows("snapshot where part = -1"), await countRows("log where frames is not null")], [1, 1]);
   const before = await first.list();
   await first.shutdown();
   const second = make();
@@ -226,7 +226,7 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
 });
 
 test("takes a snapshot within a megabyte of entries, so a successor has little to replay", async () => {
-  const kron = stores.make()();
+  const kron = stores.createFactory()();
   await kron.start();
   await fill(kron, 0.8);
   await until(async () => !(await hasRow("log where last = 1 and frames is not null")), "the first entry is pruned");
@@ -238,7 +238,7 @@ test("while a snapshot is overdue, a standby tails the log and uses that state w
   const info = (fields: object, message: string): void => {
     if (message === "The engine has started") starts.push(Object(fields).wasStandby);
   };
-  const make = stores.make({ logger: { ...quiet, info } }, "4s");
+  const make = stores.createFactory({ logger: { ...quiet, info } }, "4s");
   const [leader, standby, last] = [make(), make(), make()];
   leader.task("add", ({ payload }) => payload);
   await leader.start();
@@ -271,7 +271,7 @@ test("while a snapshot is overdue, a standby tails the log and uses that state w
 });
 
 test("writes continue during a long read of the tables, such as pg_dump", async () => {
-  const kron = stores.make()();
+  const kron = stores.createFactory()();
   kron.task("add", ({ payload }) => payload);
   await kron.start();
   const add = async (): Promise<unknown> => (await (await kron.enqueue("add", 1)).finished()).result;
@@ -288,7 +288,7 @@ test("writes continue during a long read of the tables, such as pg_dump", async 
 });
 
 test("shutdown() doesn't wait for a blocked snapshot upload", async () => {
-  const kron = stores.make()();
+  const kron = stores.createFactory()();
   await kron.start();
   await kron.schedule("later", { after: "1h" }, () => undefined);
   await stores.pool.transaction(async (query) => {
@@ -301,7 +301,7 @@ test("shutdown() doesn't wait for a blocked snapshot upload", async () => {
 });
 
 test("finished() keeps waiting across a failover", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [first, second] = [make(), make()];
   await first.start();
   await second.start();
@@ -321,7 +321,7 @@ test("finished() keeps waiting across a failover", async () => {
 });
 
 test("reads before start() come from the store and include queued changes", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const first = make();
   await first.start();
   await first.schedule("later", { after: "1h" }, () => undefined);
@@ -336,16 +336,16 @@ test("reads before start() come from the store and include queued changes", asyn
 
 test("rejects a database with synchronous_commit off, unless the durability option allows it", async () => {
   await stores.pool.query("alter role postgres set synchronous_commit = off");
-  const make = stores.make();
+  const make = stores.createFactory();
   is(await codeOf(() => make().start()), "KRON_STORE_UNUSABLE");
-  const kron = stores.make({ durability: "everysec" })();
+  const kron = stores.createFactory({ durability: "everysec" })();
   await kron.start();
   await kron.shutdown();
   await stores.pool.query("alter role postgres reset synchronous_commit");
 });
 
 test("timers survive a restart", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const first = make();
   await first.start();
   await first.schedule("later", { after: "1h", payload: { n: 1 } }, () => undefined);
@@ -357,7 +357,7 @@ test("timers survive a restart", async () => {
 });
 
 test("rejects a missing or invalid store URL, since every machine would otherwise run every timer", async () => {
-  throws(() => makeLocal({ store: undefined }), "got undefined");
+  throws(() => makeLocal({ store: undefined }), /got undefined/);
   is(await codeOf(() => makeLocal({ dataDir: undefined, store: "mysql://host/db" })), "KRON_OPTION_INVALID");
 });
 

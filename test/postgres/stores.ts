@@ -40,7 +40,7 @@ export class Stores {
   }
 
   /** Allocates a new store, and returns a factory for Kron instances that share it. */
-  make(options: KronOptions = {}, lease = "1h"): () => Kron {
+  createFactory(options: KronOptions = {}, lease = "1h"): () => Kron {
     this.#count += 1;
     // The default lease is long because losing it on a busy machine would interrupt runs and start them again.
     const store = { url: this.url, schema: this.schema, lease };

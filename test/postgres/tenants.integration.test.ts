@@ -15,7 +15,7 @@ const stores = new Stores(test);
 test.skipRest(postgresMissing);
 
 test("every instance sees every tenant's timers, separately from timers with no tenant", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [first, second] = [make(), make()];
   first.task("greet", ({ tenant, payload }) => `${tenant} ${payload}`);
   await first.schedule("own", { after: "1h" }, noop);
@@ -38,7 +38,7 @@ test("every instance sees every tenant's timers, separately from timers with no 
 });
 
 test("pauseAll() applies to all tenants, including new ones", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [first, second] = [make(), make()];
   const [old = "", fresh = ""] = tenants;
   const ran: (string | null)[] = [];
@@ -59,7 +59,7 @@ test("pauseAll() applies to all tenants, including new ones", async () => {
 
 /** Enqueues one blocking job per tenant on two processes, and checks how many `limit` lets start. */
 async function checkStarts(limit: { concurrency: number } | { rate: string }, expected: number): Promise<void> {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [leader, follower] = [make(), make()];
   let startCount = 0;
   let finish = (): void => undefined;
@@ -94,7 +94,7 @@ test("every tenant's timers continue after the leader is killed", async () => {
   const [first, ...others] = [await start(), await start(), await start()];
   await killApplication(first as Application);
   const stillRuns = (tenant: string, from: readonly number[]): boolean =>
-    others.reduce((sum, instance, index) => sum + countOf(instance, tenant, from[index]), 0) > 2;
+    others.reduce((sum, instance, index) => sum + countFinishedRuns(instance, tenant, from[index]), 0) > 2;
   const from = others.map(({ lines }) => lines.length);
   await until(() => tenants.every((tenant) => stillRuns(tenant, from)), "every tenant's timer runs again");
   checkNoDuplicateRuns(first as Application, ...others);
@@ -102,7 +102,7 @@ test("every tenant's timers continue after the leader is killed", async () => {
 });
 
 /** Counts a tenant's finished runs in a process, skipping the first `from` lines of its output. */
-function countOf({ lines }: Application, tenant: string, from = 0): number {
+function countFinishedRuns({ lines }: Application, tenant: string, from = 0): number {
   return lines.slice(from).filter((line) => line.startsWith(`end ${tenant}/`)).length;
 }
 

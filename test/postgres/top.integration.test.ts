@@ -14,7 +14,7 @@ const storeUrl = (): string => `${stores.url}?schema=${stores.schema}`;
 test.skipRest(postgresMissing ?? (hasTmux() ? undefined : "tmux is not installed"));
 
 test("shows, searches and updates every tenant's timers, including for a new tenant and after a failover", async () => {
-  const make = stores.make();
+  const make = stores.createFactory();
   const [first, second] = [make(), make()];
   for (const kron of [first, second]) {
     kron.task("fail", () => Promise.reject(new Error("no route")));
@@ -58,7 +58,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   terminal.press("y");
   await terminal.shows(/Paused all timers and jobs/);
   terminal.press("q");
-  await terminal.shows(/ended with 0/);
+  await terminal.shows(/exited with 0/);
   terminal.close();
   await second.shutdown({ drain: 0 });
   const offline = new Terminal(["top", "--store", storeUrl()]);

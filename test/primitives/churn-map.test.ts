@@ -72,7 +72,7 @@ test("SortedIntMap entries, including the last, can be deleted during iteration"
   assert.equal([seen.length, seen.at(-2), seen.at(-1), map.size], [101, 198, -1, 0]);
 });
 
-test("set items can be deleted during iteration", () => {
+test("ChurnSet items can be deleted during iteration", () => {
   const set = new ChurnSet<number>();
   for (let item = 0; item < 100; item++) set.add(item);
   const seen: number[] = [];

@@ -24,7 +24,10 @@ test("parseExactJson() rejects invalid JSON and integers that would be rounded",
       assert.match(error.message, digits.slice(0, 40));
     }
   }
-  assert.throws(() => parseExactJson("{"), SyntaxError);
+  assert.throws(
+    () => parseExactJson("{"),
+    (error: unknown) => error instanceof SyntaxError,
+  );
 });
 
 test("checkIntegers() takes linear time on an unterminated string", () => {

@@ -17,7 +17,7 @@ test("stableHash() spreads similar strings evenly across minutes", () => {
     const minute = stableHash(`timer-${index}`) % 60;
     counts[minute] = (counts[minute] ?? 0) + 1;
   }
-  for (const count of counts) assert.ok(count > 850 && count < 1150, `${count} of 1000 expected`);
+  for (const count of counts) assert.ok(count > 850 && count < 1150, `expected about 1,000, got ${count}`);
 });
 
 test("stableHash() returns an unsigned 32-bit integer that depends on the seed", () => {

@@ -32,7 +32,7 @@ test("entries() honors the size limit but returns at least one entry", () => {
 
 test("compact() drops entries covered by the snapshot and retains the last dropped term", () => {
   const storage = filled();
-  assert.throws(() => storage.compact(2), /in no snapshot/);
+  assert.throws(() => storage.compact(2), /isn't covered by a snapshot/);
   storage.createSnapshot(3, { ...NO_MEMBERS, voters: [1] });
   storage.compact(2);
   assert.is(storage.firstIndex(), 3);

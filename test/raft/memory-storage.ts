@@ -37,7 +37,7 @@ export class MemoryStorage implements Storage {
   term(index: number): number {
     if (index === this.#before.index) return this.#before.term;
     const entry = this.#entries[index - this.firstIndex()];
-    assert(entry !== undefined, `No term of entry ${index}`);
+    assert(entry !== undefined, `No term for entry ${index}`);
     return entry.term;
   }
 
@@ -90,7 +90,7 @@ export class MemoryStorage implements Storage {
   /** Removes the entries up to `index`, which the snapshot must cover. */
   compact(index: number): void {
     assert(index >= this.firstIndex() && index <= this.lastIndex(), `Entry ${index} is outside the log`);
-    assert(index <= this.#snapshot.metadata.index, `Entry ${index} is in no snapshot yet`);
+    assert(index <= this.#snapshot.metadata.index, `Entry ${index} isn't covered by a snapshot`);
     const term = this.term(index);
     this.#entries = this.#entries.slice(index - this.#before.index);
     this.#before = { index, term };

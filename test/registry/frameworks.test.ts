@@ -58,19 +58,19 @@ test("next dev hot-reloads edited handlers", async () => {
   const port = await freePort();
   const shell = new ShellSession(directory, { PORT: String(port), NEXT_TELEMETRY_DISABLED: "1" });
   const fetchTimers = async (): Promise<unknown> => (await fetch(`http://127.0.0.1:${port}/timers`)).json();
-  const runsOf = (text: string): string[] => text.match(/(old|new) code/g) ?? [];
+  const findRuns = (text: string): string[] => text.match(/(old|new) code/g) ?? [];
   try {
     await shell.type({ command: "npx next dev &", output: ["… Ready in …", "old code"] }, maxStepMs);
     await fetchTimers();
     write("new code");
     await until(
-      async () => (await fetchTimers()) && runsOf(shell.text).includes("new code"),
+      async () => (await fetchTimers()) && findRuns(shell.text).includes("new code"),
       () => shell.text,
       maxStepMs,
     );
     const from = shell.text.indexOf("new code");
     await until(
-      () => runsOf(shell.text.slice(from)).length > 10,
+      () => findRuns(shell.text.slice(from)).length > 10,
       () => shell.text,
       maxStepMs,
     );

@@ -25,21 +25,21 @@ const routes = {
     const options = { dataDir: process.env.KRON_HOME + "-modules", snapshot: "lmdb" };
     const outcomes = [];
     for (const isolate of ["thread", "process"]) {
-      const own = new Kron({ ...options, isolate });
-      await own.start();
-      await own.schedule(isolate, { after: 0, module: process.env.JOB, retry: false });
-      const { outcome, error } = await own.finished(isolate);
+      const instance = new Kron({ ...options, isolate });
+      await instance.start();
+      await instance.schedule(isolate, { after: 0, module: process.env.JOB, retry: false });
+      const { outcome, error } = await instance.finished(isolate);
       outcomes.push(error?.message ?? outcome);
-      await own.checkpoint();
-      await own.shutdown();
+      await instance.checkpoint();
+      await instance.shutdown();
     }
     return outcomes;`,
   store: `
-    const own = new Kron({ store: process.env.DATABASE_URL });
-    const task = own.task("answer", () => 42);
-    await own.start();
+    const instance = new Kron({ store: process.env.DATABASE_URL });
+    const task = instance.task("answer", () => 42);
+    await instance.start();
     const { result } = await (await task.enqueue()).finished();
-    await own.shutdown();
+    await instance.shutdown();
     return result;`,
   slow: `
     await kron.schedule("slow", { after: 0 }, async () => {

@@ -16,7 +16,7 @@ const examples = {
   async cron() {
     const { CronJob } = await load("cron");
     const job = CronJob.from({ cronTime: weekdays, onTick: fail, timeZone: zone });
-    const { promise, resolve } = later();
+    const { promise, resolve } = deferred();
     CronJob.from({ cronTime: weekdays, onTick: fail, errorHandler: resolve }).fireOnTick();
     return { next: job.nextDates(5).map(Number), error: (await promise).message };
   },
@@ -32,7 +32,7 @@ const examples = {
     const { default: schedule } = await load("node-schedule");
     const rule = { hour: 9, minute: 0, dayOfWeek: new schedule.Range(1, 5), tz: zone };
     const job = schedule.scheduleJob(rule, fail);
-    const { promise, resolve } = later();
+    const { promise, resolve } = deferred();
     const at = new Date(Date.now() + 1_000);
     let fireDate;
     const once = async (date) => {
@@ -46,7 +46,7 @@ const examples = {
 
   async bree() {
     const { default: Bree } = await load("bree");
-    const [given, error] = [later(), later()];
+    const [received, error] = [deferred(), deferred()];
     const job = (name, workerData) => {
       return { name, path: new URL("bree-job.cjs", import.meta.url).pathname, cron: weekdays, worker: { workerData } };
     };
@@ -54,27 +54,31 @@ const examples = {
       root: false,
       logger: false,
       jobs: [job("report", data), job("bad", { fails: true })],
-      workerMessageHandler: ({ message }) => given.resolve(message),
+      workerMessageHandler: ({ message }) => received.resolve(message),
       errorHandler: error.resolve,
     });
     await bree.run("report");
     await bree.run("bad");
-    return { given: await given.promise, error: (await error.promise).message };
+    return { received: await received.promise, error: (await error.promise).message };
   },
 
   async agenda() {
     const { Agenda } = await load("agenda");
     const { PostgresBackend } = await load("@agendajs/postgres-backend");
     const agenda = new Agenda({ backend: new PostgresBackend({ connectionString }), processEvery: "50ms" });
-    const [given, error] = [later(), later()];
-    agenda.define("report", async (job) => given.resolve(job.attrs.data));
+    const [received, error] = [deferred(), deferred()];
+    agenda.define("report", async (job) => received.resolve(job.attrs.data));
     agenda.define("bad", fail);
     agenda.on("fail:bad", error.resolve);
     await agenda.start();
     const { attrs } = await agenda.every(weekdays, "report", data, { timezone: zone });
     await agenda.now("report", data);
     await agenda.now("bad");
-    return { next: [attrs.nextRunAt.getTime()], given: await given.promise, error: (await error.promise).message };
+    return {
+      next: [attrs.nextRunAt.getTime()],
+      received: await received.promise,
+      error: (await error.promise).message,
+    };
   },
 
   async bullmq() {
@@ -82,7 +86,7 @@ const examples = {
     const queue = new Queue("reports", { connection });
     await queue.upsertJobScheduler("daily", { pattern: weekdays, tz: zone }, { data });
     const processors = {
-      report: (job) => ({ given: job.data, pages: 3 }),
+      report: (job) => ({ received: job.data, pages: 3 }),
       once: () => undefined,
       bad: fail,
       final: () => {
@@ -92,24 +96,24 @@ const examples = {
     const events = new QueueEvents("reports", { connection });
     await events.waitUntilReady();
     new Worker("reports", async (job) => counted(job.name, () => processors[job.name](job)), { connection });
-    const { given, ...result } = await (await queue.add("report", data)).waitUntilFinished(events);
+    const { received, ...result } = await (await queue.add("report", data)).waitUntilFinished(events);
     const once = [await queue.add("once", {}, { jobId: "once" }), await queue.add("once", {}, { jobId: "once" })];
     await Promise.all(once.map((job) => job.waitUntilFinished(events)));
     const opts = { attempts: 3, backoff: { type: "exponential", delay: 10 } };
     const { message } = await (await queue.add("bad", {}, opts)).waitUntilFinished(events).catch((error) => error);
     await (await queue.add("final", {}, opts)).waitUntilFinished(events).catch((error) => error);
     const { next } = await queue.getJobScheduler("daily");
-    return { next: [next], given, error: message, result, ...counts() };
+    return { next: [next], received, error: message, result, ...counts() };
   },
 
   async "pg-boss"() {
     const { default: PgBoss } = await load("pg-boss");
     const boss = new PgBoss(connectionString);
     await boss.start();
-    const given = later();
+    const received = deferred();
     const processors = {
       report: ([job]) => {
-        given.resolve(job.data);
+        received.resolve(job.data);
         return { pages: 3 };
       },
       once: () => undefined,
@@ -119,28 +123,28 @@ const examples = {
       await boss.createQueue(name);
       await boss.work(name, { pollingIntervalSeconds: 0.5 }, async (jobs) => counted(name, () => processor(jobs)));
     }
-    const ended = async (name, id) => {
+    const waitForOutput = async (name, id) => {
       for (;;) {
         const job = await boss.getJobById(name, id);
         if (job.state === "completed" || job.state === "failed") return job.output;
         await new Promise((resolve) => setTimeout(resolve, 50));
       }
     };
-    const result = await ended("report", await boss.send("report", data));
+    const result = await waitForOutput("report", await boss.send("report", data));
     const id = crypto.randomUUID();
     for (const _ of [1, 2]) await boss.send("once", {}, { id });
-    await ended("once", id);
-    const { message } = await ended("bad", await boss.send("bad", {}, { retryLimit: 2 }));
-    return { given: await given.promise, error: message, result, ...counts() };
+    await waitForOutput("once", id);
+    const { message } = await waitForOutput("bad", await boss.send("bad", {}, { retryLimit: 2 }));
+    return { received: await received.promise, error: message, result, ...counts() };
   },
 
   async "graphile-worker"() {
     const { Logger, makeWorkerUtils, run } = await load("graphile-worker");
     const utils = await makeWorkerUtils({ connectionString });
     await utils.migrate();
-    const [given, once, error] = [later(), later(), later()];
+    const [received, once, error] = [deferred(), deferred(), deferred()];
     const taskList = {
-      report: given.resolve,
+      report: received.resolve,
       once: () => counted("once", once.resolve),
       bad: () => counted("bad", fail),
     };
@@ -153,21 +157,25 @@ const examples = {
     }
     await utils.addJob("bad", {}, { maxAttempts: 3 });
     await once.promise;
-    return { given: await given.promise, error: (await error.promise).message, ...counts() };
+    return { received: await received.promise, error: (await error.promise).message, ...counts() };
   },
 };
 
-const started = new Map();
+const callCounts = new Map();
 
 /** Calls `call` and counts the invocation under `name`. */
 function counted(name, call) {
-  started.set(name, (started.get(name) ?? 0) + 1);
+  callCounts.set(name, (callCounts.get(name) ?? 0) + 1);
   return call();
 }
 
 /** Returns the invocation counts, under the field names that peers.test.ts expects. */
 function counts() {
-  return { attempts: started.get("bad"), finalAttempts: started.get("final"), runsOfOneId: started.get("once") };
+  return {
+    attempts: callCounts.get("bad"),
+    finalAttempts: callCounts.get("final"),
+    duplicateIdRuns: callCounts.get("once"),
+  };
 }
 
 /** Imports dynamically, since none of these packages is a dependency of Kron. */
@@ -179,7 +187,7 @@ function fail() {
   throw new Error("no paper");
 }
 
-function later() {
+function deferred() {
   let resolve;
   const promise = new Promise((done) => {
     resolve = done;

@@ -21,14 +21,14 @@ const test = suite("other schedulers", 600_000);
 interface ExampleResults {
   /** The next due times for 9:00 on weekdays. */
   readonly next?: readonly number[];
-  readonly given?: unknown;
+  readonly received?: unknown;
   readonly error: string;
   readonly isOnTime?: boolean;
   /** Attempts made by an always-failing job with a limit of three. `finalAttempts` is the same for a non-retriable error. */
   readonly attempts?: number;
   readonly finalAttempts?: number;
   /** How many times a job ran after being added twice with the same ID. */
-  readonly runsOfOneId?: number;
+  readonly duplicateIdRuns?: number;
   readonly result?: unknown;
 }
 
@@ -65,18 +65,18 @@ test("the other schedulers install", () => {
 for (const name of inProcess) test(`${name} and Kron behave the same`, () => compare(name));
 
 const everySecond = [['"0 9 * * 1-5"', '"* * * * * *"']] as const;
-const soonOnce = [
+const inOneSecond = [
   ["new Date(2027, 0, 1, 9)", "new Date(Date.now() + 1_000)"],
   ['"2027-01-01T09:00:00Z"', "Date.now() + 1_000"],
 ] as const;
 for (const [page, times, data] of [
   ["cron", everySecond, "report"],
   ["node-cron", everySecond, "report"],
-  ["node-schedule", soonOnce, { to: "ada" }],
+  ["node-schedule", inOneSecond, { to: "ada" }],
 ] as const) {
   test(`the ${page} example behaves the same before and after migrating`, async () => {
     for (const heading of ["Before", "After"]) {
-      const code = exampleOf(page, heading);
+      const code = readExample(page, heading);
       const shortened = times.reduce((text, [long, short]) => text.replace(long, short), code);
       assert.is.not(shortened, code, "the example must contain the times being replaced");
       const example = runExample(page, heading, shortened);
@@ -168,9 +168,9 @@ async function runInKron(): Promise<Required<ExampleResults>> {
   const kron = new Kron({ dataDir: scratchDirectory(), logger: quiet });
   const counts = new Map<string, number>();
   const count = (id: string): void => void counts.set(id, (counts.get(id) ?? 0) + 1);
-  let given: unknown;
+  let received: unknown;
   kron.task("report", ({ payload }) => {
-    given = payload;
+    received = payload;
     return { pages: 3 };
   });
   kron.task("once", ({ timerId }) => count(timerId));
@@ -192,12 +192,12 @@ async function runInKron(): Promise<Required<ExampleResults>> {
   await (await kron.enqueue("bad", undefined, { id: "final" })).finished();
   for (const id of ["once", "at"]) await kron.finished(id);
   await kron.shutdown();
-  const [attempts = 0, finalAttempts = 0, runsOfOneId = 0] = ["bad", "final", "once"].map((id) => counts.get(id));
-  return { next, given, error: error?.message ?? "", isOnTime, attempts, finalAttempts, runsOfOneId, result };
+  const [attempts = 0, finalAttempts = 0, duplicateIdRuns = 0] = ["bad", "final", "once"].map((id) => counts.get(id));
+  return { next, received, error: error?.message ?? "", isOnTime, attempts, finalAttempts, duplicateIdRuns, result };
 }
 
 /** Returns the code block that follows `Before:` or `After:` in a migration guide. */
-function exampleOf(page: string, heading: string): string {
+function readExample(page: string, heading: string): string {
   const text = readFileSync(repositoryPath(`docs/migrate/${page}.md`), "utf8");
   const [, code = ""] = new RegExp(`^${heading}\\b.*:\n\n\`\`\`\\w+\n([\\s\\S]*?)^\`\`\`$`, "m").exec(text) ?? [];
   assert.ok(code !== "", `${page} has no example under ${heading}`);
@@ -226,7 +226,7 @@ async function compareExample(scheduler: string): Promise<void> {
   const [name = ""] = scheduler.split("@");
   const results = await Promise.all(
     ["Before", "After"].map(async (heading) => {
-      const [start = "", request = ""] = exampleOf(name, heading).split("// In a request:\n");
+      const [start = "", request = ""] = readExample(name, heading).split("// In a request:\n");
       const shortened = delayReplacements.reduce((text, [long, short]) => text.replace(long, short), request);
       assert.is.not(shortened, request, "the example must schedule a delayed job");
       const startedAtMs = Date.now();
@@ -256,7 +256,7 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
       : `const { kron } = app.get(KronService);
         await (await app.get(ReportsService).request()).finished();
         console.log(JSON.stringify((await kron.nextRuns("report", 5)).map(Number)));`;
-  const [timers, runtime = ""] = exampleOf("nestjs", heading)
+  const [timers, runtime = ""] = readExample("nestjs", heading)
     .split(/^(?=@Injectable)/m)
     .reverse();
   // The service that handles the task also enqueues its jobs.

@@ -20,7 +20,7 @@ const packages = [
 
 const app = `
 import { drizzle } from "drizzle-orm/node-postgres";
-import knexOf from "knex";
+import createKnex from "knex";
 import { Kron, type WithinTransaction } from "kron-scheduler";
 import { Kysely, PostgresDialect } from "kysely";
 import pg from "pg";
@@ -40,19 +40,19 @@ const isReady = async () => (await pool.query("select to_regclass('kron.outbox')
 const pause = () => new Promise((resolve) => setTimeout(resolve, 20));
 while (!(await isReady())) await pause();
 
-/** One job is committed, and one rolled back. */
-async function tryBoth(name: string, transact: (work: (within: WithinTransaction) => Promise<unknown>) => Promise<unknown>) {
+/** Commits one job and rolls back another. */
+async function commitAndRollBack(name: string, transact: (work: (within: WithinTransaction) => Promise<unknown>) => Promise<unknown>) {
   await transact((within) => within.enqueue("note", name));
-  const undo = new Error("undo");
+  const rollback = new Error("rollback");
   await transact(async (within) => {
     await within.enqueue("note", "lost");
-    throw undo;
+    throw rollback;
   }).catch((error: unknown) => {
-    if (error !== undo) throw error;
+    if (error !== rollback) throw error;
   });
 }
 
-await tryBoth("pg", async (work) => {
+await commitAndRollBack("pg", async (work) => {
   const client = await pool.connect();
   await client.query("begin");
   try {
@@ -66,18 +66,18 @@ await tryBoth("pg", async (work) => {
   }
 });
 const sql = postgres(url);
-await tryBoth("postgres.js", (work) => sql.begin((tx) => work(kron.within(tx))));
-const knex = knexOf({ client: "pg", connection: url });
-await tryBoth("knex ?", (work) => knex.transaction((tx) => work(kron.within(tx))));
+await commitAndRollBack("postgres.js", (work) => sql.begin((tx) => work(kron.within(tx))));
+const knex = createKnex({ client: "pg", connection: url });
+await commitAndRollBack("knex ?", (work) => knex.transaction((tx) => work(kron.within(tx))));
 const kysely = new Kysely<unknown>({ dialect: new PostgresDialect({ pool }) });
-await tryBoth("kysely", (work) => kysely.transaction().execute((tx) => work(kron.within(tx))));
+await commitAndRollBack("kysely", (work) => kysely.transaction().execute((tx) => work(kron.within(tx))));
 const db = drizzle(pool);
-await tryBoth("drizzle", (work) => db.transaction((tx) => work(kron.within(tx))));
+await commitAndRollBack("drizzle", (work) => db.transaction((tx) => work(kron.within(tx))));
 const source = await new DataSource({ type: "postgres", url }).initialize();
-await tryBoth("typeorm", (work) => source.transaction((manager) => work(kron.within(manager))));
+await commitAndRollBack("typeorm", (work) => source.transaction((manager) => work(kron.within(manager))));
 const sequelize = new Sequelize(url, { logging: false });
-await tryBoth("sequelize $1 :name ?", (work) => sequelize.transaction((tx) => work(kron.within(tx))));
-await tryBoth("a function", (work) => sql.begin((tx) => work(kron.within((statement) => tx.unsafe(statement)))));
+await commitAndRollBack("sequelize $1 :name ?", (work) => sequelize.transaction((tx) => work(kron.within(tx))));
+await commitAndRollBack("a function", (work) => sql.begin((tx) => work(kron.within((statement) => tx.unsafe(statement)))));
 
 while (payloads.length < 8) await pause();
 console.log(JSON.stringify(payloads));

@@ -18,14 +18,14 @@ import { Kron } from "kron-scheduler";
 const isolations = ["thread", "process", "thread-per-run"] as const;
 const kron: Kron = new Kron({ dataDir: "data/" + process.pid });
 for (const isolate of isolations) await kron.schedule(isolate, { after: 0, module: "./job.ts", isolate, retry: false });
-let left: number = isolations.length;
+let remaining: number = isolations.length;
 kron.on("run", async ({ type, timerId, error }) => {
   if (type === "RUN_DEAD") console.log(error);
   if (type !== "RUN_SUCCEEDED") return;
   const [run] = await kron.history(timerId);
   console.log(run?.result);
-  left -= 1;
-  if (left === 0) await kron.shutdown();
+  remaining -= 1;
+  if (remaining === 0) await kron.shutdown();
 });
 await kron.start();
 `;

@@ -42,10 +42,10 @@ function startShell(command: string) {
 }
 
 test("abort() sends SIGTERM, and the attempt fails with the abort reason", async () => {
-  const { handle, end, waitForLine } = startShell("echo up; exec sleep 300");
+  const { handle, outcome, waitForLine } = startShell("echo up; exec sleep 300");
   await waitForLine("up");
   handle.abort(timedOut);
-  const { code, message, details, termination } = failureOf(await end);
+  const { code, message, details, termination } = failureOf(await outcome);
   assert.is(code, "KRON_RUN_TIMEOUT");
   assert.is(message, "Took too long");
   assert.equal(details, { exitCode: null, signal: "SIGTERM", stderr: "" });
@@ -56,67 +56,67 @@ test("a command can clean up after SIGTERM, and then succeed or fail", async () 
   const succeeding = startShell("trap 'echo cleaned; exit 0' TERM; echo up; while :; do sleep 0.02; done");
   await succeeding.waitForLine("up");
   succeeding.handle.abort(timedOut);
-  assert.is(resultOf(await succeeding.end).stdout, "up\ncleaned\n");
+  assert.is(resultOf(await succeeding.outcome).stdout, "up\ncleaned\n");
   const failing = startShell("trap 'exit 5' TERM; echo up; while :; do sleep 0.02; done");
   await failing.waitForLine("up");
   failing.handle.abort(timedOut);
-  const { details, termination } = failureOf(await failing.end);
+  const { details, termination } = failureOf(await failing.outcome);
   assert.is(details.exitCode, 5);
   assert.is(termination, "process-terminated");
 });
 
 test("terminate() kills a command that ignores SIGTERM", async () => {
-  const { handle, end, waitForLine } = startShell("trap '' TERM; echo up; while :; do sleep 1; done");
+  const { handle, outcome, waitForLine } = startShell("trap '' TERM; echo up; while :; do sleep 1; done");
   await waitForLine("up");
   handle.abort(timedOut);
   handle.terminate?.();
-  const { code, details, termination } = failureOf(await end);
+  const { code, details, termination } = failureOf(await outcome);
   assert.is(code, "KRON_RUN_TIMEOUT");
   assert.is(details.signal, "SIGKILL");
   assert.is(termination, "process-killed");
 });
 
 test("abort() also terminates grandchildren in the process group", async () => {
-  const { handle, end, waitForLine, number } = startShell("sleep 300 & echo grandchild $!; echo up; wait");
+  const { handle, outcome, waitForLine, number } = startShell("sleep 300 & echo grandchild $!; echo up; wait");
   await waitForLine("up");
   const grandchild = number("grandchild");
   assert.ok(isAlive(grandchild));
   handle.abort(timedOut);
-  assert.is(failureOf(await end).termination, "process-terminated");
+  assert.is(failureOf(await outcome).termination, "process-terminated");
   await until(() => !isAlive(grandchild), "the grandchild is gone");
 });
 
 test("a grandchild that ignores SIGTERM doesn't outlive the command", async () => {
-  const { handle, end, waitForLine, number } = startShell(
+  const { handle, outcome, waitForLine, number } = startShell(
     "(trap '' TERM; exec sleep 300) & echo grandchild $!; echo up; wait",
   );
   await waitForLine("up");
   handle.abort(timedOut);
-  await end;
+  await outcome;
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
 test("a grandchild that holds the output open doesn't keep the attempt running", async () => {
-  const { end, number } = startShell("sleep 300 & echo grandchild $!; echo done; exit 0");
-  assert.match(String(resultOf(await end).stdout), /done/);
+  const { outcome, number } = startShell("sleep 300 & echo grandchild $!; echo done; exit 0");
+  assert.match(String(resultOf(await outcome).stdout), /done/);
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
 test("a background process with redirected output is killed when the command exits", async () => {
-  const { end, number } = startShell("sleep 300 >/dev/null 2>&1 & echo grandchild $!; exit 0");
-  assert.is(resultOf(await end).exitCode, 0);
+  const { outcome, number } = startShell("sleep 300 >/dev/null 2>&1 & echo grandchild $!; exit 0");
+  assert.is(resultOf(await outcome).exitCode, 0);
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
 test("captures output that a grandchild writes after the command exits", async () => {
-  const { end, runId } = startShell("(sleep 0.2; echo late) & echo early; exit 0");
-  assert.is(resultOf(await end).stdout, "early\nlate\n");
+  const { outcome, runId } = startShell("(sleep 0.2; echo late) & echo early; exit 0");
+  assert.is(resultOf(await outcome).stdout, "early\nlate\n");
   assert.is(rig.printed(runId), "early\nlate\n");
 });
 
 test("abort() and terminate() do nothing after the command has exited", async () => {
-  const { handle, end } = startShell("exit 0");
-  assert.is(resultOf(await end).exitCode, 0);
+  const { handle, outcome } = startShell("exit 0");
+  assert.is(resultOf(await outcome).exitCode, 0);
   handle.abort(timedOut);
   handle.terminate?.();
 });
@@ -127,8 +127,8 @@ test("truncates 1 GiB of output with a marker, without buffering it in memory", 
   const meter = setInterval(() => {
     peak = Math.max(peak, process.memoryUsage.rss());
   }, 5);
-  const { end, runId } = startShell("head -c 1073741824 /dev/zero; echo the end");
-  const { stdout, stdoutTruncatedBytes } = resultOf(await end);
+  const { outcome, runId } = startShell("head -c 1073741824 /dev/zero; echo the end");
+  const { stdout, stdoutTruncatedBytes } = resultOf(await outcome);
   clearInterval(meter);
   assert.match(String(stdout), /the end\n$/);
   assert.is(stdoutTruncatedBytes, 2 ** 30 + 8 - 4_096);
@@ -149,10 +149,10 @@ test("close() kills running commands and waits for them to exit", async () => {
   const { runner: otherRunner, reaper: otherReaper } = createCommandRunner(rig);
   const spec = specOf({ command: "trap '' TERM; while :; do sleep 1; done", shell: true });
   const results = [1, 2, 3].map(
-    (run) => start(otherRunner, { ...spec, target: spec.target, runId: `run_c${run}` }).end,
+    (run) => start(otherRunner, { ...spec, target: spec.target, runId: `run_c${run}` }).outcome,
   );
   await otherRunner.close();
-  for (const end of results) assert.is(failureOf(await end).termination, "process-killed");
+  for (const outcome of results) assert.is(failureOf(await outcome).termination, "process-killed");
   otherReaper.close();
 });
 
@@ -162,8 +162,8 @@ test("a full disk loses only output, and is reported once", async () => {
   const warningCount = rig.warnings.length;
   const full = createCommandRunner({ ...rig, output: { fileFor: () => ({ path: "/dev/full", maxBytes }) } });
   for (const attempt of [1, 2]) {
-    const { end } = start(full.runner, specOf({ command: ["echo", "hello"] }, { attempt }));
-    assert.is(resultOf(await end).stdout, "hello\n");
+    const { outcome } = start(full.runner, specOf({ command: ["echo", "hello"] }, { attempt }));
+    assert.is(resultOf(await outcome).stdout, "hello\n");
   }
   full.reaper.close();
   assert.equal(rig.warnings.slice(warningCount), ["Cannot write command output, so it's being dropped"]);

@@ -170,7 +170,7 @@ test("times out a heartbeat that hangs, and drops stale ones", async () => {
   for (let n = 0; n < 10; n++) heartbeats.send(beat);
   await hook.waitForCalls(1);
   await clock.advance("10s");
-  await until(() => warnings.length > 0, "the heartbeat has failed");
+  await until(() => warnings.length > 0, "the heartbeat has timed out");
   await clock.advance("55s");
   hook.respond = (response) => void response.end();
   heartbeats.send({ ...beat, step: "failure" });

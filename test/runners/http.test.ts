@@ -31,7 +31,7 @@ const reference = (name: string) => `\${env:${name}}`;
 
 /** Runs an HTTP target. `path` is either a path on `server` or a full URL. */
 async function send(path: string, more: object = {}, spec: Partial<AttemptSpec> = {}) {
-  return await startRequest(path, more, spec).end;
+  return await startRequest(path, more, spec).outcome;
 }
 
 function startRequest(path: string, more: object = {}, spec: Partial<AttemptSpec> = {}) {
@@ -51,8 +51,8 @@ test("a GET identifies its run in headers, and the response becomes the result",
       .writeHead(200, { "content-type": "text/plain", "set-cookie": "secret=1", "x-request-id": "r1" })
       .end("hällo");
   });
-  const end = await send("/plain?q=1", {}, { timerId: "täglich 5%", attempt: 2, payload: { ignored: true } });
-  const result = resultOf(end);
+  const outcome = await send("/plain?q=1", {}, { timerId: "täglich 5%", attempt: 2, payload: { ignored: true } });
+  const result = resultOf(outcome);
   const { date, ...headers } = result.headers as Record<string, string>;
   assert.type(date, "string");
   assert.equal(
@@ -326,27 +326,27 @@ test("abort() cancels a request that's waiting for headers or the body", async (
   });
   for (const path of ["/silent", "/slow-body"]) {
     const arrived = server.next(path);
-    const { handle, end } = startRequest(path);
+    const { handle, outcome } = startRequest(path);
     await arrived;
     handle.abort(reason);
     handle.terminate?.();
-    assert.is(failureOf(await end).code, "KRON_RUN_TIMEOUT");
+    assert.is(failureOf(await outcome).code, "KRON_RUN_TIMEOUT");
   }
 });
 
 test("terminate() and close() also cancel requests", async () => {
   server.on("/silent", () => undefined);
   const arrived = server.next("/silent");
-  const { handle, end } = startRequest("/silent");
+  const { handle, outcome } = startRequest("/silent");
   await arrived;
   handle.terminate?.();
-  assert.is(failureOf(await end).code, "KRON_STOPPED");
+  assert.is(failureOf(await outcome).code, "KRON_STOPPED");
   const otherRunner = new HttpRunner({ environment: () => ({}) });
   const second = server.next("/silent");
   const waiting = start(otherRunner, specOf({ http: `${server.url}/silent` }));
   await second;
   await otherRunner.close();
-  assert.is(failureOf(await waiting.end).code, "KRON_STOPPED");
+  assert.is(failureOf(await waiting.outcome).code, "KRON_STOPPED");
 });
 
 test("times out an idle response even if the timer has no timeout", async () => {
@@ -356,7 +356,7 @@ test("times out an idle response even if the timer has no timeout", async () => 
     response.writeHead(200).write("a");
   });
   for (const path of ["/silent", "/slow-body"]) {
-    const { details } = failureOf(await start(impatient, specOf({ http: server.url + path })).end);
+    const { details } = failureOf(await start(impatient, specOf({ http: server.url + path })).outcome);
     assert.is(details.cause, "ETIMEDOUT", path);
   }
   await impatient.close();

@@ -17,7 +17,7 @@ export type LogEntry = readonly [kind: string, ...fields: unknown[]];
 
 /** An attempt in progress. */
 export interface StartedAttempt {
-  readonly end: Promise<AttemptResult>;
+  readonly outcome: Promise<AttemptResult>;
   readonly handle: AttemptHandle;
   readonly runId: string;
 }
@@ -59,7 +59,7 @@ export class ModuleFiles {
          log.info("charging");
          while (!existsSync(${JSON.stringify(gate)}));
          setTimeout(() => { writeFileSync(${JSON.stringify(mark)}, ""); ${crashCode}; }, 0);
-         for (const end = performance.now() + 2; performance.now() < end; );
+         for (const deadline = performance.now() + 2; performance.now() < deadline; );
          return "charged";
        };`,
     );
@@ -176,7 +176,7 @@ export class ModuleFiles {
 /** Starts an attempt, and returns its handle and a promise for its result. */
 export function startAttempt(runner: TargetRunner, spec: AttemptSpec): StartedAttempt {
   let handle: AttemptHandle | undefined;
-  const end = new Promise<AttemptResult>((resolve, reject) => {
+  const outcome = new Promise<AttemptResult>((resolve, reject) => {
     let count = 0;
     handle = runner.start(spec, (result) => {
       count += 1;
@@ -184,12 +184,13 @@ export function startAttempt(runner: TargetRunner, spec: AttemptSpec): StartedAt
       resolve(result);
     });
   });
-  return { end, handle: handle as AttemptHandle, runId: spec.runId };
+  return { outcome, handle: handle as AttemptHandle, runId: spec.runId };
 }
 
 /** Formats a result as one line, such as `failed KRON_X: message`. */
-export function formatResult(end: AttemptResult): string {
-  if (end.kind === "succeeded") return `succeeded ${JSON.stringify(end.result ?? null)} ${end.note ?? ""}`.trimEnd();
-  const [name, message, , code] = toLoggedError(end.error);
-  return `${end.kind} ${end.termination ?? ""}${end.termination === undefined ? "" : " "}${code ?? name}: ${message}`;
+export function formatResult(outcome: AttemptResult): string {
+  if (outcome.kind === "succeeded")
+    return `succeeded ${JSON.stringify(outcome.result ?? null)} ${outcome.note ?? ""}`.trimEnd();
+  const [name, message, , code] = toLoggedError(outcome.error);
+  return `${outcome.kind} ${outcome.termination ?? ""}${outcome.termination === undefined ? "" : " "}${code ?? name}: ${message}`;
 }

@@ -49,7 +49,7 @@ const proxy = createServer(async (request, response) => {
   }
 });
 
-const request = (http: object | string) => start(runner, specOf({ http })).end;
+const request = (http: object | string) => start(runner, specOf({ http })).outcome;
 
 test.before(async () => {
   for (const server of [origin, proxy]) await once(server.listen(0, "127.0.0.1"), "listening");
@@ -75,7 +75,7 @@ test("http timers, webhooks and heartbeats go through HTTP_PROXY", async () => {
     resultOf(await request({ url: "http://timer.invalid/a?b", method: "POST", body }));
   const hooks = new HookRunner();
   const notification = { notification: "json", payload: { count: 1 } } as Partial<AttemptSpec>;
-  resultOf(await start(hooks, specOf({ http: "http://hook.invalid:81/" }, notification)).end);
+  resultOf(await start(hooks, specOf({ http: "http://hook.invalid:81/" }, notification)).outcome);
   await hooks.close();
   const heartbeats = new Heartbeats(systemClock(), quiet);
   heartbeats.send({ url: "http://beat.invalid/x", step: "success", timerId: "t", runKey: "one" });

@@ -25,7 +25,7 @@ export interface TargetRig {
 /** An attempt in progress, and a promise for its result. */
 export interface StartedAttempt {
   readonly handle: AttemptHandle;
-  readonly end: Promise<AttemptResult>;
+  readonly outcome: Promise<AttemptResult>;
 }
 
 /** Kron's marker lines start with a control character. */
@@ -93,8 +93,8 @@ export function specOf(options: object, overrides: Partial<AttemptSpec> = {}): A
 
 /** Starts an attempt. */
 export function start(runner: TargetRunner, spec: AttemptSpec): StartedAttempt {
-  let settle: (end: AttemptResult) => void = () => undefined;
-  const end = new Promise<AttemptResult>((resolve) => {
+  let settle: (outcome: AttemptResult) => void = () => undefined;
+  const outcome = new Promise<AttemptResult>((resolve) => {
     settle = resolve;
   });
   let count = 0;
@@ -103,33 +103,33 @@ export function start(runner: TargetRunner, spec: AttemptSpec): StartedAttempt {
     if (count > 1) throw new Error("The attempt finished twice");
     settle(result);
   });
-  return { handle, end };
+  return { handle, outcome };
 }
 
 /** Returns the details of a failure. Throws if the attempt succeeded. */
-export function failureOf(end: AttemptResult): {
+export function failureOf(outcome: AttemptResult): {
   readonly code: string;
   readonly message: string;
   readonly hint: string;
   readonly details: Readonly<Record<string, unknown>>;
   readonly termination: string | undefined;
 } {
-  if (end.kind === "succeeded") throw new Error(`Expected a failure, got ${JSON.stringify(end.result)}`);
+  if (outcome.kind === "succeeded") throw new Error(`Expected a failure, got ${JSON.stringify(outcome.result)}`);
   const {
     code = "",
     message,
     hint = "",
     details = {},
-  } = end.error as Error & {
+  } = outcome.error as Error & {
     code?: string;
     hint?: string;
     details?: Record<string, unknown>;
   };
-  return { code, message, hint, details, termination: end.termination };
+  return { code, message, hint, details, termination: outcome.termination };
 }
 
 /** Returns the result value. Throws if the attempt didn't succeed. */
-export function resultOf(end: AttemptResult): Readonly<Record<string, unknown>> {
-  if (end.kind !== "succeeded") throw end.error;
-  return end.result as Readonly<Record<string, unknown>>;
+export function resultOf(outcome: AttemptResult): Readonly<Record<string, unknown>> {
+  if (outcome.kind !== "succeeded") throw outcome.error;
+  return outcome.result as Readonly<Record<string, unknown>>;
 }

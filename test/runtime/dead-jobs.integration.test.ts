@@ -1,4 +1,4 @@
-/** Listing, dismissing, and retrying dead jobs from the API, the CLI, and the dashboard, wherever the engine is. */
+/** Listing, dismissing, and retrying dead jobs from the API, the CLI, and the dashboard, in every deployment mode. */
 
 import { createServer } from "node:http";
 import { pathToFileURL } from "node:url";

@@ -30,7 +30,7 @@ async function declare(kron: Kron, ran: string[]): Promise<void> {
 
 async function enqueueFollowUps(kron: Kron): Promise<void> {
   await kron.enqueue("note", null, { id: "enqueued" });
-  await kron.tenant("acme").enqueue("note", null, { id: "of-tenant" });
+  await kron.tenant("acme").enqueue("note", null, { id: "from-tenant" });
   await kron.schedule("scheduled", { after: 0, task: "note" });
   is((await kron.trigger("digest")).state, "waiting");
   await kron.pause("reminder");
@@ -45,7 +45,7 @@ async function checkFollowUpsRun(next: Kron): Promise<void> {
   await next.schedule("digest", { every: "1h" }, () => ran.push("digest"));
   await next.start();
   await until(() => ran.length === 4, "four runs");
-  equal(ran.sort(), ["digest", "enqueued", "of-tenant", "scheduled"]);
+  equal(ran.sort(), ["digest", "enqueued", "from-tenant", "scheduled"]);
   is((await next.status("reminder"))?.state, "cancelled");
   equal(
     (await next.history("held")).map(({ outcome, attempts }) => [outcome, attempts]),
@@ -168,16 +168,16 @@ test("a draining server accepts jobs over HTTP until its runs have finished", as
     new Client(server, { token: adminToken }),
   ];
   await kron.start({ attach: true });
-  const proceed = await startHeldJob(kron, () => kron.enqueue("mail", null, { id: "of-job" }));
+  const proceed = await startHeldJob(kron, () => kron.enqueue("mail", null, { id: "from-job" }));
   const stopped = rig.stop(60_000);
-  is((await client.enqueue("mail", null, { id: "of-client" })).action, "created");
+  is((await client.enqueue("mail", null, { id: "from-client" })).action, "created");
   is((await fetch(`${server}/readyz`)).status, 503);
   proceed();
   await stopped;
   await rig.start();
   equal(
     (await kron.list()).map(({ id }) => id),
-    ["held", "of-client", "of-job"],
+    ["from-client", "from-job", "held"],
   );
   await Promise.all([kron.shutdown(), client.close()]);
   await rig.dispose();

@@ -17,7 +17,7 @@ function createWithLog(dataDir: string, options: Parameters<typeof createKron>[0
   const logAt = (level: string) => (fields: object, message: string) => void lines.push({ level, message, ...fields });
   const logger = { debug: logAt("debug"), info: logAt("info"), warn: logAt("warn"), error: logAt("error") };
   const matching = (pattern: RegExp): Line[] => lines.filter(({ message }) => pattern.test(String(message)));
-  return { kron: createKron({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, all: matching };
+  return { kron: createKron({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, matching };
 }
 
 test("logs the replayed entries and interrupted runs after a crash, and the remaining work at shutdown", async () => {
@@ -34,7 +34,7 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   cpSync(dataDir, crashed, { recursive: true });
   gate.emit("open");
   await first.kron.shutdown();
-  const [checkpoint] = first.all(/Wrote a checkpoint/);
+  const [checkpoint] = first.matching(/Wrote a checkpoint/);
   assert.equal(checkpoint?.level, "debug");
   const snapshotIndex = checkpoint.snapshotIndex;
   assert.ok(Number(snapshotIndex) > 0);
@@ -61,7 +61,7 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   );
   assert.deepEqual([stop?.message, stop?.entries, stop?.interruptedRuns], ["The engine has stopped", 0, 0]);
   assert.deepEqual(
-    second.all(/Attempt interrupted/).map((line) => [line.level, line.timerId, line.runId, line.isRepeated]),
+    second.matching(/Attempt interrupted/).map((line) => [line.level, line.timerId, line.runId, line.isRepeated]),
     [["debug", "busy", runId, true]],
   );
 
@@ -69,13 +69,15 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   await third.kron.start();
   await third.kron.shutdown();
   assert.deepEqual(
-    third.all(/has started/).map((line) => [line.snapshotIndex, line.entries, line.afterCrash, line.interruptedRuns]),
+    third
+      .matching(/has started/)
+      .map((line) => [line.snapshotIndex, line.entries, line.afterCrash, line.interruptedRuns]),
     [[stop?.snapshotIndex, 0, false, 0]],
   );
 });
 
 test("logs when a segment is rotated and when it's deleted", async () => {
-  const { kron, all: matching } = createWithLog(freshDirectory(), {
+  const { kron, matching } = createWithLog(freshDirectory(), {
     segmentSize: "64KiB",
     checkpoint: { size: "64KiB" },
   });

@@ -81,9 +81,9 @@ write(
    export default ({ payload, log }) => new Promise((resolve) => {
      if (typeof payload !== "string") return resolve();
      log.info("holds the thread");
-     const look = setInterval(() => {
+     const poll = setInterval(() => {
        if (!existsSync(payload)) return;
-       clearInterval(look);
+       clearInterval(poll);
        resolve();
      }, 5);
    });`,

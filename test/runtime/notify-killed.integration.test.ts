@@ -15,7 +15,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("notifications after a crash");
 const stores = new Stores(test);
-const fails = { command: [process.execPath, "-e", "process.exit(3)"], after: 0, retry: false } as const;
+const failingJob = { command: [process.execPath, "-e", "process.exit(3)"], after: 0, retry: false } as const;
 
 /** Starts a process that batches notifications for an hour, so it never sends one. */
 async function start(args: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
@@ -55,7 +55,7 @@ for (const args of [
     const first = await start(args, hook, cwd);
     const client = createKron({ dataDir });
     await client.start({ attach: true });
-    await client.schedule("t", fails);
+    await client.schedule("t", failingJob);
     await client.finished("t");
     await client.shutdown();
     await kill(first);
@@ -68,30 +68,30 @@ for (const args of [
   });
 }
 
-if (postgresMissing === undefined) {
-  test("a store's new leader resends an in-flight notification with the same idempotency key", async () => {
-    const hook = await HookServer.start();
-    const next = stores.make()();
-    const cwd = scratchDirectory();
-    writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: 0 }] }));
-    const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
-    await first.waitForStderr(/ready/);
-    await next.start();
-    hook.respond = () => undefined;
-    await next.schedule("t", fails);
-    await hook.waitForCalls(1);
-    hook.respond = (response) => void response.end();
-    await kill(first);
-    await hook.waitForCalls(2);
-    const jobs = await until(
-      () => next.list({ prefix: "kron:notify:" }).catch(() => undefined),
-      "the new leader responds",
-    );
-    assert.equal([jobs.length, (await next.finished(jobs[0]?.id ?? "")).outcome], [1, "SUCCEEDED"]);
-    const [sent, ...again] = hook.calls.map(({ headers, body }) => [headers["idempotency-key"], body]);
-    assert.equal(again, [sent]);
-    await next.shutdown();
-  });
-}
+test.skipRest(postgresMissing);
+
+test("a store's new leader resends an in-flight notification with the same idempotency key", async () => {
+  const hook = await HookServer.start();
+  const next = stores.createFactory()();
+  const cwd = scratchDirectory();
+  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: 0 }] }));
+  const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
+  await first.waitForStderr(/ready/);
+  await next.start();
+  hook.respond = () => undefined;
+  await next.schedule("t", failingJob);
+  await hook.waitForCalls(1);
+  hook.respond = (response) => void response.end();
+  await kill(first);
+  await hook.waitForCalls(2);
+  const jobs = await until(
+    () => next.list({ prefix: "kron:notify:" }).catch(() => undefined),
+    "the new leader responds",
+  );
+  assert.equal([jobs.length, (await next.finished(jobs[0]?.id ?? "")).outcome], [1, "SUCCEEDED"]);
+  const [sent, ...again] = hook.calls.map(({ headers, body }) => [headers["idempotency-key"], body]);
+  assert.equal(again, [sent]);
+  await next.shutdown();
+});
 
 test.run();

@@ -15,7 +15,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("notification delivery");
 
 function failCharge(): never {
-  throw new Error("The card was refused");
+  throw new Error("Card declined");
 }
 
 async function notificationsOf(kron: Kron) {
@@ -31,8 +31,8 @@ test("two replicas report a dead job once, using the attached replica's rules", 
   ] as const;
   const deadJobs: DeadJob[] = [];
   for (const [index, kron] of replicas.entries()) {
-    kron.task("charge", { maxAttempts: 1, onDead: "tell" }, failCharge);
-    kron.task<DeadJob>("tell", ({ payload }) => void deadJobs.push(payload));
+    kron.task("charge", { maxAttempts: 1, onDead: "alert" }, failCharge);
+    kron.task<DeadJob>("alert", ({ payload }) => void deadJobs.push(payload));
     await kron.start({ attach: index === 1 });
   }
   await (await replicas[0].enqueue("charge", { order: 42 }, { id: "charge:42" })).finished();
@@ -41,7 +41,7 @@ test("two replicas report a dead job once, using the attached replica's rules", 
   assert.equal([jobs.length, hook.notifications.map(({ event }) => event)], [2, ["dead"]]);
   assert.equal(
     deadJobs.map(({ payload, error }) => [payload, error.message]),
-    [[{ order: 42 }, "The card was refused"]],
+    [[{ order: 42 }, "Card declined"]],
   );
   for (const kron of replicas.toReversed()) await kron.shutdown();
 });
@@ -124,7 +124,7 @@ test("a dead notification keeps its text when it's retried", async () => {
   const kron = createKron({ notify: [{ task: "page", batchWindow: 0 }] });
   const texts: string[] = [];
   kron.task<Notification>("page", ({ payload }) => {
-    if (texts.push(payload.text) === 1) throw new NonRetriableError("The pager is away");
+    if (texts.push(payload.text) === 1) throw new NonRetriableError("Pager is unreachable");
   });
   await kron.schedule("t", { after: 0, retry: false }, failCharge);
   await kron.start();

@@ -38,7 +38,7 @@ for (const role of ["leader", "attached"] as const) {
   });
 }
 
-test("update() changes one and leaves the other alone, and both survive a restart", async () => {
+test("update() changes priority and group independently, and both survive a restart", async () => {
   const dataDir = freshDirectory();
   let kron = createKron({ dataDir });
   const read = async () => {
@@ -60,7 +60,7 @@ test("update() changes one and leaves the other alone, and both survive a restar
   await kron.shutdown();
 });
 
-test("a job that has been evicted to the history keeps both", async () => {
+test("a job that has been evicted to the history keeps its priority and group", async () => {
   const kron = createKron();
   kron.task("mail", noop);
   await kron.start();

@@ -33,7 +33,7 @@ async function checkQueue(kron: Pick<Kron, "queue" | "queues" | "enqueue">, star
   is(await codeOf(() => kron.queue("meida").pause()), "KRON_QUEUE_NOT_FOUND");
 }
 
-/** A batch that's too large for an ordinary request is created whole or not at all, and its IDs can be file paths. */
+/** Asserts that a batch too large for an ordinary request is still atomic, and that its IDs can be file paths. */
 async function checkBatch(
   kron: Pick<Kron, "queue" | "enqueue" | "promote" | "finished">,
   length = 1_200,

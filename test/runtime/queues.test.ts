@@ -77,7 +77,7 @@ for (const role of ["leader", "attached"] as const) {
   });
 }
 
-test("a timed pause ends by itself, and a pause before start() is applied", async () => {
+test("a timed pause expires automatically, and a pause before start() is applied", async () => {
   const clock = new VirtualClock();
   const kron = createKron({ clock });
   const media = kron.queue("media", {});

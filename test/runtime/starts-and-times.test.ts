@@ -35,7 +35,7 @@ const schedules = {
 } as const;
 
 for (const [name, schedule] of Object.entries(schedules)) {
-  test(`${name} runs from its start, and stays completed across restarts`, async () => {
+  test(`${name} honors starts and times, and stays completed across restarts`, async () => {
     const app = new App();
     const options = { ...schedule, starts: new Date("2027-01-01T05:00:00Z"), times: 3 };
     let kron = await app.boot(options);
@@ -54,7 +54,7 @@ for (const [name, schedule] of Object.entries(schedules)) {
     equal([app.hours, (await kron.status("t"))?.state], [[5, 6, 7, 15.5], "completed"]);
     await kron.update("t", { times: 1 });
     await app.clock.advance("10h");
-    equal(app.hours.slice(4), [27], "a change restarts the count, and a start in the past catches nothing up");
+    equal(app.hours.slice(4), [27], "a change restarts the count, and a past start time causes no catch-up runs");
     await kron.shutdown();
     equal(await checkDirectory(app.dataDir), []);
   });
@@ -87,7 +87,7 @@ test("missed occurrences don't count, and catching up stops at the limit", async
   equal(await checkDirectory(app.dataDir), []);
 });
 
-test("@reboot only runs at the starts that are within its bounds", async () => {
+test("@reboot honors starts and times", async () => {
   const app = new App();
   for (let boot = 0; boot < 5; boot++) {
     const kron = await app.boot({ cron: "@reboot", starts: "2027-01-01T02:00:00Z", times: 2 });
@@ -97,7 +97,7 @@ test("@reboot only runs at the starts that are within its bounds", async () => {
   equal([app.hours, await checkDirectory(app.dataDir)], [[2, 3], []]);
 });
 
-test("only a recurring timer accepts them, and an update to a one-time schedule drops them", async () => {
+test("only a recurring timer accepts starts and times, and an update to a one-time schedule drops them", async () => {
   const kron = await new App().boot({ every: "1h", times: 2 });
   for (const options of [
     { after: "1h", times: 2 },

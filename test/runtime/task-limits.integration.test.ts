@@ -23,7 +23,7 @@ test("a rate limit survives a crash and restart", async () => {
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;
   });
-  await until(() => output.split("began").length === 4, "three runs have started");
+  await until(() => output.split("started").length === 4, "three runs have started");
   child.kill("SIGKILL");
   await closed;
 
@@ -37,80 +37,80 @@ test("a rate limit survives a crash and restart", async () => {
   await kron.shutdown();
 });
 
-for (const role of ["holder", "attached"] as const) {
+for (const role of ["leader", "attached"] as const) {
   test(`a rate limit counts from the handler call, even if the ${role} process is blocked just before it`, async () => {
     const dataDir = freshDirectory();
-    const instances = { holder: createKron({ dataDir }), attached: createKron({ dataDir }) };
+    const instances = { leader: createKron({ dataDir }), attached: createKron({ dataDir }) };
     const calledMs: number[] = [];
     instances[role].task("call", { rate: "2/300ms" }, () => void calledMs.push(performance.now()));
-    await instances.holder.start();
+    await instances.leader.start();
     await instances.attached.start({ attach: true });
     const block = (): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
-    instances.holder.on("run", ({ type, timerId }) => {
+    instances.leader.on("run", ({ type, timerId }) => {
       if (type !== "RUN_STARTED" || timerId !== "job0") return;
       // A microtask blocks after the leader has sent the attempt, but before the attached app reads it.
-      if (role === "holder") block();
+      if (role === "leader") block();
       else queueMicrotask(block);
     });
-    await instances.holder.enqueue([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
+    await instances.leader.enqueue([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
     await until(() => calledMs.length === 4, "all jobs have run");
     const [first = 0, , third = 0] = calledMs;
     // A busy machine only widens the gap, unless it stalls between counting an attempt and calling its handler.
     ok(third - first > 200, `${third - first} ms between the first call and the third`);
     await instances.attached.shutdown();
-    await instances.holder.shutdown();
+    await instances.leader.shutdown();
   });
 }
 
 test("concurrency limits apply per process, and rate limits across processes", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [createKron({ dataDir }), createKron({ dataDir })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
   const finishers: (() => void)[] = [];
-  const counts = { holder: 0, attached: 0 };
+  const counts = { leader: 0, attached: 0 };
   const countIn = (name: keyof typeof counts): Callback => {
     return () => {
       counts[name] += 1;
       return new Promise<void>((resolve) => void finishers.push(resolve));
     };
   };
-  holder.task("encode", { concurrency: 1 }, countIn("holder"));
+  leader.task("encode", { concurrency: 1 }, countIn("leader"));
   attached.task("encode", { concurrency: 2, rate: "5/1h" }, countIn("attached"));
-  await holder.start();
+  await leader.start();
   await attached.start({ attach: true });
-  await holder.enqueue(Array.from({ length: 9 }, () => ({ task: "encode" })));
+  await leader.enqueue(Array.from({ length: 9 }, () => ({ task: "encode" })));
   await until(() => finishers.length === 3, "three runs have started");
-  for (const kron of [holder, attached]) {
+  for (const kron of [leader, attached]) {
     const waitingJobs = (await kron.list()).filter(({ state }) => state === "waiting");
     is((await kron.status(waitingJobs[0]?.id ?? ""))?.delayedBy, "concurrency");
   }
   // A task with no limits still gets a slot.
-  holder.task("mail", () => "sent");
-  is((await (await holder.enqueue("mail")).finished()).result, "sent");
-  equal(counts, { holder: 1, attached: 2 });
+  leader.task("mail", () => "sent");
+  is((await (await leader.enqueue("mail")).finished()).result, "sent");
+  equal(counts, { leader: 1, attached: 2 });
   for (const finish of finishers.splice(0)) finish();
   await until(() => finishers.length === 2, "two more runs have started");
   for (const finish of finishers.splice(0)) finish();
   is((await (await attached.enqueue("mail")).finished()).result, "sent");
-  is(counts.holder + counts.attached, 5);
+  is(counts.leader + counts.attached, 5);
   await attached.shutdown();
   // The rate limit was declared by the attached app, so it no longer applies.
-  await until(() => counts.holder > 0 && finishers.length === 1, "the next run has started");
+  await until(() => counts.leader > 0 && finishers.length === 1, "the next run has started");
   finishers[0]?.();
-  await holder.shutdown({ drain: 0 }).catch(() => undefined);
+  await leader.shutdown({ drain: 0 }).catch(() => undefined);
 });
 
 test("each process adds its slots, and they fill evenly", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [createKron({ dataDir, concurrency: 2 }), createKron({ dataDir, concurrency: 2 })];
+  const [leader, attached] = [createKron({ dataDir, concurrency: 2 }), createKron({ dataDir, concurrency: 2 })];
   const finishers: (() => void)[] = [];
   const counts = [0, 0];
-  for (const [index, kron] of [holder, attached].entries()) {
+  for (const [index, kron] of [leader, attached].entries()) {
     kron.task("fetch", () => {
       counts[index] = (counts[index] ?? 0) + 1;
       return new Promise<void>((resolve) => void finishers.push(resolve));
     });
   }
-  await holder.start();
+  await leader.start();
   await attached.start({ attach: true });
   await attached.enqueue(Array.from({ length: 5 }, () => ({ task: "fetch" })));
   await until(() => finishers.length === 4, "all slots are in use");
@@ -119,40 +119,40 @@ test("each process adds its slots, and they fill evenly", async () => {
   await until(() => finishers.length === 5, "the fifth run has started");
   for (const finish of finishers) finish();
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("a process never gets more runs than it has slots, even if another process has free ones", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [createKron({ dataDir, concurrency: 8 }), createKron({ dataDir, concurrency: 1 })];
+  const [leader, attached] = [createKron({ dataDir, concurrency: 8 }), createKron({ dataDir, concurrency: 1 })];
   const finishers: (() => void)[] = [];
   attached.task("encode", () => new Promise<void>((resolve) => void finishers.push(resolve)));
-  holder.task("mail", () => "sent");
-  await holder.start();
+  leader.task("mail", () => "sent");
+  await leader.start();
   await attached.start({ attach: true });
-  const jobs = await holder.enqueue(Array.from({ length: 3 }, () => ({ task: "encode" })));
+  const jobs = await leader.enqueue(Array.from({ length: 3 }, () => ({ task: "encode" })));
   for (const [index, job] of jobs.entries()) {
     await until(() => finishers.length === index + 1, "the next run has started");
-    is((await (await holder.enqueue("mail")).finished()).result, "sent");
+    is((await (await leader.enqueue("mail")).finished()).result, "sent");
     is(finishers.length, index + 1);
     finishers[index]?.();
     await job.finished();
   }
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
-test("jobs of several tasks that start together aren't interrupted for lack of slots", async () => {
+test("jobs from several tasks that start together aren't interrupted for lack of slots", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [createKron({ dataDir }), createKron({ dataDir, concurrency: 2 })];
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir, concurrency: 2 })];
   for (const name of ["resize", "sharpen"]) attached.task(name, { retry: false }, () => "done");
-  await holder.start();
+  await leader.start();
   await attached.start({ attach: true });
   const names = ["resize", "sharpen", "resize", "sharpen", "resize", "sharpen"];
-  const jobs = await holder.enqueue(names.map((task) => ({ task })));
+  const jobs = await leader.enqueue(names.map((task) => ({ task })));
   for (const job of jobs) is((await job.finished()).result, "done");
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("task() rejects invalid limits", () => {
@@ -164,7 +164,7 @@ test("task() rejects invalid limits", () => {
   throws(define({ rate: "0/1m" }), /the count in rate to be an integer from 1 to 10000, got 0/);
 });
 
-test("a handler that waits in finished() lends its slot to the job that it waits for", async () => {
+test("a handler that waits in finished() lends its slot to the job it's waiting for", async () => {
   const warnings: object[] = [];
   const kron = createKron({ concurrency: 1, logger: { ...quiet, warn: (fields) => void warnings.push(fields) } });
   kron.task("classify", { concurrency: 2 }, () => "invoice");

@@ -97,10 +97,10 @@ test("enqueue() generates an ID or deduplicates by the given one, and accepts ba
     { task: "mail", payload: 2, id: "x" },
     { task: "mail", id: "x" },
   ];
-  const [instance, two, repeated] = await kron.enqueue(jobs);
-  assert.match(instance?.timerId ?? "", /^mail:[\w-]{12}$/);
+  const [generated, explicit, repeated] = await kron.enqueue(jobs);
+  assert.match(generated?.timerId ?? "", /^mail:[\w-]{12}$/);
   assert.equal(
-    [instance?.action, two, repeated?.action],
+    [generated?.action, explicit, repeated?.action],
     ["created", { timerId: "x", action: "created" }, "unchanged"],
   );
   assert.is((await kron.enqueue("mail", 3)).action, "created");
@@ -155,13 +155,13 @@ test("any JSON payload round-trips, distinct from undefined, through attached ap
     assert.equal((await kron.status(`j${i}`))?.payload, payload);
     await (await attached.trigger("none", { payload })).finished();
   }
-  await attached.enqueue("echo", null, { id: "of attached" });
-  await kron.finished("of attached");
+  await attached.enqueue("echo", null, { id: "from attached" });
+  await kron.finished("from attached");
   assert.equal(
     payloads.map((_, i) => seen.get(`j${i}`)),
     payloads.map((payload) => [payload]),
   );
-  assert.equal([seen.get("none"), seen.get("of attached")], [[undefined, ...payloads], [null]]);
+  assert.equal([seen.get("none"), seen.get("from attached")], [[undefined, ...payloads], [null]]);
   await kron.schedule("timer", { task: "echo", every: "1h", payload: null });
   assert.is((await kron.schedule("timer", { task: "echo", every: "1h", payload: null })).action, "unchanged");
   assert.is((await kron.schedule("timer", { task: "echo", every: "1h" })).action, "updated");
@@ -251,9 +251,9 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   await next.cancel("later");
   assert.is((await cancelled).outcome, "CANCELLED");
   const unclaimed = await next.enqueue("nobody");
-  const end = unclaimed.finished();
+  const pending = unclaimed.finished();
   await next.cancel(unclaimed.timerId);
-  assert.equal([(await end).outcome, (await unclaimed.finished()).outcome], ["CANCELLED", "CANCELLED"]);
+  assert.equal([(await pending).outcome, (await unclaimed.finished()).outcome], ["CANCELLED", "CANCELLED"]);
   await attached.shutdown();
   await next.shutdown();
 });
@@ -426,7 +426,7 @@ test("rejects invalid tasks and jobs up front", async () => {
   await kron.shutdown();
 });
 
-test("a process stays within its concurrency when jobs of several tasks start together", async () => {
+test("a process stays within its concurrency when jobs from several tasks start together", async () => {
   const dataDir = freshDirectory();
   const kron = createKron({ dataDir });
   await kron.start();

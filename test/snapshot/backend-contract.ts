@@ -125,9 +125,9 @@ function addOwnership(add: AddTest): void {
     throws(
       () =>
         store.visit(range, () => {
-          throw new Error("mine");
+          throw new Error("callback failed");
         }),
-      /^Error: mine$/,
+      /^Error: callback failed$/,
     );
     const nestedReads: unknown[] = [];
     store.visit(range, (key, value) => {
@@ -184,9 +184,9 @@ function addWrites(add: AddTest): void {
       batch.put(bytesOf("a"), bytesOf("2"));
       await yieldToEventLoop();
       batch.put(bytesOf("b"), bytesOf("2"));
-      throw new Error("mine");
+      throw new Error("callback failed");
     });
-    await rejects(failing, /^Error: mine$/);
+    await rejects(failing, /^Error: callback failed$/);
     deepEqual(pairsOf(store), [["a", "1"]]);
     await put(store, { b: "3" });
     deepEqual(pairsOf(store), [

@@ -1,6 +1,6 @@
 /**
  * Injects power loss and disk errors at every point while checkpointing, copying snapshots, and dropping segments. Recovery must produce
- * the state that the acknowledged entries lead to. Uses the file backend on a simulated disk.
+ * the same state as applying the acknowledged entries. Uses the file backend on a simulated disk.
  */
 
 import * as assert from "uvu/assert";
@@ -41,7 +41,7 @@ function entryAt(number: number): Entry {
   ];
 }
 
-/** The entries that a scenario has had acknowledged so far. */
+/** The entries acknowledged so far in a scenario. */
 interface ExpectedLog {
   acknowledged: number;
   readonly committed: Map<number, Entry>;
@@ -238,7 +238,7 @@ for (const [damage, applyDamage] of [
   });
 }
 
-test("sets aside another directory's snapshot if the journal is complete", async () => {
+test("quarantines another directory's snapshot if the journal is complete", async () => {
   const { disk } = await createClosedDirectory();
   const other = new SimDisk();
   const machine = await open(other, 77);

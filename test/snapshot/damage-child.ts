@@ -2,7 +2,7 @@
  * Reads and writes damaged LMDB files that passed verification. It runs as a separate process because a file could crash it.
  *
  * Usage: `node damage-child.js <directory>`, where `job.json` in that directory lists each file's expected contents. Prints each file's
- * name before opening it, and `over` when done. Exits with an error on a wrong value or a failed write.
+ * name before opening it, and `done` at the end. Exits with an error on a wrong value or a failed write.
  */
 
 import { readdirSync, readFileSync } from "node:fs";
@@ -19,7 +19,7 @@ for (const name of readdirSync(directory).filter((name) => name.endsWith(".snaps
   process.stdout.write(`${name}\n`);
   await tryFile(join(directory, name), new Map(contents[name]));
 }
-process.stdout.write("over\n");
+process.stdout.write("done\n");
 
 async function tryFile(path: string, content: Map<string, number>): Promise<void> {
   const store = await openLmdbBackend(path, { disk: nodeDisk });

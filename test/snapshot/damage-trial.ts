@@ -12,7 +12,7 @@ import { createTempDirectory } from "./rigs.ts";
 
 /** The results of a trial. */
 export interface TrialReport {
-  readonly refused: number;
+  readonly rejected: number;
   readonly accepted: number;
   /** How the child process failed, if it did. */
   readonly failure: string | undefined;
@@ -38,7 +38,7 @@ export async function runDamageTrial(seed: number, tries: number, maxAccepted: n
       } else rejected += 1;
     }
     writeFileSync(join(directory, "job.json"), JSON.stringify(job));
-    return { refused: rejected, accepted: Object.keys(job).length, failure: runChild(directory) };
+    return { rejected, accepted: Object.keys(job).length, failure: runChild(directory) };
   } finally {
     dispose();
   }
@@ -62,6 +62,6 @@ function runChild(directory: string): string | undefined {
   const child = fileURLToPath(new URL("./damage-child.js", import.meta.url));
   const { status, signal, stdout, stderr } = spawnSync(process.execPath, [child, directory], { encoding: "utf8" });
   const last = stdout.trimEnd().split("\n").at(-1);
-  if (status === 0 && last === "over") return undefined;
+  if (status === 0 && last === "done") return undefined;
   return `${signal ?? `exit ${status}`} at ${last}: ${stderr.slice(-1500)}`;
 }

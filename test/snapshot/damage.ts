@@ -1,7 +1,6 @@
 /** Generates real LMDB files with known contents, and damages them. */
 
-import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
 import { crc32 } from "../../src/journal/format/frame.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
@@ -96,15 +95,6 @@ function pickOffset(bytes: Buffer, page: number, roll: (below: number) => number
   if (region === 1) return 24 + roll(Math.max(lower, 1));
   const node = bytes.readUInt16LE(page + 24 + 2 * roll(Math.max(lower >>> 1, 1)));
   return region === 2 && node < pageBytes - 64 ? 24 + node + roll(40) : roll(pageBytes);
-}
-
-/** Copies the file at `path` into a sibling directory, `<path>.<name>`, and returns the copy's path. */
-export function copyInto(path: string, name: string): string {
-  const directory = `${path}.${name}`;
-  mkdirSync(directory, { recursive: true });
-  const copy = join(directory, "kron.snapshot");
-  copyFileSync(path, copy);
-  return copy;
 }
 
 /** Reads a whole file. */

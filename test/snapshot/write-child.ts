@@ -20,7 +20,7 @@ let round = Number(
 if (exitMode === "exit") setTimeout(() => process.exit(7), Number(afterMs));
 if (exitMode === "throw") {
   setTimeout(() => {
-    throw new Error("nobody catches this");
+    throw new Error("Deliberate uncaught error");
   }, Number(afterMs));
 }
 

@@ -1,5 +1,5 @@
 /**
- * One process of a `Fleet`: an app with a light, steady mix of timers and queues. It reports what it's promised and what it executes to its
+ * One process of a `Fleet`: an app with a light, steady mix of timers and queues. It reports every acknowledgment and execution to its
  * parent, which keeps the ledger.
  */
 
@@ -35,7 +35,7 @@ const retry = { maxAttempts: 50, maxInterruptions: 1_000, base: 100, maxDelay: 1
 /** After these errors, a request may or may not have taken effect. */
 const unknownOutcomeCodes = ["KRON_OUTCOME_UNKNOWN", "KRON_UNREACHABLE", "KRON_STOPPED"];
 let jobCount = 0;
-let isLoading = true;
+let isGeneratingLoad = true;
 
 const methods = {
   async isLeader() {
@@ -76,7 +76,7 @@ const methods = {
   },
 
   async stopLoad() {
-    isLoading = false;
+    isGeneratingLoad = false;
     await load;
     for (const timers of tenants) await timers.pause("tick");
   },
@@ -111,7 +111,7 @@ process.on("message", async ([method, argument]: [keyof AppMethods, number]) => 
 process.send?.("started");
 
 async function keepEnqueuing(): Promise<void> {
-  for (; isLoading && kron.state === "running"; await sleep(random.int(0, 250))) {
+  for (; isGeneratingLoad && kron.state === "running"; await sleep(random.int(0, 250))) {
     await (random.chance(0.1) ? enqueueAndCancel() : enqueue()).catch((error) => {
       if (!isKronError(error) || !unknownOutcomeCodes.includes(error.code)) throw error;
     });
@@ -140,7 +140,7 @@ async function work(context: Package.RunContext): Promise<number> {
   const { tenant, timerId, runId, attempt, fencingToken: token, idempotencyKey: key, payload } = context;
   const mark = typeof payload === "string" ? payload : undefined;
   const run = `${tenant}/${timerId} ${runId}`;
-  report({ kind: "identifiers", key, runId, token, order: mark, atMs: Date.now() });
+  report({ kind: "identifiers", key, runId, token, requestMark: mark, atMs: Date.now() });
   report({ kind: "started", run, attempt, token, mark });
   if (attempt === 1) report({ kind: "latency", delayMs: Date.now() - context.scheduledAtMs });
   // Make some runs long enough to be in progress when a process exits.

@@ -1,6 +1,6 @@
 /**
  * `npm run soak -- [--store] [--minutes N] [--seed N]`: runs three apps under a light load for an hour, with deploys and kills, on a shared
- * data directory or on PostgreSQL. Nothing may be lost or repeated, and memory, disk use, and latency must stay level.
+ * data directory or on PostgreSQL. Nothing may be lost or repeated, and memory, disk use, and latency must stay flat.
  *
  * A restart would hide a leak, so after the first third, the leader and one follower are spared until the end. The last line is the verdict.
  */
@@ -31,7 +31,7 @@ const limits = {
   checkpoint: { size: "256KiB" },
   history: { size: "512KiB" },
 };
-/** How much each level may rise from one half of the spared period to the other: by a factor, plus a constant. */
+/** How much each metric may rise from the first half of the spared period to the second: by a factor, plus a constant. */
 const tolerances = {
   "leader heap MB": [1.05, 0.5],
   "follower heap MB": [1.05, 0.5],
@@ -40,7 +40,7 @@ const tolerances = {
   "disk MB": [1.1, 0.25],
   "start delay p50 ms": [1.5, 5],
 } as const;
-type Levels = Record<keyof typeof tolerances, number>;
+type Sample = Record<keyof typeof tolerances, number>;
 
 console.log(`Soaking ${flags.store ? "PostgreSQL" : "a data directory"} for ${minutes} minutes, with --seed ${seed}`);
 const problems = await Fleet.run(flags.store ? "postgres" : "files", seed, limits, soak).catch((error) => [
@@ -57,7 +57,7 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
   await fleet.start();
   const startMs = performance.now();
   const elapsedMinutes = (): number => (performance.now() - startMs) / 60_000;
-  const samples: Levels[] = [];
+  const samples: Sample[] = [];
   const faultCounts = { SIGTERM: 0, SIGKILL: 0 };
   let spared: readonly [leader: App, follower: App] | undefined;
   while (elapsedMinutes() < minutes && ledger.problems.length === 0) {
@@ -78,9 +78,9 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
     await stepEnded;
     await fleet.audit();
     const current = await fleet.leader();
-    const levels = await measure(fleet, spared ?? [current, current === follower ? other : follower]);
-    if (spared !== undefined) samples.push(levels);
-    const summary = Object.entries(levels).map(([name, value]) => `${name} ${value.toFixed(1)}`);
+    const sample = await measure(fleet, spared ?? [current, current === follower ? other : follower]);
+    if (spared !== undefined) samples.push(sample);
+    const summary = Object.entries(sample).map(([name, value]) => `${name} ${value.toFixed(1)}`);
     console.log(`${elapsedMinutes().toFixed(1)} min: ${ledger.acknowledgedCount} jobs, ${summary.join(", ")}`);
   }
   const problems = await fleet.finish();
@@ -108,25 +108,25 @@ async function fillRetention(options: KronOptions): Promise<void> {
   await kron.shutdown();
 }
 
-async function measure(fleet: Fleet, [leader, follower]: readonly [App, App]): Promise<Levels> {
-  const [ofLeader, ofFollower] = [await leader.call("memory"), await follower.call("memory")];
+async function measure(fleet: Fleet, [leader, follower]: readonly [App, App]): Promise<Sample> {
+  const [leaderMemory, followerMemory] = [await leader.call("memory"), await follower.call("memory")];
   return {
-    "leader heap MB": ofLeader.heapBytes / 2 ** 20,
-    "follower heap MB": ofFollower.heapBytes / 2 ** 20,
-    "leader RSS MB": ofLeader.rssBytes / 2 ** 20,
-    "follower RSS MB": ofFollower.rssBytes / 2 ** 20,
+    "leader heap MB": leaderMemory.heapBytes / 2 ** 20,
+    "follower heap MB": followerMemory.heapBytes / 2 ** 20,
+    "leader RSS MB": leaderMemory.rssBytes / 2 ** 20,
+    "follower RSS MB": followerMemory.rssBytes / 2 ** 20,
     "disk MB": (await fleet.diskBytes()) / 2 ** 20,
     "start delay p50 ms": median(fleet.delaysMs.splice(0)),
   };
 }
 
 /** Compares the medians of the earlier and later samples. */
-function findGrowth(samples: readonly Levels[]): string[] {
+function findGrowth(samples: readonly Sample[]): string[] {
   const halves = [samples.slice(0, samples.length >> 1), samples.slice(samples.length >> 1)];
   return Object.entries(tolerances).flatMap(([name, [factor, constant]]) => {
-    const [before = 0, after = 0] = halves.map((half) => median(half.map((levels) => levels[name as keyof Levels])));
+    const [before = 0, after = 0] = halves.map((half) => median(half.map((sample) => sample[name as keyof Sample])));
     const limit = before * factor + constant;
     console.log(`${name}: ${before.toFixed(1)}, then ${after.toFixed(1)} (limit: ${limit.toFixed(1)})`);
-    return after <= limit ? [] : `${name} didn't stay level`;
+    return after <= limit ? [] : `${name} grew past its limit`;
   });
 }

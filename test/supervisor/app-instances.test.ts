@@ -207,7 +207,7 @@ class Rig {
       policy: { ...defaultChildPolicy, ...policy },
       clock: this.clock,
       report: (instance, report, pid) => this.reports.push(formatReport(instance, report, pid)),
-      awaited: (isAwaited) => this.awaited.push(isAwaited),
+      onAwaitedChange: (isAwaited) => this.awaited.push(isAwaited),
     });
   }
 

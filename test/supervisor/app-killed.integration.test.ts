@@ -59,7 +59,7 @@ test("a run has one outcome if the app dies between finishing it and reporting i
   for (let run = 0; run < 5; run++) {
     const ready = supervised.next(/is ready/);
     const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
-    const runId = await supervised.startRun("end and die");
+    const runId = await supervised.startRun("finish and die");
     assert.is((await succeeded).runId, runId);
     await ready;
   }
@@ -83,7 +83,10 @@ test("restarts an app that's killed during startup", async () => {
   const again = supervised.next(/app \d+ generation/);
   process.kill(supervised.appPid, "SIGKILL");
   await again;
-  await supervised.next(/is ready/).catch(() => undefined);
+  await supervised.line(
+    /is ready/,
+    supervised.lines.findLastIndex((line) => /app \d+ generation/.test(line)),
+  );
   await supervised.stop();
   supervised.assertHealthy();
 });

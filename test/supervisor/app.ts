@@ -11,7 +11,7 @@ import { kron } from "../support/shipped.ts";
 const [mode = "plain", file = ""] = process.argv.slice(2);
 const generation = file === "" ? "" : readOr(`${file}.generation`, "1");
 
-print(`app ${process.pid} generation ${generation} supervised ${process.env.KRON_SUPERVISED === undefined}`);
+print(`app ${process.pid} generation ${generation} variable removed: ${process.env.KRON_SUPERVISED === undefined}`);
 if (mode === "crash" || generation === "crash") process.exit(3);
 if (mode === "end") process.exit(0);
 if (mode === "never" || generation === "never") setInterval(() => undefined, 1_000);
@@ -21,7 +21,7 @@ else if (mode === "send") {
 } else await main();
 
 async function main(): Promise<void> {
-  if (mode === "stubborn") process.on("SIGTERM", () => print("no"));
+  if (mode === "stubborn") process.on("SIGTERM", () => print("ignoring SIGTERM"));
   if (mode === "drain") process.once("SIGTERM", () => void kron.shutdown().then(() => print("drained")));
   const retry = { maxAttempts: 5, backoff: "fixed", base: "10ms" } as const;
   kron.task("job", job);
@@ -43,7 +43,7 @@ async function main(): Promise<void> {
 async function job(context: RunContext): Promise<unknown> {
   const { payload, attempt, signal } = context;
   const { what = "nothing" } = (payload ?? {}) as { what?: string };
-  const signalled = what === "hand over" || what === "pause" ? once(process, "SIGUSR2") : undefined;
+  const signaled = what === "follow up" || what === "pause" ? once(process, "SIGUSR2") : undefined;
   recordAttempt(what, context);
   // Only the first attempt acts on the payload. Later ones just show that there was a retry.
   if (attempt > 1) return `again in generation ${generation}`;
@@ -57,12 +57,12 @@ async function job(context: RunContext): Promise<unknown> {
     case "slow":
       await new Promise((resolve) => setTimeout(resolve, 1_000));
       return `done in generation ${generation}`;
-    case "hand over":
-      await signalled;
+    case "follow up":
+      await signaled;
       await kron.enqueue("job", null, { id: "next" });
       return undefined;
     case "pause":
-      await signalled;
+      await signaled;
       return recordAttempt("done", context);
     case "loop":
       for (;;) Math.sqrt(2);
@@ -71,7 +71,7 @@ async function job(context: RunContext): Promise<unknown> {
     case "die":
       process.exit(9);
       break;
-    case "end and die":
+    case "finish and die":
       setImmediate(() => process.kill(process.pid, "SIGKILL"));
       return "ended";
     case "grow": {

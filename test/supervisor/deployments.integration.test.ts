@@ -23,7 +23,7 @@ test("a release that fails between kron.start() and listen() doesn't replace the
   const port = await freePort();
   const directory = createDirectoryWith({ "app.mjs": `${startKron} ${serve(port, '"good"')}` });
   const supervised = start(directory, "app.mjs");
-  await supervised.line(/listens/);
+  await supervised.line(/listening/);
   await supervised.line(/is ready/);
   writeFileSync(join(directory, "app.mjs"), `${startKron} await kron.list(); throw new Error("no database");`);
   assert.is((await kronAsync(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
@@ -40,11 +40,11 @@ test("reloads npm start without a failed request, and sends its server one SIGTE
   const directory = createDirectoryWith({
     "package.json": JSON.stringify({ scripts: { start: "node app.mjs | cat; true" } }),
     "app.mjs": `${hello} ${serve(port, "String(process.pid)")}
-      const stay = setInterval(() => undefined, 1000);
+      const keepAlive = setInterval(() => undefined, 1000);
       process.once("SIGTERM", () => setTimeout(() => { console.log("saved", process.pid); process.exit(); }, 200));`,
   });
   const supervised = Supervised.start("start", [], { directory, script: "npm", cwd: directory });
-  await supervised.line(/listens/);
+  await supervised.line(/listening/);
   await supervised.line(/is ready/);
   const responses = new Set([await fetchText(port)]);
   supervised.signal("SIGHUP");
@@ -74,15 +74,15 @@ test("doesn't restart an app while the server from its previous command is still
   const directory = createDirectoryWith({
     "package.json": JSON.stringify({ scripts: { start: "node app.mjs; true" } }),
     "app.mjs": `import { existsSync, rmSync, writeFileSync } from "node:fs";
-      console.log("parent", process.ppid, "beside another", existsSync("runs"));
-      writeFileSync("runs", "");
-      process.once("SIGTERM", () => setTimeout(() => { rmSync("runs"); process.exit(); }, 2000));
+      console.log("parent", process.ppid, "already running", existsSync("running"));
+      writeFileSync("running", "");
+      process.once("SIGTERM", () => setTimeout(() => { rmSync("running"); process.exit(); }, 2000));
       ${startKron}`,
   });
   const supervised = Supervised.start("start", [], { directory, script: "npm", cwd: directory });
   const [, parent] = await supervised.line(/parent (\d+)/);
   await supervised.line(/is ready/);
-  const next = supervised.next(/beside another (\w+)/);
+  const next = supervised.next(/already running (\w+)/);
   process.kill(Number(parent), "SIGKILL");
   assert.is((await next)[1], "false");
   await supervised.stop();
@@ -254,7 +254,7 @@ function start(directory: string, script: string, options: readonly string[] = [
 
 function serve(port: number, body: string): string {
   return `import http from "node:http";
-    http.createServer((_, response) => response.end(${body})).listen(${port}, () => console.log("listens"));`;
+    http.createServer((_, response) => response.end(${body})).listen(${port}, () => console.log("listening"));`;
 }
 
 async function fetchText(port: number): Promise<string> {

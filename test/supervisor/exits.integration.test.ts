@@ -57,7 +57,7 @@ test("kills an app that hasn't exited by the drain timeout", async () => {
 
 test("a job can enqueue follow-up work while the supervisor is draining", async () => {
   const supervised = await Supervised.ready();
-  await supervised.startRun("hand over");
+  await supervised.startRun("follow up");
   supervised.signal("SIGTERM");
   await supervised.line(/for 1 running attempt to finish/);
   process.kill(supervised.appPid, "SIGUSR2");

@@ -32,7 +32,7 @@ test("callbacks run in the app, and the supervisor serves CLI commands", async (
 test("the app receives its supervisor's address but doesn't pass it on to child processes", async () => {
   const supervised = await Supervised.ready();
   assert.ok(
-    supervised.lines.some((line) => line.endsWith("supervised true")),
+    supervised.lines.some((line) => line.endsWith("variable removed: true")),
     "the variable is removed once Kron is loaded",
   );
   await supervised.stop();
@@ -127,10 +127,10 @@ test("an app with its own data directory runs an independent scheduler there", a
 test("shows the error from a script that throws", async () => {
   const directory = scratchDirectory();
   const script = join(directory, "broken.mjs");
-  writeFileSync(script, "console.log(process.argv.slice(2).join());\nthrow new Error('as planned');\n");
+  writeFileSync(script, "console.log(process.argv.slice(2).join());\nthrow new Error('deliberate failure');\n");
   const supervised = Supervised.start("x", ["--restart", "never"], { directory, script });
   assert.is((await supervised.exited).code, 1);
-  assert.ok(supervised.lines.some((line) => line.startsWith("app-0 ! ") && line.includes("as planned")));
+  assert.ok(supervised.lines.some((line) => line.startsWith("app-0 ! ") && line.includes("deliberate failure")));
 });
 
 test.after(killAllSupervisors);

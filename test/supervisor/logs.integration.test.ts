@@ -35,8 +35,8 @@ test("ps lists the supervisor and its instances, and logs follows their output a
   await follower.waitForStdout(/line 29/);
   writeFileSync(path, "after\n", { flag: "a" });
   renameSync(path, `${path}.1`);
-  writeFileSync(path, "in the next\n");
-  await follower.waitForStdout(/after\nin the next\n/);
+  writeFileSync(path, "in the new file\n");
+  await follower.waitForStdout(/after\nin the new file\n/);
   follower.child.kill();
   await follower.exited();
   assert.not.match(follower.stdout, /line 28/);

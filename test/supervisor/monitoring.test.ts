@@ -129,7 +129,7 @@ test("reconnects with growing delays until it succeeds", async () => {
   assert.equal(rig.triedAtMs, [100, 200, 300, 400, 500, 625, 782, 978]);
   await rig.clock.advance("1m");
   assert.is((rig.triedAtMs.at(-1) ?? 0) - (rig.triedAtMs.at(-2) ?? 0), 5_000);
-  rig.mayConnect = true;
+  rig.canConnect = true;
   await rig.clock.advance("5s");
   const count = rig.triedAtMs.length;
   await rig.clock.advance("1h");
@@ -149,7 +149,7 @@ test("stops a supervised app whose supervisor doesn't come back", async () => {
   await rig.clock.advance("1ms");
   assert.is(rig.exitCount, 1);
   const reconnected = new ReconnectingRig({ isSupervised: true });
-  reconnected.mayConnect = true;
+  reconnected.canConnect = true;
   await reconnected.clock.advance("1m");
   assert.equal([reconnected.triedAtMs.length, reconnected.exitCount], [1, 0]);
 });
@@ -192,7 +192,7 @@ class OutputRig {
 class ReconnectingRig {
   readonly clock = new VirtualClock();
   readonly triedAtMs: number[] = [];
-  mayConnect = false;
+  canConnect = false;
   exitCount = 0;
 
   constructor(options: Pick<ReconnectorOptions, "isSupervised" | "isUrgent">) {
@@ -203,7 +203,7 @@ class ReconnectingRig {
       keepAlive: true,
       connect: async () => {
         this.triedAtMs.push(this.clock.monotonicMs());
-        if (!this.mayConnect) throw new Error("nobody is there");
+        if (!this.canConnect) throw new Error("connection refused");
       },
       exit: () => {
         this.exitCount += 1;

@@ -34,7 +34,7 @@ test("detects every change, however the file or its directory is replaced", asyn
     try {
       for (const [version, command] of [save, save, "echo $V > app/a.js"].entries()) {
         execSync(`V=${version + 1}; ${command}`, { cwd: directory });
-        await until(() => seen === String(version + 1), `change ${version + 1} of ${watched} by ${save}`);
+        await until(() => seen === String(version + 1), `change ${version + 1} to ${watched}, saved with ${save}`);
       }
     } finally {
       watch.close();

@@ -16,12 +16,12 @@ test("each instance gets its own NODE_APP_INSTANCE, and is stopped with the sign
   writeFileSync(
     join(directory, "app.cjs"),
     `const instance = process.env.NODE_APP_INSTANCE;
-    const save = (signal) => { console.log("saved at", signal); process.exit(); };
+    const save = (signal) => { console.log("saved on", signal); process.exit(); };
     process.on("SIGINT", save);
     // Mimic the signal-exit package.
     globalThis[Symbol.for("signal-exit emitter")] = { count: 1 };
-    const waits = (signal) => process.listenerCount(signal) === 1 && process.exit();
-    for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, waits);
+    const exitIfLastListener = (signal) => process.listenerCount(signal) === 1 && process.exit();
+    for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, exitIfLastListener);
     setImmediate(() => {
       if (instance === "1") process.on("SIGTERM", save);
       if (instance === "2") process.off("SIGINT", save);
@@ -33,7 +33,7 @@ test("each instance gets its own NODE_APP_INSTANCE, and is stopped with the sign
   for (const instance of [0, 1, 2]) await run.waitForStdout(new RegExp(`app-${instance} . instance ${instance}`));
   run.child.kill("SIGTERM");
   await run.exited();
-  assert.equal(run.stdout.match(/.*saved.*/g)?.sort(), ["app-0 | saved at SIGINT", "app-1 | saved at SIGTERM"]);
+  assert.equal(run.stdout.match(/.*saved.*/g)?.sort(), ["app-0 | saved on SIGINT", "app-1 | saved on SIGTERM"]);
   assert.not.match(run.stderr, "SIGKILL");
 });
 

@@ -67,10 +67,10 @@ test("instances share a Unix socket even if each unlinks it first, and each gets
   const supervised = startApp(
     `import { existsSync, rmSync } from "node:fs";
     rmSync(${JSON.stringify(path)}, { force: true });
-    const answer = (request, response) => response.end(String(process.pid));
-    http.createServer(answer).listen({ path: ${JSON.stringify(path)}, readableAll: true, writableAll: true });
-    console.log("is there", existsSync(${JSON.stringify(path)}));
-    console.log("port", http.createServer(answer).listen(0).address().port, process.pid);`,
+    const handler = (request, response) => response.end(String(process.pid));
+    http.createServer(handler).listen({ path: ${JSON.stringify(path)}, readableAll: true, writableAll: true });
+    console.log("socket exists", existsSync(${JSON.stringify(path)}));
+    console.log("port", http.createServer(handler).listen(0).address().port, process.pid);`,
     ["-i", "2"],
   );
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*is ready`));
@@ -78,7 +78,7 @@ test("instances share a Unix socket even if each unlinks it first, and each gets
     const [, port, pid] = await supervised.line(new RegExp(`${name} \\| port (\\d+) (\\d+)`));
     assert.is(await fetchText({ port: Number(port) }), pid);
   }
-  await supervised.line(/is there true/);
+  await supervised.line(/socket exists true/);
   assert.is(statSync(path).mode & 0o666, 0o666);
   const first = Number(await fetchText({ socketPath: path }));
   process.kill(first, "SIGSTOP");
@@ -106,7 +106,7 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
       server.once("error", ({ code, port }) => resolve(code + " " + port));
       server.listen(...args, () => resolve(server.address().address));
     });
-    const own = http.createServer((_, response) => response.end("answer")).listen(${port});
+    const own = http.createServer((_, response) => response.end("ok")).listen(${port});
     await new Promise((resolve) => http.get("http://127.0.0.1:${port}", { agent: false }, resolve)).then((response) => response.resume());
     await new Promise((resolve) => own.close(resolve));
     const first = http.createServer();
@@ -117,7 +117,7 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
     console.log("again", await listen(first, ${port}, "0.0.0.0"));
     console.log("any", await listen(http.createServer(), 0, "127.0.0.1"));
     first.close();
-    console.log("at once", first.listen(${port}).address().port, first.listening);
+    console.log("sync", first.listen(${port}).address().port, first.listening);
     first.close((error) => console.log("closed", error, first.address()));
     console.log("abstract", await listen(http.createServer(), "\\0kron-test-${port}"));`);
   const outputOf = async (label: string): Promise<string> =>
@@ -127,7 +127,7 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
   assert.is(await outputOf("taken"), `EADDRINUSE ${takenPort}`);
   assert.is(await outputOf("again"), "0.0.0.0");
   assert.is(await outputOf("any"), "127.0.0.1");
-  assert.is(await outputOf("at once"), `${port} true`);
+  assert.is(await outputOf("sync"), `${port} true`);
   assert.is(await outputOf("closed"), "undefined null");
   assert.is(await outputOf("abstract"), "undefined");
   blocker.close();
@@ -138,12 +138,12 @@ test("a server in a worker thread shares its port between instances, and across 
   const port = await freePort();
   const supervised = startApp(
     `import { Worker } from "node:worker_threads";
-    const code = 'require("node:http").createServer((_, response) => response.end(String(process.pid))).listen(${port}, () => console.log("listens"))';
+    const code = 'require("node:http").createServer((_, response) => response.end(String(process.pid))).listen(${port}, () => console.log("listening"))';
     new Worker(code, { eval: true });`,
     ["-i", "2"],
   );
   await until(
-    () => supervised.lines.filter((line) => line.endsWith("listens")).length === 2,
+    () => supervised.lines.filter((line) => line.endsWith("listening")).length === 2,
     "both instances are listening",
   );
   const old = [...supervised.appPids];
@@ -160,7 +160,7 @@ test("a reload closes HTTP/2 sessions after their streams finish, and server.clo
   const supervised = startApp(
     `import http2 from "node:http2";
     const server = http2.createServer((request, response) => {
-      console.log("asked");
+      console.log("got request");
       request.resume().on("end", () => response.end(String(process.pid)));
     });
     server.listen(${port});
@@ -170,7 +170,7 @@ test("a reload closes HTTP/2 sessions after their streams finish, and server.clo
   await supervised.line(/is ready/);
   const session = connect(`http://127.0.0.1:${port}`);
   const stream = session.request({ ":method": "POST" }).setEncoding("utf8");
-  await supervised.line(/asked/);
+  await supervised.line(/got request/);
   supervised.signal("SIGHUP");
   await once(session, "goaway");
   assert.equal(await once(stream.end(), "data"), [String(supervised.appPids[0])]);

@@ -29,7 +29,7 @@ const logger: Logger = {
 };
 const reaper = new Reaper({ clock: systemClock(), random: systemRandom(), logger, graceMs: Number(graceMs) });
 
-const expected = reaper.expect();
+const expected = reaper.prepareSpawn();
 const [name, mark] = expected.variable;
 const child = spawn("/bin/sh", ["-c", command], {
   detached: true,

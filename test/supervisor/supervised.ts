@@ -48,7 +48,7 @@ export class Supervised {
     program: string,
   ) {
     this.dataDir = join(directory, "data");
-    this.file = join(directory, "noted");
+    this.file = join(directory, "attempts");
     const { KRON_HOME: _home, FORCE_COLOR: _color, ...environment } = process.env;
     this.child = spawn(
       process.execPath,

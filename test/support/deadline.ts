@@ -65,8 +65,8 @@ async function measureSlowness(): Promise<number> {
 }
 
 /**
- * Polls `poll` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout, rejects with `description` in
- * the message.
+ * Polls `poll` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout, rejects with
+ * `description` in the message.
  */
 export async function until<Result>(
   poll: () => Result | Promise<Result>,

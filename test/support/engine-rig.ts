@@ -36,13 +36,11 @@ import { recentRows } from "./recent-rows.ts";
 import { RigCallbacks } from "./rig-callbacks.ts";
 import { RigTargets } from "./rig-targets.ts";
 
-/** A recorded event. */
 export interface RecordedEvent {
   readonly name: keyof KronEvents;
   readonly event: unknown;
 }
 
-/** Options for `EngineRig`. */
 export interface RigOptions {
   readonly concurrency?: number;
   readonly orphanAfterMs?: number;
@@ -127,7 +125,7 @@ export class EngineRig {
     progress: (_order, fraction) => this.emitted.push({ name: "progress", event: { fraction } }),
   };
   /** The attached apps that the test has created, by ID. */
-  readonly apps = new Map<string, { readonly condition: ProcessCondition; readonly left: readonly Message[] }>();
+  readonly apps = new Map<string, { readonly condition: ProcessCondition; readonly spooled: readonly Message[] }>();
   /** Adopts the next engine's running attempts if that engine steps down. */
   successor: AppAttempts | undefined;
   /** The `notify` option for the next start. */
@@ -140,7 +138,7 @@ export class EngineRig {
   targets!: RigTargets;
   commands!: Commands;
   /** The full run history. */
-  source!: History;
+  runHistory!: History;
   processClock!: ProcessClock;
   /** Wraps `runner` to simulate the loss of a callback's process. */
   callbacks!: RigCallbacks;
@@ -160,7 +158,7 @@ export class EngineRig {
     const { concurrency = 64, orphanAfterMs = 5_000, maxWaiting = 10_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
-    this.source = new History({ state, retention: defaultRetention, clock: this.clock });
+    this.runHistory = new History({ state, retention: defaultRetention, clock: this.clock });
     const { successor } = this;
     const runner = new CallbackRunner(
       clock,
@@ -180,11 +178,11 @@ export class EngineRig {
       isConcurrencyCeiling: this.#options.concurrency !== undefined,
       orphanAfterMs,
       ...(this.#options.hasNames === true && { process: `rig@host:${this.#boots + 1}` }),
-      history: () => this.source,
+      history: () => this.runHistory,
       processProbe: {
         realClock: clock,
         conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",
-        spooledMessagesOf: (id) => this.apps.get(id)?.left ?? [],
+        spooledMessagesOf: (id) => this.apps.get(id)?.spooled ?? [],
       },
       adoptAttempts: successor && ((attempts) => successor.adopt(attempts)),
       runner: new RunnerSet(callbacks, { module: targets, command: targets, http: targets, hook: targets }, targetOf),

@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 /**
  * - `unit`: `npm test`. Fast, deterministic and offline, and needs nothing but Node.js.
  * - `integration`: needs many processes, PostgreSQL, tmux or Chromium.
- * - `campaign`: injects faults at length, or installs packages from the registry.
+ * - `campaign`: long fault injection runs, and tests that install packages from the registry.
  */
 export const tiers = ["unit", "integration", "campaign"] as const;
 
@@ -21,7 +21,7 @@ export function tierOf(file: string): Tier {
 }
 
 /**
- * Returns the compiled test files under `root` that are in one of the `selectedTiers` tiers and match one of `patterns` (if any are given). The
+ * Returns the compiled test files under `root` that are in one of `selectedTiers` and match one of `patterns` (if any are given). The
  * slowest come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that match nothing.
  */
 export function findTestFiles(

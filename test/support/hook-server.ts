@@ -6,7 +6,6 @@ import { text } from "node:stream/consumers";
 import type { Notification } from "../../src/index.ts";
 import { until } from "./deadline.ts";
 
-/** A recorded request. */
 export interface HookCall {
   /** The method and URL, such as `POST /s3cret/start?rid=…`. */
   readonly line: string;

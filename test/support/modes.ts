@@ -21,7 +21,6 @@ export const modes = [
   "postgres follower",
 ] as const;
 
-/** One of `modes`. */
 export type Mode = (typeof modes)[number];
 
 /** A started instance, and whatever it's attached to. Only `kron` has handlers. */
@@ -90,7 +89,7 @@ export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Dep
         () => true,
         () => false,
       ),
-    () => `attached: ${service.stderr}`,
+    () => `the instance has attached. Output so far:\n${service.stderr}`,
   );
   const close = async (): Promise<void> => {
     await stop(kron);

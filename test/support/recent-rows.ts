@@ -2,7 +2,7 @@
 
 import type { FinishedRun, HistoryFilter } from "../../src/core/model/history.ts";
 import type { State } from "../../src/core/state/state.ts";
-import { type BlockRows, createRowFinder, rowsOf } from "../../src/history/block.ts";
+import { type BlockRows, createRowFinder, decodeBlockRows } from "../../src/history/block.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import { blockFilterOf, seriesNames } from "../../src/history/summary.ts";
 
@@ -12,7 +12,7 @@ export function recentRows(state: State, filter: HistoryFilter = {}): FinishedRu
   const finder = createRowFinder(filter, blockFilterOf(filter), { nowMs: 0, ageMs: 0 });
   const find = (rows: BlockRows | undefined): FinishedRun[] =>
     rows === undefined ? [] : finder(rows, Number.POSITIVE_INFINITY);
-  const closed = recent.waiting.flatMap((block) => find(rowsOf(block)));
-  const open = seriesNames.flatMap((series) => find(recent.openOf(series)?.rows));
+  const closed = recent.waiting.flatMap((block) => find(decodeBlockRows(block)));
+  const open = seriesNames.flatMap((series) => find(recent.openBlockOf(series)?.rows));
   return [...closed, ...open].sort((a, b) => b.seq - a.seq);
 }

@@ -12,7 +12,6 @@ import { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
 import type { EngineRig } from "./engine-rig.ts";
 import { quiet } from "./quiet.ts";
 
-/** Options for `RigApp`. */
 export interface RigAppOptions {
   readonly concurrency?: number;
   /** Whether the app shares the runtime's slots, as a supervised app does. */
@@ -26,7 +25,7 @@ export class RigApp {
   readonly attempts: AppAttempts;
   readonly callbacks = new Map<string, Callback>();
   /** Messages that the app spooled to the data directory. */
-  readonly left: Message[] = [];
+  readonly spooled: Message[] = [];
   /** Each time the runtime closed the app's connection, as `blocked` or `closed`. */
   readonly closeReasons: string[] = [];
   /** Messages received from the runtime. */
@@ -148,7 +147,7 @@ export class RigApp {
   /** Shuts down while disconnected, spooling results to the data directory. The process stays alive. */
   shutDownDisconnected(): void {
     this.attempts.leave();
-    this.left.push(...this.attempts.results, [FromApp.LEAVE]);
+    this.spooled.push(...this.attempts.results, [FromApp.LEAVE]);
   }
 
   /** Sends a raw message to the runtime. */

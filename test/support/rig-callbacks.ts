@@ -24,7 +24,7 @@ export class RigCallbacks implements Runner {
     return this.#inner.canRun(timerIndex) && !this.#gone.has(timerIndex);
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { timerIndex } = spec;
     if (this.#gone.has(timerIndex)) {
       done(lost);

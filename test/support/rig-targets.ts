@@ -6,7 +6,7 @@ import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "..
 export class RigAttempt implements AttemptHandle {
   readonly spec: AttemptSpec;
   /** Finishes the attempt with the given result. */
-  readonly end: (end: AttemptResult) => void;
+  readonly end: (result: AttemptResult) => void;
   /** The abort reasons received. There should be at most one. */
   readonly aborts: Error[] = [];
   terminations = 0;
@@ -15,7 +15,7 @@ export class RigAttempt implements AttemptHandle {
   /** See `AttemptHandle`. Undefined unless the test sets it. */
   executingMs?: () => number | undefined;
 
-  constructor(spec: AttemptSpec, end: (end: AttemptResult) => void) {
+  constructor(spec: AttemptSpec, end: (result: AttemptResult) => void) {
     this.spec = spec;
     this.end = end;
   }
@@ -37,7 +37,7 @@ export class RigTargets implements TargetRunner {
   /** Called as each attempt starts. */
   onStart: ((attempt: RigAttempt) => void) | undefined;
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const attempt = new RigAttempt(spec, done);
     this.attempts.push(attempt);
     this.onStart?.(attempt);

@@ -37,8 +37,8 @@ export function killTestProcesses(): void {
 }
 
 /**
- * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `stallTimeoutMs`, or if any other phase takes
- * that long. Never rejects.
+ * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `stallTimeoutMs`, or if any other phase
+ * takes that long. Never rejects.
  */
 export async function runTestFile(
   root: string,
@@ -162,7 +162,7 @@ function findFailures(report: TestReport | undefined, { exit, problems }: ExitSt
   if (report === undefined) all.push(`no report (exit ${exit}); does it use test/support/suite.ts?`);
   else all.push(...report.problems);
   if (report !== undefined && report.failed > 0) all.push(`${report.failed} failed`);
-  if (all.length === 0 && exit !== "0") all.push(`all tests passed, but exit ${exit}`);
+  if (all.length === 0 && exit !== "0") all.push(`all tests passed, but the process exited with ${exit}`);
   return all;
 }
 

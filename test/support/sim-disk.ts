@@ -283,7 +283,7 @@ export class SimDisk implements Disk {
 
   createDirectory(rawPath: string): void {
     const path = normalizePath(rawPath);
-    this.#beforeCall("makeDirectory", path);
+    this.#beforeCall("createDirectory", path);
     this.#directories.add(path);
   }
 

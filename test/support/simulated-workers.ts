@@ -99,13 +99,13 @@ export class SimulatedWorkers {
   #reportOn(claim: Claim): Report {
     const { random } = this.#host;
     const error = { name: "Error", message: "boom" };
-    const name = attemptRefOf(claim);
+    const attempt = attemptRefOf(claim);
     return random.pick<Report>([
-      { ...name, outcome: "succeeded", result: { n: 1 } },
-      { ...name, outcome: "succeeded" },
-      { ...name, outcome: "failed", error },
-      { ...name, outcome: "failed", error, noRetry: random.chance(0.3) },
-      { ...name, outcome: random.chance(0.3) ? "released" : "succeeded" },
+      { ...attempt, outcome: "succeeded", result: { n: 1 } },
+      { ...attempt, outcome: "succeeded" },
+      { ...attempt, outcome: "failed", error },
+      { ...attempt, outcome: "failed", error, noRetry: random.chance(0.3) },
+      { ...attempt, outcome: random.chance(0.3) ? "released" : "succeeded" },
     ]);
   }
 

@@ -43,7 +43,7 @@ delete process.env[REPORT_VARIABLE];
 
 process.on("exit", (code) => {
   for (const { name } of suitesNotRun) problems.push(`suite "${name}" was never run()`);
-  if (suitesUnfinished > suitesNotRun.size) problems.push("exited before the last suite was over");
+  if (suitesUnfinished > suitesNotRun.size) problems.push("exited before the last suite finished");
   if (counts.registered + counts.skipped === 0) problems.push("no tests");
   const finished = counts.passed + counts.failed;
   if (finished !== counts.registered) problems.push(`only ${finished} of ${counts.registered} tests finished`);

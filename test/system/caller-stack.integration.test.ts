@@ -43,7 +43,7 @@ test("an error's stack starts at the caller's line, whether it's thrown synchron
     () => kron.enqueue("mail", payload),
     () => task.enqueue(payload),
     () => client.pause(""),
-    () => client.search("nothing listens there"),
+    () => client.search("unreachable server"),
     () => dashboard(kron as never, {} as never),
     () => kron.pause("unknown"),
     () => kron.tenant("acme").trigger("unknown"),

@@ -57,7 +57,7 @@ test("other lines get a kron: prefix, their fields and their hint", () => {
 });
 
 test("mentions a timer's ID only once", () => {
-  equal(format("A due timer waits", { timerId: "a", reason: "full" }), ["a: A due timer waits reason=full"]);
+  equal(format("A timer is waiting", { timerId: "a", reason: "full" }), ["a: A timer is waiting reason=full"]);
   equal(format('Timer "a" cannot run yet', { timerId: "a" }), ['Timer "a" cannot run yet']);
 });
 

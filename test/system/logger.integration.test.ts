@@ -30,7 +30,7 @@ async function linesOf(code: string, level?: string): Promise<Record<string, unk
 test("createDefaultLogger() writes JSON lines to stderr at warn level and above", async () => {
   const lines = await linesOf(`
     const logger = createDefaultLogger();
-    logger.info({}, "too light");
+    logger.info({}, "filtered out");
     logger.warn({ timer: "a" }, "early");
     const cause = Object.assign(new Error("worse"), { code: "ENOENT" });
     logger.error({ error: new TypeError("bad", { cause }), index: 2n ** 60n }, "late");`);
@@ -51,8 +51,8 @@ test("createDefaultLogger() writes JSON lines to stderr at warn level and above"
 });
 
 test("createDefaultLogger() falls back to a string for fields that JSON can't represent", async () => {
-  const [line] = await linesOf(`const a = { b: 1 }; a.a = a; createDefaultLogger().warn(a, "round");`);
-  assert.equal([line?.msg, line?.fields], ["round", "<ref *1> { b: 1, a: [Circular *1] }"]);
+  const [line] = await linesOf(`const a = { b: 1 }; a.a = a; createDefaultLogger().warn(a, "circular");`);
+  assert.equal([line?.msg, line?.fields], ["circular", "<ref *1> { b: 1, a: [Circular *1] }"]);
 });
 
 test("createDefaultLogger() strips internal frames from an attempt's error", async () => {
@@ -63,7 +63,7 @@ test("createDefaultLogger() strips internal frames from an attempt's error", asy
 
 test("createDefaultLogger() loses no lines when a pipe is full", async () => {
   const lines = await linesOf(`
-    process.stderr; // from here on the pipe does not block
+    process.stderr; // Accessing it makes the pipe non-blocking.
     for (let n = 0; n < 500; n++) createDefaultLogger().warn({ text: "x".repeat(1_000) }, "line");
     process.exit(0);`);
   assert.is(lines.length, 500);
@@ -96,11 +96,11 @@ test("createDefaultLogger() writes plain text with a priority on each line under
 
 test("createDefaultLogger() honors KRON_LOG_FORMAT", async () => {
   const output = await stderrOf(`
-    const log = (KRON_LOG_FORMAT) => createDefaultLogger({ KRON_LOG_FORMAT }).warn({}, "said");
+    const log = (KRON_LOG_FORMAT) => createDefaultLogger({ KRON_LOG_FORMAT }).warn({}, "hello");
     for (const format of ["text", "Journal", "json", "xml"]) log(format);`);
   const [plain, journal, json, warning, fallback] = output.split("\n");
-  assert.equal([plain, journal], ["kron: said", "<4>kron: said"]);
-  for (const line of [json, fallback]) assert.is((JSON.parse(line ?? "") as { msg: string }).msg, "said");
+  assert.equal([plain, journal], ["kron: hello", "<4>kron: hello"]);
+  for (const line of [json, fallback]) assert.is((JSON.parse(line ?? "") as { msg: string }).msg, "hello");
   assert.match(warning ?? "", /Unknown KRON_LOG_FORMAT \\"xml\\"/);
 });
 

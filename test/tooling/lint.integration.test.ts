@@ -79,7 +79,7 @@ const rejected: readonly Sample[] = [
 const allowed: readonly (readonly [title: string, path: string, source: string])[] = [
   ["core importing core", "src/core/a1.ts", uses("./r9.ts")],
   ["a core subdirectory importing core", "src/core/time/a2.ts", uses("../r9.ts")],
-  ["ports importing core types", "src/ports-like/a1.ts", usesType("../core/r9.ts")],
+  ["another module importing core types", "src/other/a1.ts", usesType("../core/r9.ts")],
   ["an I/O module importing Node", "src/ipc/a1.ts", uses("node:net")],
   ["the composition root importing I/O modules", "src/kron.ts", uses("./journal/frame.ts")],
   ["a command importing I/O modules", "bin/commands/a1.ts", uses("../../src/journal/format/frame.ts")],

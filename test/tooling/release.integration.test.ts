@@ -25,7 +25,7 @@ function release(args: readonly string[], env: Readonly<Record<string, string>> 
     encoding: "utf8",
     env: { ...process.env, PATH: `${binDirectory}:${process.env.PATH}`, CALLS: calls, ...env },
   });
-  return { status, stderr, isChecked: readFileSync(calls, "utf8").includes("checks") };
+  return { status, stderr, hasRunChecks: readFileSync(calls, "utf8").includes("checks") };
 }
 
 test.before(() => {
@@ -45,11 +45,11 @@ test.before(() => {
 });
 
 test("dry runs, failed checks, and a rejected push don't change anything", () => {
-  const passed = { status: 0, stderr: "", isChecked: true };
+  const passed = { status: 0, stderr: "", hasRunChecks: true };
   assert.equal(release(["0.10.0", "--dry-run"]), passed);
   assert.equal(release(["1.0.0-rc.1"], { npm_config_dry_run: "true" }), passed);
   const failed = release(["0.10.0"], { FAILS: "1" });
-  assert.equal([failed.status, failed.isChecked], [1, true]);
+  assert.equal([failed.status, failed.hasRunChecks], [1, true]);
   assert.match(release(["0.8.0"]).stderr, "Expected 0.9.0 or a later version");
   const hook = join(remote, "hooks/update");
   writeFileSync(hook, '#!/bin/sh\ntest "$1" != refs/heads/main\n', { mode: 0o755 });
@@ -61,7 +61,7 @@ test("dry runs, failed checks, and a rejected push don't change anything", () =>
 });
 
 test("checks, commits, tags, and pushes a release, and rejects a repeat", () => {
-  assert.equal(release(["0.10.0"]), { status: 0, stderr: "", isChecked: true });
+  assert.equal(release(["0.10.0"]), { status: 0, stderr: "", hasRunChecks: true });
   for (const path of [directory, remote]) assert.is(git("-C", path, "describe"), "v0.10.0");
   assert.match(
     readFileSync(join(directory, "CHANGELOG.md"), "utf8"),
@@ -70,7 +70,7 @@ test("checks, commits, tags, and pushes a release, and rejects a repeat", () => 
   writeFileSync(join(directory, "forgotten.txt"), "");
   const again = release(["0.10.0"]);
   assert.match(again.stderr, /tag v0\.10\.0 already exists\n.*uncommitted changes\n.*lists no changes/);
-  assert.is(again.isChecked, false);
+  assert.is(again.hasRunChecks, false);
 });
 
 test.run();

@@ -9,7 +9,7 @@ import { runFixtures } from "./fixture-run.ts";
 
 const test = suite("test runner");
 
-const good = `const test = suite("good"); test("holds", () => {}); test.run();`;
+const good = `const test = suite("good"); test("passes", () => {}); test.run();`;
 /** Blocks the process forever without using CPU. */
 const hang = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);";
 
@@ -70,12 +70,12 @@ const failures: readonly (readonly [title: string, expectedOutput: RegExp, sourc
   ],
   [
     "process.exit(0) in an after hook",
-    /exited before the last suite was over/,
+    /exited before the last suite finished/,
     `const test = suite("s"); test("t", () => {}); test.after(() => process.exit(0)); test.run();`,
   ],
   [
     "an unhandled rejection after the last test",
-    /Error: late[\s\S]*all tests passed, but exit 1/,
+    /Error: late[\s\S]*all tests passed, but the process exited with 1/,
     `const test = suite("s"); test("t", () => {});
      test.after(() => { setTimeout(() => Promise.reject(new Error("late")), 20); }); test.run();`,
   ],
@@ -131,9 +131,9 @@ test("reruns a file that hangs on exit, as Node.js 20 occasionally does", () => 
 });
 
 test("passes good files, and counts and names skipped tests", () => {
-  const skips = `const test = suite("s"); test("t", () => {}); test.skip("far", "no network"); test.run();`;
+  const skips = `const test = suite("s"); test("t", () => {}); test.skip("remote", "no network"); test.run();`;
   const run = runFixtures({ "good.test.js": good, "sub/skips.test.js": skips });
-  assert.match(run.output, /^skipped: s: far \(no network\)$/m);
+  assert.match(run.output, /^skipped: s: remote \(no network\)$/m);
   assert.is(run.lastLine, "2 passed, 0 failed, 1 skipped");
   assert.is(run.exitCode, 0);
 });

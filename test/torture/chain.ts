@@ -115,7 +115,7 @@ class Chain {
 
   /** Simulates power loss by damaging unsynced bytes, unless they might include acknowledged writes. */
   #tear({ facts, wasKilled }: ProcessResult): void {
-    const has = (test: (fact: Fact) => boolean): boolean => facts.some(test);
+    const has = (predicate: (fact: Fact) => boolean): boolean => facts.some(predicate);
     if (has(({ kind }) => kind === "open")) this.#mayHaveUnsyncedAcks = false;
     this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "disk" && fact.fault === "full");
     this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "options" && !fact.syncsBeforeAck);

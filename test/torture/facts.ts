@@ -16,7 +16,7 @@ export type Rule =
 /** The kinds of request that a process makes. */
 export type RequestKind = "schedule" | "pause" | "resume" | "cancel" | "trigger" | "checkpoint";
 
-/** Every timer's payload. It identifies the definition, and lets a later process register the same one again. */
+/** Every timer's payload. `mark` is a unique ID for the definition, and the rest lets a later process register the same one again. */
 export interface Mark {
   readonly mark: string;
   readonly rule: Rule;

@@ -6,7 +6,7 @@
 import type { RunOutcome } from "../../src/index.ts";
 import type { Fact, FoundRun } from "./facts.ts";
 
-const outcomeOfEvent: Readonly<Record<string, RunOutcome>> = {
+const outcomeByEvent: Readonly<Record<string, RunOutcome>> = {
   RUN_SUCCEEDED: "SUCCEEDED",
   RUN_DEAD: "DEAD",
   RUN_CANCELLED: "CANCELLED",
@@ -33,7 +33,7 @@ export class HistoryLedger {
   record(fact: Fact): void {
     if (fact.kind === "run") {
       const { type, runId, atMs = 0 } = fact.event;
-      const outcome = outcomeOfEvent[type];
+      const outcome = outcomeByEvent[type];
       if (outcome !== undefined) this.#finished.set(runId, { runId, outcome, atMs });
     } else if (fact.kind === "disk") this.#wasDiskFull ||= fact.fault === "full";
     else if (fact.kind === "surveying") this.#expected = [...this.#finished.values()];

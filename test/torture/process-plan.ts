@@ -23,7 +23,7 @@ export interface ProcessPlan {
   /** Request a checkpoint this long after opening. */
   readonly checkpointsAfterMs: number | undefined;
   /** Finish all existing runs without creating more, then shut down. */
-  readonly settles: boolean;
+  readonly shouldDrain: boolean;
 }
 
 /** Picks a random plan that ends in a kill, or occasionally in a graceful shutdown. */
@@ -35,7 +35,7 @@ export function randomProcessPlan(random: Seeded, directory: string, plan: Direc
     disk: plan.hasFaultyDisk ? randomDiskPlan(random) : undefined,
     closesAfterMs: undefined,
     checkpointsAfterMs: random.chance(0.4) ? random.int(0, 80) : undefined,
-    settles: false,
+    shouldDrain: false,
   };
   const isKilledByDisk = base.disk?.diesAtOperation !== undefined;
   const kill = (when: KillPlan["when"], minMs: number, maxMs: number): ProcessPlan => ({
@@ -64,7 +64,7 @@ export function finalProcessPlan(random: Seeded, directory: string, plan: Direct
     disk: undefined,
     closesAfterMs: undefined,
     checkpointsAfterMs: undefined,
-    settles: true,
+    shouldDrain: true,
   };
 }
 

@@ -182,10 +182,10 @@ test("detects an attempt that starts twice, out of order, or after its run finis
   const early = [started("r3", 1, 30, 1_150), started("r3", 2, 31, 1_150)];
   assertFinds(findProblems([...setup, ...early], [survey(rows, 1_200)]), /before attempt 1 reported a result/);
   assertFinds(findProblems([...setup, started("r3", 1, 15, 1_150)], [survey(rows, 1_200)]), /token 15 after 20/);
-  const unlost = row("r3", 1_150, 31, { attempts: 2 });
+  const withoutFailure = row("r3", 1_150, 31, { attempts: 2 });
   const processes = [[...setup, started("r3", 1, 30, 1_150)], [started("r3", 2, 31, 1_150)]] as const;
   assertFinds(
-    findProblems(...processes, [survey([...rows, unlost], 1_200)]),
+    findProblems(...processes, [survey([...rows, withoutFailure], 1_200)]),
     /r3 attempt 1 has no result in the history/,
   );
 });
@@ -266,8 +266,15 @@ test("detects occurrences lost in a schedule change", () => {
       reason: "updated",
     },
   };
-  const passed = { ...row("", 1_150, 0), outcome: "MISSED", runId: undefined, lastMs: 1_200, count: 2, dueMs: 1_240 };
-  const complete = [survey([...rows, passed as SurveyedRow], 1_310, { mark: "m2" })];
+  const missedRow = {
+    ...row("", 1_150, 0),
+    outcome: "MISSED",
+    runId: undefined,
+    lastMs: 1_200,
+    count: 2,
+    dueMs: 1_240,
+  };
+  const complete = [survey([...rows, missedRow as SurveyedRow], 1_310, { mark: "m2" })];
   assert.equal(findProblems([...setup, missed, ...change], complete), []);
 });
 

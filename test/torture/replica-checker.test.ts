@@ -59,14 +59,14 @@ test("finds no problems in a consistent trace", () => {
 });
 
 test("detects a reused key, run ID, or fencing token, and a token that goes backward", () => {
-  const first = { kind: "identifiers", key: "k", runId: "r", token: 7, order: "a", atMs: 1 } as const;
-  const second = { ...first, key: "l", runId: "s", token: 8, order: "b", atMs: 3 } as const;
-  const ordered = { kind: "enqueuing", mark: "b", atMs: 2 } as const;
-  equal(findProblems(first, ordered, second), "");
+  const first = { kind: "identifiers", key: "k", runId: "r", token: 7, requestMark: "a", atMs: 1 } as const;
+  const second = { ...first, key: "l", runId: "s", token: 8, requestMark: "b", atMs: 3 } as const;
+  const enqueuing = { kind: "enqueuing", mark: "b", atMs: 2 } as const;
+  equal(findProblems(first, enqueuing, second), "");
   match(findProblems(first, { ...second, key: "k" }), "Key k was used for both a and b");
   match(findProblems(first, { ...second, runId: "r" }), "Run r was used");
   match(findProblems(first, { ...second, token: 7 }), "Token 7 was used");
-  match(findProblems(first, ordered, { ...second, token: 6 }), "got token 6 after 7");
+  match(findProblems(first, enqueuing, { ...second, token: 6 }), "got token 6 after 7");
 });
 
 test("reports a lost job unless the database may have rolled it back", () => {

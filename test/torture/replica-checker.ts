@@ -34,13 +34,13 @@ export type ReplicaFact =
     }
   /** A job is about to be enqueued. */
   | { readonly kind: "enqueuing"; readonly mark: string; readonly atMs: number }
-  /** An attempt's identifiers. `order` is the mark of its job or trigger, if any. */
+  /** An attempt's identifiers. `requestMark` is the mark of its job or trigger, if any. */
   | {
       readonly kind: "identifiers";
       readonly key: string;
       readonly runId: string;
       readonly token: number;
-      readonly order: string | undefined;
+      readonly requestMark: string | undefined;
       readonly atMs: number;
     }
   /** The app was warned that changes may have been lost. */
@@ -180,10 +180,10 @@ export class ReplicaChecker {
   finish(): void {
     this.#checkIdentifiers();
     const starts: number[] = [];
-    const rowOfTimer = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
+    const rowByTimer = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
     for (const [mark, { status, timer = "", run, resultToken, startCount, hasStarted }] of this.#jobs) {
       // If the process died just before calling the handler, only the timer ID links the job to its run.
-      const row = run === undefined ? rowOfTimer.get(timer) : this.#rows.get(run);
+      const row = run === undefined ? rowByTimer.get(timer) : this.#rows.get(run);
       const isOnce = mark.startsWith("once ");
       if (isOnce && startCount > 1) this.problems.push(`Job ${mark} started ${startCount} times despite retry: false`);
       if (isOnce && row?.startedMs !== undefined) starts.push(row.startedMs);
@@ -196,9 +196,9 @@ export class ReplicaChecker {
         this.problems.push(`Job ${mark} finished with token ${resultToken}, but the history has ${row?.token}`);
       }
     }
-    starts.sort((one, other) => one - other);
-    for (const [at, startedMs] of starts.entries()) {
-      const next = starts[at + onceRate];
+    starts.sort((a, b) => a - b);
+    for (const [index, startedMs] of starts.entries()) {
+      const next = starts[index + onceRate];
       if (next !== undefined && next < startedMs + 1_000) {
         this.problems.push(`More than ${onceRate} runs started within a second of ${startedMs}`);
       }
@@ -213,9 +213,9 @@ export class ReplicaChecker {
         this.problems.push(`Timer ${id} was acknowledged but is missing`);
     }
     for (const [timer, rows] of this.#ticks) {
-      rows.sort((one, other) => one.firstMs - other.firstMs);
-      for (const [at, { firstMs }] of rows.entries()) {
-        const last = rows[at - 1]?.lastMs;
+      rows.sort((a, b) => a.firstMs - b.firstMs);
+      for (const [index, { firstMs }] of rows.entries()) {
+        const last = rows[index - 1]?.lastMs;
         if (last !== undefined && firstMs !== last + tickMs) {
           this.problems.push(`${timer}: ${firstMs} follows ${last} in the history`);
         }
@@ -228,22 +228,22 @@ export class ReplicaChecker {
    */
   #checkIdentifiers(): void {
     const users = new Map<string, string>();
-    const use = (number: string, user: string): void => {
-      const before = users.get(number) ?? user;
-      if (before !== user) this.problems.push(`${number} was used for both ${before} and ${user}`);
-      users.set(number, user);
+    const use = (identifier: string, user: string): void => {
+      const before = users.get(identifier) ?? user;
+      if (before !== user) this.problems.push(`${identifier} was used for both ${before} and ${user}`);
+      users.set(identifier, user);
     };
     /** The facts that set a new highest token. */
     const highestTokens: Identifiers[] = [];
-    for (const fact of this.#identifiers.sort((one, other) => one.atMs - other.atMs)) {
-      const { key, runId, token, order, atMs } = fact;
+    for (const fact of this.#identifiers.sort((a, b) => a.atMs - b.atMs)) {
+      const { key, runId, token, requestMark, atMs } = fact;
       use(`Token ${token}`, `${key} at ${atMs}`);
       use(`Run ${runId}`, key);
-      if (order !== undefined) use(`Key ${key}`, order);
-      const enqueuedAtMs = this.#enqueuedAtMs.get(order ?? "") ?? 0;
-      const before = highestTokens.findLast((one) => one.atMs < enqueuedAtMs);
+      if (requestMark !== undefined) use(`Key ${key}`, requestMark);
+      const enqueuedAtMs = this.#enqueuedAtMs.get(requestMark ?? "") ?? 0;
+      const before = highestTokens.findLast((highest) => highest.atMs < enqueuedAtMs);
       if (before !== undefined && token <= before.token)
-        this.problems.push(`Job ${order} got token ${token} after ${before.token}`);
+        this.problems.push(`Job ${requestMark} got token ${token} after ${before.token}`);
       if (token > (highestTokens.at(-1)?.token ?? 0)) highestTokens.push(fact);
     }
   }
@@ -266,12 +266,14 @@ export class ReplicaChecker {
     this.#surveyedIds.add(id);
     const { confirmed, possible = confirmed } = known;
     // Any other state means that a run is in progress or the timer has finished.
-    const now = { scheduled: "active", orphaned: "active", paused: "paused", cancelled: "cancelled" }[state as string];
+    const actual = { scheduled: "active", orphaned: "active", paused: "paused", cancelled: "cancelled" }[
+      state as string
+    ];
     const fits = (known: KnownTimer["state"]): boolean =>
-      now === undefined || known === now || (known === "exists" && now !== "cancelled");
-    if ([confirmed, possible].some((one) => one.mark === mark && fits(one.state))) return;
+      actual === undefined || known === actual || (known === "exists" && actual !== "cancelled");
+    if ([confirmed, possible].some((timer) => timer.mark === mark && fits(timer.state))) return;
     const expected = possible === confirmed ? [confirmed] : [confirmed, possible];
-    const descriptions = expected.map((one) => `${one.state} with definition ${one.mark}`);
+    const descriptions = expected.map((timer) => `${timer.state} with definition ${timer.mark}`);
     this.problems.push(`Timer ${id} is ${state} with definition ${mark}, but should be ${descriptions.join(" or ")}`);
   }
 

@@ -22,16 +22,17 @@ export interface ReplicaPlan {
   readonly name: string;
   readonly seed: number;
   /** Make no new requests, wait for all runs to finish, and report the final state. */
-  readonly settles: boolean;
+  readonly shouldDrain: boolean;
 }
 
-const { url, dataDir, name, seed, settles } = JSON.parse(process.argv[2] ?? "") as ReplicaPlan;
+const { url, dataDir, name, seed, shouldDrain } = JSON.parse(process.argv[2] ?? "") as ReplicaPlan;
 const random = new Seeded(seed);
 const database = url === undefined ? undefined : Database.open(url);
 const noop = (): void => undefined;
 const logger = { debug: noop, info: noop, warn: noop, error: noop };
 /** Half of the replicas get a disk that's briefly full. */
-const full = settles || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
+const full =
+  shouldDrain || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
 const diskPlan = { maxSyncDelayMs: 0, full, failsAtSync: undefined, diesAtOperation: undefined };
 const skews = [0, 0, -3_600_000, -40_000, 2_000, 40_000, 3_600_000];
 const clock = skewedClock(random.pick(skews));
@@ -72,7 +73,7 @@ const retryableStartCodes = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_
 let markCount = 0;
 /** Timers that no other process changes. */
 const ownTimerIds = Array.from({ length: ownTimers }, nextMark);
-/** The own timers whose current schedule runs once. */
+/** The subset of `ownTimerIds` that are currently one-time timers. */
 const ownJobIds = new Set<string>();
 
 process.on("uncaughtException", reportError);
@@ -93,10 +94,10 @@ for (const tenant of tenants) {
     overlap: "queue",
     retry: { maxInterruptions: 1_000 },
   } as const;
-  if (!settles) void timersOf(tenant).schedule("tick", { ...options, task: "work" });
+  if (!shouldDrain) void timersFor(tenant).schedule("tick", { ...options, task: "work" });
 }
 await start();
-if (settles) await drain();
+if (shouldDrain) await drain();
 else {
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
@@ -138,7 +139,7 @@ async function enqueueJob(): Promise<void> {
   if (database !== undefined && random.chance(0.3)) return enqueueInTransaction(database, tenant, task, mark);
   const requestFact = { kind: "job" as const, mark, status: "requested" as const, timer: "" };
   await request(requestFact, async () => {
-    const job = await timersOf(tenant).enqueue(task, mark);
+    const job = await timersFor(tenant).enqueue(task, mark);
     requestFact.timer = `${tenant}/${job.timerId}`;
     if (random.chance(0.2)) void reportResult(mark, job.finished());
   });
@@ -150,7 +151,7 @@ async function enqueueInTransaction(database: Database, tenant: Tenant, task: st
   reportFact({ kind: "job", mark, status: isRolledBack ? "rolled-back" : "requested" });
   try {
     const { timerId } = await database.transaction(async (query) => {
-      const job = await timersOf(tenant)
+      const job = await timersFor(tenant)
         .within((statement) => query(statement))
         .enqueue(task, mark);
       if (isRolledBack) throw rollback;
@@ -187,7 +188,7 @@ async function change(index: number): Promise<void> {
       return applyChange("cancelled", () => kron.cancel(id));
     case 3: {
       const mark = nextMark();
-      const trigger = () => kron.trigger(id, { payload: { order: mark, mark } });
+      const trigger = () => kron.trigger(id, { payload: { requestMark: mark, mark } });
       // Triggering a finished job reactivates it and replaces its payload.
       return ownJobIds.has(id) ? applyChange({ mark }, trigger) : request(undefined, trigger);
     }
@@ -230,18 +231,18 @@ async function work({
   signal,
 }: RunContext): Promise<number> {
   const mark = typeof payload === "string" ? payload : undefined;
-  const order = mark ?? (Object(payload) as { readonly order?: string }).order;
-  reportFact({ kind: "identifiers", key, runId, token, order, atMs: Date.now() });
-  reportFact({ kind: "started", run: runOf(tenant, timerId, runId), attempt, token, mark });
+  const requestMark = mark ?? (Object(payload) as { readonly requestMark?: string }).requestMark;
+  reportFact({ kind: "identifiers", key, runId, token, requestMark, atMs: Date.now() });
+  reportFact({ kind: "started", run: runKey(tenant, timerId, runId), attempt, token, mark });
   const finish = (): number => {
     // After an abort, Kron has already decided to repeat the work. Other timers may time out before the signal arrives.
     if (!signal.aborted && (mark !== undefined || timerId === "tick"))
-      reportFact({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
+      reportFact({ kind: "finished", by: name, run: runKey(tenant, timerId, runId), attempt });
     return token;
   };
   if (blockMs > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockMs);
   blockMs = 0;
-  if (settles || random.chance(0.5)) return finish();
+  if (shouldDrain || random.chance(0.5)) return finish();
   // Make some runs long enough to be in progress when a fault hits.
   const workMs = random.int(0, random.chance(0.3) ? 1_000 : 60);
   await Promise.race([sleep(workMs), new Promise((resolve) => signal.addEventListener("abort", resolve))]);
@@ -259,12 +260,12 @@ async function drain(): Promise<void> {
     await sleep(100);
   }
   for (const tenant of tenants) {
-    const timers = timersOf(tenant);
+    const timers = timersFor(tenant);
     for (const { id, state, payload } of await timers.list()) {
       const isJob = typeof payload === "string";
       const { mark } = (payload ?? {}) as { readonly mark?: string };
       if (!isJob) reportFact({ kind: "timer", id, state, mark });
-      // Pausing a finished timer rejects.
+      // `pause` rejects if the timer has finished.
       if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
     // A job is `waiting` while its task is at its rate limit.
@@ -276,7 +277,7 @@ async function drain(): Promise<void> {
         limit: 100_000,
       })) {
         const times = { firstMs: scheduledAtMs, lastMs: lastScheduledAtMs, startedMs: startedAtMs };
-        const run = runId && runOf(tenant, id, runId);
+        const run = runId && runKey(tenant, id, runId);
         const foundCount = searchCounts.get(`${id} ${runId}`) ?? 0;
         if (run && foundCount !== 1) reportError(new Error(`Search found ${run} ${foundCount} times`));
         reportFact({ kind: "row", timer: `${tenant}/${id}`, run, outcome, token: result, ...times });
@@ -300,11 +301,11 @@ async function countSearchResults(timers: TenantTimers): Promise<ReadonlyMap<str
   }
 }
 
-function runOf(tenant: string | null, timerId: string, runId: string): string {
+function runKey(tenant: string | null, timerId: string, runId: string): string {
   return `${tenant}/${timerId} ${runId}`;
 }
 
-function timersOf(tenant: Tenant): TenantTimers {
+function timersFor(tenant: Tenant): TenantTimers {
   return tenant === null ? kron : kron.tenant(tenant);
 }
 

@@ -341,13 +341,13 @@ class Fleet {
     this.trace.push({ atMs: Date.now(), ...fact });
   }
 
-  async #start(settles = false): Promise<ChildProcess> {
+  async #start(shouldDrain = false): Promise<ChildProcess> {
     const server = this.#server;
     const relay = server && (await Relay.to(server.port));
     const url = server?.url.replace(`:${server.port}`, `:${relay?.port}`);
     this.#count += 1;
     const name = `r${this.#count}`;
-    const plan: ReplicaPlan = { url, dataDir: this.#directory, name, seed: this.#random.int(0, 2 ** 30), settles };
+    const plan: ReplicaPlan = { url, dataDir: this.#directory, name, seed: this.#random.int(0, 2 ** 30), shouldDrain };
     const child = spawn(process.execPath, [program, JSON.stringify(plan)], {
       stdio: ["ignore", "inherit", "inherit", "pipe"],
       env: { ...process.env, TMPDIR: this.#tempDirectory },

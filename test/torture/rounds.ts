@@ -47,7 +47,7 @@ export async function torture(options: TortureOptions): Promise<TortureResult> {
   const work = async (): Promise<void> => {
     while (remainingRounds > 0 && failures.length === 0) {
       const chainSeed = nextSeed;
-      const rounds = Math.min(remainingRounds, roundsOf(chainSeed));
+      const rounds = Math.min(remainingRounds, roundsForSeed(chainSeed));
       nextSeed += 1;
       remainingRounds -= rounds;
       const result = await (shared === undefined
@@ -71,7 +71,7 @@ export function formatFailure({ seed, round, directory, problems }: Failure, sha
     ...listed,
     ...more,
     `Trace (next to the data): ${join(directory, "facts.jsonl")}`,
-    `To reproduce: npm run torture -- --seed ${seed} --rounds ${roundsOf(seed)}${shared === undefined ? "" : ` --${cliFlags[shared]}`}`,
+    `To reproduce: npm run torture -- --seed ${seed} --rounds ${roundsForSeed(seed)}${shared === undefined ? "" : ` --${cliFlags[shared]}`}`,
   ].join("\n");
 }
 
@@ -79,6 +79,6 @@ export function formatFailure({ seed, round, directory, problems }: Failure, sha
 const cliFlags = { store: "store", directory: "attach" } as const;
 
 /** Uses its own generator, so that a directory doesn't depend on earlier ones. */
-function roundsOf(seed: number): number {
+function roundsForSeed(seed: number): number {
   return new Seeded(seed ^ 0x5eed).int(minChainRounds, maxChainRounds);
 }

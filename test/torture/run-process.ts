@@ -79,5 +79,5 @@ function* checkExit(
   if (signal !== null && signal !== "SIGKILL") yield `The process was killed by ${signal}`;
   if (signal === null && (code !== 0 || !(has("closed") || has("failed"))))
     yield `The process exited unexpectedly with code ${code}`;
-  if (plan.settles && !has("closed")) yield "The process didn't finish its runs in time";
+  if (plan.shouldDrain && !has("closed")) yield "The process didn't finish its runs in time";
 }

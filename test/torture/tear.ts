@@ -24,7 +24,7 @@ import { FileWindow } from "../../src/journal/fs/file-window.ts";
 import { activeName, findSealed, sectorBytes, syncMarkerName } from "../../src/journal/fs/files.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readJournalFiles } from "../../src/journal/journal-files.ts";
-import { findDurable } from "../../src/journal/segment-scan.ts";
+import { findDurableEvidence } from "../../src/journal/segment-scan.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 /** The range of the active segment that power loss could affect. `start` is on a sector boundary. */
@@ -69,12 +69,12 @@ export function tear(directory: string, random: Seeded, durableBefore: number): 
   if (unsynced === undefined) return undefined;
   const file = openSync(join(directory, activeName), "r+");
   try {
-    const description = random.pick([tearSectors, truncateTail, scramble] as const);
-    description(file, unsynced, random);
+    const corrupt = random.pick([tearSectors, truncateTail, scramble] as const);
+    corrupt(file, unsynced, random);
     const isMarkerTorn = random.chance(0.2) && tearSyncMarker(directory, random);
     const { start, end, durable } = unsynced;
     return {
-      description: `${description.name} of ${start} to ${end}${isMarkerTorn ? ", plus the sync marker" : ""}`,
+      description: `${corrupt.name}, bytes ${start} to ${end}${isMarkerTorn ? ", plus the sync marker" : ""}`,
       durable,
     };
   } finally {
@@ -86,7 +86,7 @@ function findDurableAfter(path: string, offset: number): number {
   const file = nodeDisk.openRead(path);
   try {
     // Without a salt, every plausible header counts, which errs on the safe side.
-    return findDurable(new FileWindow(nodeDisk, file), offset, undefined).index;
+    return findDurableEvidence(new FileWindow(nodeDisk, file), offset, undefined).index;
   } finally {
     nodeDisk.close(file);
   }

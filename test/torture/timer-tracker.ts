@@ -13,7 +13,7 @@ import type { RunTracker } from "./run-tracker.ts";
 /** `done` is a job that's completed, dead or missed. */
 type Status = "absent" | "active" | "paused" | "done" | "cancelled";
 
-const statusOf: Readonly<Partial<Record<TimerState, Status>>> = {
+const statusByState: Readonly<Partial<Record<TimerState, Status>>> = {
   paused: "paused",
   completed: "done",
   dead: "done",
@@ -162,7 +162,7 @@ export class TimerTracker {
       if (!this.#statuses.has("absent")) this.#report(`is missing, but should be ${[...this.#statuses].join(" or ")}`);
       return;
     }
-    const status = statusOf[surveyed.state];
+    const status = statusByState[surveyed.state];
     const markBefore = this.#mark;
     // A timer with a run in progress could be in any underlying state.
     if (status !== undefined) {

@@ -1,5 +1,5 @@
 /**
- * Works a data directory as hard as possible until it's killed, and immediately reports each acknowledged change to its parent. `run-process.ts`
+ * Puts heavy load on a data directory until it's killed, and immediately reports each acknowledged change to its parent. `run-process.ts`
  * starts it as `node workload.js <plan as JSON>`.
  */
 
@@ -46,7 +46,7 @@ const requester = new Requester(kron);
 await main();
 
 async function main(): Promise<void> {
-  if (!processPlan.settles) for (const id of ids) if (random.chance(0.25)) void schedule(id);
+  if (!processPlan.shouldDrain) for (const id of ids) if (random.chance(0.25)) void schedule(id);
   reportFact({ kind: "loaded" });
   try {
     await kron.start();
@@ -59,7 +59,7 @@ async function main(): Promise<void> {
   await survey(kron, reportFact);
   reportFact({ kind: "open" });
   await reregisterHandlers();
-  if (processPlan.settles) return drain();
+  if (processPlan.shouldDrain) return drain();
   if (processPlan.closesAfterMs !== undefined) setTimeout(() => void close(), processPlan.closesAfterMs);
   if (processPlan.checkpointsAfterMs !== undefined)
     setTimeout(() => void requester.checkpoint(), processPlan.checkpointsAfterMs);
@@ -78,7 +78,7 @@ async function main(): Promise<void> {
 /** Re-registers handlers for existing timers, as a restarted app would. Some are left orphaned on purpose. */
 async function reregisterHandlers(): Promise<void> {
   for (const { id, payload } of await kron.list()) {
-    if (!processPlan.settles && random.chance(0.1)) continue;
+    if (!processPlan.shouldDrain && random.chance(0.1)) continue;
     if ((await kron.status(id))?.state === "cancelled") continue;
     const { options, rule } = payload as Mark;
     const declared = { ...options, ...(rule.kind === "once" && { declare: true }) };
@@ -89,7 +89,7 @@ async function reregisterHandlers(): Promise<void> {
 async function callback(context: RunContext<Mark>): Promise<unknown> {
   const { timerId, runId, attempt, fencingToken: token, isManual, scheduledAtMs, dueAtMs } = context;
   reportFact({ kind: "started", timerId, runId, attempt, token, isManual, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
-  if (processPlan.settles || random.chance(0.3)) return { token };
+  if (processPlan.shouldDrain || random.chance(0.3)) return { token };
   const { signal } = context;
   const ignoresAbort = random.chance(0.05);
   await Promise.race([

@@ -89,7 +89,7 @@ const issues: readonly HealthIssue[] = [
 
 const values = [0, 0.004, 0.02, 0, 4 * minute, 1, 0, 0, 51 * 60 * minute];
 
-/** The result of checks that all passed. */
+/** A health report in which every check passed. */
 export const healthy: Health = {
   asOfMs: nowMs,
   status: "ok",
@@ -114,7 +114,7 @@ export const healthy: Health = {
   unhealthyTimerCount: 0,
 };
 
-/** A result with dead jobs and a backlog. */
+/** A health report with dead jobs and a backlog. */
 export const unhealthy: Health = { ...healthy, status: "critical", issues, issueCount: 2, unhealthyQueueCount: 2 };
 
 /** An hour in which Kron was down for three minutes, and then got a bulk upload. */
@@ -231,7 +231,7 @@ export function jobResponse(job: JobRow): TuiEvent {
           { kind: "groupConcurrency", isBlocking: true, runningCount: 6, limit: 6 },
           { kind: "position", isBlocking: true, aheadCount: 1 },
         ],
-    facts: [
+    fields: [
       ["task", `${job.task} (queue ${job.queue}, group ${job.group}, priority ${job.priority})`],
       ["payload", '{"order":88001}'],
       ["attempts", `${job.attempt} of 3`],

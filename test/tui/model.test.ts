@@ -212,9 +212,9 @@ test("the palette matches commands and timers by partial name", () => {
 });
 
 test("the palette pauses and resumes everything, starting with a dry run", () => {
-  const typed = [":", ..."pause a", "enter", ...'for:2h reason:"a move"', "enter", ":", ..."resume a", "enter"];
+  const typed = [":", ..."pause a", "enter", ...'for:2h reason:"db migration"', "enter", ":", ..."resume a", "enter"];
   equal(JSON.parse(JSON.stringify(effectsOf(timerListModel(), ...typed))), [
-    { kind: "execute", action: { kind: "all.pause", input: { for: "2h", reason: "a move", dryRun: true } } },
+    { kind: "execute", action: { kind: "all.pause", input: { for: "2h", reason: "db migration", dryRun: true } } },
     { kind: "execute", action: { kind: "all.resume", input: { dryRun: true } } },
   ]);
 });

@@ -91,7 +91,7 @@ function drawBlocks(text: string, column: number, y: number, tone: Tone): string
   });
 }
 
-/** Returns a tone's color on a dark background, or a row's highlight color if `look` is given. */
+/** Returns a tone's color on a dark background, or a row's highlight color if `style` is given. */
 function colorOf(tone: Tone, style?: RowStyle): string {
   const [index = tone === "strong" ? 231 : 253] = /(?<=;5;)\d+/.exec(cellCode(tone, "256", "dark", style)) ?? [];
   return `#${xtermColor(Number(index)).toString(16).padStart(6, "0")}`;

@@ -38,7 +38,7 @@ class FakeSource implements Source {
   /** The number of events consumed so far. */
   read = 0;
   readonly signals: AbortSignal[] = [];
-  lose: (reason: string) => void = () => undefined;
+  disconnect: (reason: string) => void = () => undefined;
   isClosed = false;
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
@@ -58,7 +58,7 @@ class FakeSource implements Source {
   async query<Name extends QueryName>(name: Name, requested: Query<Name>): Promise<QueryResult<Name>> {
     const argument = name === "timers" ? (requested as TimersQuery).match : name === "detail" ? requested : undefined;
     this.requested.push(argument === undefined ? name : `${name} ${argument}`);
-    if (requested === "nobody") throw new Error("Timer is not known");
+    if (requested === "missing") throw new Error("Timer not found");
     if (this.isHeld) {
       await new Promise<void>((resolve) => {
         this.release = resolve;
@@ -72,7 +72,7 @@ class FakeSource implements Source {
   }
 
   onClose(listener: (reason: string) => void): void {
-    this.lose = listener;
+    this.disconnect = listener;
   }
 
   async close(): Promise<void> {
@@ -81,7 +81,7 @@ class FakeSource implements Source {
 }
 
 /** Creates a poller on a virtual clock and records the events it dispatches. */
-function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("nobody is there"))) {
+function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("connection refused"))) {
   const clock = new VirtualClock();
   const dispatched: TuiEvent[] = [];
   const poller = new Poller({ clock, connect, dispatch: (event) => dispatched.push(event) });
@@ -91,7 +91,7 @@ function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("no
   return { clock, dispatched, poller, source, count };
 }
 
-test("polls the wanted data once a second, and nothing else", async () => {
+test("polls subscribed data once a second, and nothing else", async () => {
   const { clock, poller, source, count } = rig();
   await clock.advance("5s");
   equal(source.requested, []);
@@ -161,15 +161,15 @@ test("reports a lost connection, reconnects, and repeats its queries", async () 
   let attempts = 0;
   const { clock, poller, source, dispatched, count } = rig(async () => {
     attempts += 1;
-    if (attempts < 4) throw new Error("nobody is there");
+    if (attempts < 4) throw new Error("connection refused");
     return next;
   });
   poller.subscribe({ detail: "a", timeline: { horizonMs: 1_000, buckets: 10 } });
   await clock.advance("1ms");
-  source.lose("it hung up");
+  source.disconnect("connection closed");
   ok(source.signals.every(({ aborted }) => aborted));
   const lost = dispatched.filter((event) => event.kind === "lost");
-  equal(lost, [{ kind: "lost", reason: "it hung up" }]);
+  equal(lost, [{ kind: "lost", reason: "connection closed" }]);
   await clock.advance("100ms");
   is(attempts, 1);
   await clock.advance("5s");
@@ -182,20 +182,24 @@ test("reports a lost connection, reconnects, and repeats its queries", async () 
 
 test("reports a missing timer without disconnecting", async () => {
   const { clock, poller, dispatched, count } = rig();
-  poller.subscribe({ detail: "nobody" });
+  poller.subscribe({ detail: "missing" });
   await clock.advance("1ms");
   const noDetail = dispatched.find((event) => event.kind === "noDetail");
-  equal(noDetail, { kind: "noDetail", id: "nobody", reason: "Timer is not known" });
+  equal(noDetail, { kind: "noDetail", id: "missing", reason: "Timer not found" });
   is(count("lost"), 0);
   await poller.stop();
 });
 
 test("leaves no requests or timers behind when it stops", async () => {
-  const { clock, poller } = rig();
+  const { clock, poller, source } = rig();
   poller.subscribe({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
   await clock.advance("1ms");
   await poller.stop();
-  is(clock.pendingTimeouts <= 1, true, `${clock.pendingTimeouts}`);
+  is(clock.pendingTimeouts, 0);
+  equal(
+    source.signals.map(({ aborted }) => aborted),
+    [true, true],
+  );
 });
 
 test("shows offline data and the lock holder until it connects, then closes the offline source", async () => {
@@ -205,7 +209,7 @@ test("shows offline data and the lock holder until it connects, then closes the 
   let attempts = 0;
   const connect = (): Promise<FakeSource> => {
     attempts += 1;
-    return attempts < 3 ? Promise.reject(new Error("nobody")) : Promise.resolve(live);
+    return attempts < 3 ? Promise.reject(new Error("connection refused")) : Promise.resolve(live);
   };
   const dispatch = (event: TuiEvent): void => {
     if (event.kind === "files") dispatched.push(event.holder);

@@ -14,7 +14,6 @@ export function hasTmux(): boolean {
   return spawnSync("tmux", ["-V"], { stdio: "ignore" }).status === 0;
 }
 
-/** Options for a `Terminal`. */
 export interface TerminalOptions {
   readonly columns?: number;
   readonly rows?: number;
@@ -36,7 +35,7 @@ export class Terminal {
     const all = { LANG: "C.UTF-8", TZ: "UTC", ...env };
     const variables = Object.entries(all).map(([name, value]) => `${name}=${quoted(value)}`);
     const command = [...program, ...args].map(quoted).join(" ");
-    const script = `echo before; ${variables.join(" ")} ${command}; code=$?; stty -a; echo "ended with $code"; exec sleep 1000`;
+    const script = `echo before; ${variables.join(" ")} ${command}; code=$?; stty -a; echo "exited with $code"; exec sleep 1000`;
     this.#tmux("-f", "/dev/null", "new-session", "-d", "-x", String(columns), "-y", String(rows), script);
     open.add(this);
     // The tmux server isn't our child, so it would outlive this process if we were killed.

@@ -58,7 +58,7 @@ terminalTest("shows the overview, timer list and timer details, then restores th
   terminal.press("Escape");
   await terminal.shows(/\[3 Timers\]/);
   terminal.press("q");
-  await terminal.shows(/ended with 0/);
+  await terminal.shows(/exited with 0/);
   assertRestored();
 });
 
@@ -77,14 +77,14 @@ terminalTest("shows data from disk while Kron is stopped, and connects when it s
   const after = await startRuntime(stopped, 3);
   await terminal.shows(/● live/);
   terminal.press("q");
-  await terminal.shows(/ended with 0/);
+  await terminal.shows(/exited with 0/);
   assertRestored();
   await after.kill();
 });
 
 terminalTest("kron cluster reports when Kron isn't part of a cluster", async () => {
   terminal = new Terminal(["cluster", "--data-dir", dataDir]);
-  await terminal.shows(/isn't part of a cluster[\s\S]*ended with 1/);
+  await terminal.shows(/isn't part of a cluster[\s\S]*exited with 1/);
 });
 
 terminalTest("triggers, pauses and resumes a timer, and shows the results", async () => {
@@ -141,7 +141,7 @@ terminalTest("cancels a run and retries a timer's last run", async () => {
   await terminal.shows(/SUCCEEDED .*manual +2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
 });
 
-terminalTest("follows an issue to its jobs, and changes them singly and by filter", async () => {
+terminalTest("follows an issue to its jobs, and changes them individually and by filter", async () => {
   const directory = scratchDirectory();
   const app = new Kron({ dataDir: directory, logger: quiet });
   const mail = app.queue("mail", { concurrency: 2 });
@@ -274,7 +274,7 @@ for (const [name, signal] of [
     terminal = new Terminal(tui, { env: { NODE_OPTIONS: `--import=${throws}` } });
     await terminal.shows(/● live/);
     process.kill(terminal.pid, signal);
-    await terminal.shows(signal === "SIGUSR2" ? /boom[\s\S]*ended with 1/ : /ended with (143|129)/);
+    await terminal.shows(signal === "SIGUSR2" ? /boom[\s\S]*exited with 1/ : /exited with (143|129)/);
     assertRestored();
   });
 }

@@ -128,7 +128,7 @@ const storeTestTitle = "with a store, shows each tenant, pauses everything, and 
 if (postgresMissing !== undefined) test.skip(storeTestTitle, postgresMissing);
 else {
   test(storeTestTitle, async () => {
-    const kron = stores.make()();
+    const kron = stores.createFactory()();
     await kron.start();
     await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, noop);
     await (await kron.tenant("acme").trigger("own")).finished();
@@ -146,8 +146,8 @@ else {
         [1, 1],
       ],
     );
-    await page.call("all.pause", { reason: "move" });
-    assert.is((await page.call<Pulse>("pulse&tenant=acme")).pause?.reason, "move");
+    await page.call("all.pause", { reason: "migration" });
+    assert.is((await page.call<Pulse>("pulse&tenant=acme")).pause?.reason, "migration");
     await kron.shutdown();
     assert.equal(await countsOf("&tenant=acme"), [1, 1]);
     assert.match(await page.rejection("call=all.resume"), /^503 /);

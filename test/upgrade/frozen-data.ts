@@ -24,7 +24,7 @@ const payload = { text: "ü🙂", big: 2n ** 60n, bytes: new Uint8Array([0, 255]
 const cron = { cron: "30 2 29 2 *", timezone: "Europe/Rome" };
 const farFuture = "2100-01-01T00:00:00Z";
 
-/** Fills a started instance, and leaves it with attempts in progress. A data directory also gets access tokens. */
+/** Populates a started instance, and leaves it with attempts in progress. A data directory also gets access tokens. */
 export async function writeFrozenData(kron: Kron, dataDir?: string): Promise<void> {
   kron.queue("mail", { concurrency: 4, groupConcurrency: 2, rate: "100/1s" });
   kron.task("succeed", { queue: "mail" }, ({ log }) => {

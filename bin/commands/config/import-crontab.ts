@@ -107,7 +107,7 @@ async function convert(
   for (const source of readCrontabSources(files, settings.user, isSystem, importedSources)) {
     const ownIds = new Set(marks.flatMap(([id, markedBy]) => (markedBy === source.name ? [id] : [])));
     const existing =
-      ownIds.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.recorded(ownIds));
+      ownIds.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.getTimers(ownIds));
     const crontab = parseCrontab(source.text, source.isSystem);
     const converted = convertCrontab(
       crontab.entries,
@@ -179,12 +179,12 @@ function createHomeLookup(local: ReadonlyMap<string, string | undefined>): (user
   const cache = new Map<string, string | undefined>();
   return (user) => {
     if (local.has(user)) return local.get(user);
-    if (!cache.has(user)) cache.set(user, homeByGetent(user));
+    if (!cache.has(user)) cache.set(user, lookUpHomeWithGetent(user));
     return cache.get(user);
   };
 }
 
-function homeByGetent(user: string): string | undefined {
+function lookUpHomeWithGetent(user: string): string | undefined {
   // `getent` would parse it as an option.
   if (user.startsWith("-")) return undefined;
   try {

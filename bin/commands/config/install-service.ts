@@ -236,7 +236,7 @@ function findProjectRoot(script: string, cwd: string): string {
 function ownerOf(directory: string): string {
   const { uid } = statSync(directory);
   if (uid === 0) {
-    const hint = `Change its owner (chown -R shop ${shellQuote(directory)}), or add --run-as <user>. To run as root anyway, use --run-as root`;
+    const hint = `Change its owner (chown -R <user> ${shellQuote(directory)}), or add --run-as <user>. To run as root anyway, use --run-as root`;
     throw new CommandError(
       ExitCode.USAGE,
       `Cannot choose a user for the app, because ${printable(directory)} is owned by root`,

@@ -4,7 +4,7 @@ import { basename } from "node:path";
 import type { DoctorResult, Report, ReportLine } from "../../../src/admin/doctor/doctor.ts";
 import {
   formatVerdict,
-  readingJson,
+  journalResultJson,
   type StartupPrediction,
   snapshotsJson,
 } from "../../../src/admin/doctor/next-start.ts";
@@ -20,7 +20,7 @@ import { formatPause } from "../../../src/core/state/pauses.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { type ClusterHealth, clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
-import { type Dropped, removedRowsOf } from "../../../src/history/pruning.ts";
+import { type DroppedTotals, removedRowsOf } from "../../../src/history/pruning.ts";
 import type { Series } from "../../../src/history/summary.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -72,7 +72,7 @@ export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
 
 function printReport(context: CommandContext, diagnosis: Diagnosis, probe: RuntimeProbe | undefined): void {
   const { dataDir, store, output, nowMs } = context;
-  const { verifier, disk, report, pending, reading, state, runtime, snapshots, start } = diagnosis;
+  const { verifier, disk, report, pending, journalResult, state, runtime, snapshots, start } = diagnosis;
   const { tally: runs } = verifier.runs;
   const { tally } = verifier.timers;
   const pid = runtime.pid === undefined ? "" : ` (process ${runtime.pid})`;
@@ -81,7 +81,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
   else line("store", printable(String(redactValue(store))));
   line(
     "runtime",
-    `${runtime.state}${pid}, started ${formatTimes(verifier.startCount)}, ${formatTimes(verifier.crashCount)} after a crash`,
+    `${runtime.state}${pid}, started ${formatOnceOrTimes(verifier.startCount)}, ${formatOnceOrTimes(verifier.crashCount)} after a crash`,
   );
   const probeStatus = formatProbe(probe);
   if (probeStatus !== undefined) line("status", probeStatus);
@@ -96,10 +96,10 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
     const { tenant, name } = splitScopedId(key);
     line("paused", printable(`${formatQueuePause(name, pause, time, tenant)} (since ${time(pause.sinceMs)})`));
   }
-  const segments = store === undefined ? `${pluralize(reading.segments, "segment")}, ` : "";
+  const segments = store === undefined ? `${pluralize(journalResult.segments, "segment")}, ` : "";
   line(
     "journal",
-    `${segments}${reading.entries} ${reading.entries === 1 ? "entry" : "entries"}, ${formatBytes(reading.bytes)}: ${formatVerdict(reading)}`,
+    `${segments}${journalResult.entries} ${journalResult.entries === 1 ? "entry" : "entries"}, ${formatBytes(journalResult.bytes)}: ${formatVerdict(journalResult)}`,
   );
   line("snapshots", formatSnapshots(snapshots, diagnosis.zone, nowMs()));
   line("history", formatHistory(diagnosis, nowMs()));
@@ -188,7 +188,7 @@ function formatHistory(diagnosis: Diagnosis, nowMs: number): string {
   return parts.join("; ") || "none";
 }
 
-function formatPruned({ series, reason, rows, untilMs }: Dropped, zone: DisplayZone, nowMs: number): string {
+function formatPruned({ series, reason, rows, untilMs }: DroppedTotals, zone: DisplayZone, nowMs: number): string {
   const explanation = reason === "age" ? "older than history.age" : "history.size was exceeded";
   return `${pluralize(rows, "row")} for ${seriesLabels[series]}, up to ${formatTimeInline(untilMs, zone, nowMs)}: ${explanation}`;
 }
@@ -217,7 +217,7 @@ function findingLines(findings: readonly ReportLine[], count: number): string[] 
   return count > lines.length ? [...lines, `… and ${count - lines.length} more`] : lines;
 }
 
-function formatTimes(count: number): string {
+function formatOnceOrTimes(count: number): string {
   return count === 1 ? "once" : `${count} times`;
 }
 
@@ -234,7 +234,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
     report,
     files,
     pending,
-    reading,
+    journalResult,
     state,
     snapshots,
     baseIndex,
@@ -248,7 +248,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
     nowMs,
     verdict: problemCount > 0 ? "problems" : "ok",
     runtime: { ...describeSource(diagnosis), startCount, crashCount, live: probeJson(probe) },
-    journal: readingJson(reading),
+    journal: journalResultJson(journalResult),
     snapshots: snapshotsJson(snapshots),
     history: {
       rows: state.historyCount,

@@ -31,7 +31,7 @@ async function printExport(
   let redacted = 0;
   try {
     const timers = exportableTimers(state).sort((a, b) => (a.id < b.id ? -1 : 1));
-    const { uuid } = source.reading;
+    const { uuid } = source.journalResult;
     output.jsonLine(
       headerLine(state, { version: jsonVersion, uuid, nowMs: nowMs(), timerCount: timers.length, hasHistory }),
     );

@@ -53,7 +53,7 @@ function importInto(
   counts: ImportCounts,
 ): Promise<ImportCounts> {
   return withTimerStore(context, isDryRun, async (store) => {
-    const existing = await store.recorded(new Set(timers.map(({ id }) => id)));
+    const existing = await store.getTimers(new Set(timers.map(({ id }) => id)));
     if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing.keys()]);
     // Queues go first, or a paused queue's jobs could start.
     for (const queue of isDryRun ? [] : queues) await importQueue(store.caller, queue, context.nowMs());
@@ -132,7 +132,7 @@ function printSummary(context: CommandContext, parser: ImportParser, counts: Imp
   ] as const;
   printResult(context, { outcome, ...counts, queues: queues.length, rescheduled, finishedTimers, historyLines }, () => {
     output.line(`${outcome}: ${counts.created} created, ${counts.replaced} replaced, ${counts.skipped} skipped`);
-    if (queues.length > 0) output.line(`${outcome}: the pauses and limits of ${pluralize(queues.length, "queue")}`);
+    if (queues.length > 0) output.line(`${outcome}: pauses and limits for ${pluralize(queues.length, "queue")}`);
     for (const [count, noun, reason] of notes) {
       if (count > 0) output.message(`note: ignored ${pluralize(count, noun)}${reason}`);
     }

@@ -1,7 +1,12 @@
 /** `kron journal verify`, `dump`, `repair` and `compact`. */
 
 import { basename } from "node:path";
-import { formatSkipped, formatVerdict, readingJson, snapshotsJson } from "../../../src/admin/doctor/next-start.ts";
+import {
+  formatSkipped,
+  formatVerdict,
+  journalResultJson,
+  snapshotsJson,
+} from "../../../src/admin/doctor/next-start.ts";
 import {
   type CompactResult,
   compactDirectory,
@@ -29,11 +34,11 @@ import { type LabeledValue, printLabeled } from "../../format/table.ts";
 /** Verifies every journal frame and snapshot value, and checks that no acknowledged entry is missing. */
 export async function journalVerify(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
-  const { reading, records, snapshots, start } = await withStorage(context, (storage) => storage.verify());
-  const isDamaged = reading.verdict.kind === "corrupt" || reading.skipped !== undefined;
-  printResult(context, { ...readingJson(reading), records, snapshots: snapshotsJson(snapshots) }, () => {
-    const { entries, firstIndex, lastIndex, durableIndex, segments, bytes } = reading;
-    const hasSnapshotMismatch = !start.isPossible && reading.verdict.kind !== "corrupt";
+  const { journalResult, records, snapshots, start } = await withStorage(context, (storage) => storage.verify());
+  const isDamaged = journalResult.verdict.kind === "corrupt" || journalResult.skipped !== undefined;
+  printResult(context, { ...journalResultJson(journalResult), records, snapshots: snapshotsJson(snapshots) }, () => {
+    const { entries, firstIndex, lastIndex, durableIndex, segments, bytes } = journalResult;
+    const hasSnapshotMismatch = !start.isPossible && journalResult.verdict.kind !== "corrupt";
     printLabeled(output, [
       context.store === undefined
         ? ["segments:", `${segments} (${formatBytes(bytes)})`]
@@ -44,8 +49,8 @@ export async function journalVerify(context: CommandContext): Promise<ExitCodeVa
       ],
       ["synced:", `at least through entry ${durableIndex}`],
       ...snapshots.map((snapshot): LabeledValue => ["snapshot:", formatSnapshot(snapshot)]),
-      ["verdict:", formatVerdict(reading)],
-      ...(reading.skipped === undefined ? [] : [["skipped:", formatSkipped(reading.skipped)] as const]),
+      ["verdict:", formatVerdict(journalResult)],
+      ...(journalResult.skipped === undefined ? [] : [["skipped:", formatSkipped(journalResult.skipped)] as const]),
       ...(isDamaged && start.isPossible ? [["start:", "OK, no data was lost"] as const] : []),
       ...(hasSnapshotMismatch ? [["start:", `WILL FAIL: ${printable(start.reason)}`] as const] : []),
     ]);
@@ -85,9 +90,9 @@ export async function journalDump(
     output.jsonLine(entryJson(index, term, entry, location));
     return true;
   };
-  const reading = await withStorage(context, (storage) => storage.scan(next, visit));
-  if (reading?.verdict.kind !== "corrupt") return ExitCode.OK;
-  const { segment, offset, firstIndex, lastIndex } = reading.verdict;
+  const journalResult = await withStorage(context, (storage) => storage.scan(next, visit));
+  if (journalResult?.verdict.kind !== "corrupt") return ExitCode.OK;
+  const { segment, offset, firstIndex, lastIndex } = journalResult.verdict;
   const lost = `acknowledged entries ${firstIndex} to ${lastIndex} are unreadable (${segment}:${offset})`;
   output.message(`kron: ${lost}, so the dump stops before them`);
   return ExitCode.PROBLEMS;

@@ -58,10 +58,10 @@ const maxMissingWarnings = 10;
 /** Warns about timers whose working directory, program or module doesn't exist on this machine. */
 function warnOfMissingTargets({ output }: CommandContext, state: State): void {
   const { timers } = state;
-  const missingOf = createPreflightCheck(state, { baseDir: ".", searchPath: process.env.PATH });
+  const findMissingDependency = createPreflightCheck(state, { baseDir: ".", searchPath: process.env.PATH });
   let count = 0;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    const missing = missingOf(timerIndex);
+    const missing = findMissingDependency(timerIndex);
     if (missing === undefined || ++count > maxMissingWarnings) continue;
     output.message(printable(`note: ${timers.idOf(timerIndex)}: ${missing}; the timer will fail until that's fixed`));
   }

@@ -89,17 +89,17 @@ async function printPast(context: CommandContext, query: ReplayQuery, printEvent
 async function replay(context: CommandContext, query: ReplayQuery, printEvent: PrintEvent) {
   const { replayEvents } = await import("../../../src/runtime/storage/replay-events.ts");
   const { output } = context;
-  const { reading, pruned } = await withStorage(context, async (storage) => {
+  const { readResult, pruned } = await withStorage(context, async (storage) => {
     const result = await replayEvents((watch) => storage.replay(watch), query, printEvent);
-    await result.reading.close();
+    await result.readResult.close();
     return result;
   });
-  if (pruned === undefined) return reading;
+  if (pruned === undefined) return readResult;
   if (output.options.isJson) printEvent({ type: "DROPPED", event: pruned });
   output.message(
     `note: events up to ${formatLocalTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows the outcomes of those runs`,
   );
-  return reading;
+  return readResult;
 }
 
 /**

@@ -1,6 +1,6 @@
 /** `kron runtime start`: a standalone runtime, for timers that don't need an app. */
 
-import { timerStore, toRecordedTimer } from "../../../src/admin/timer-store.ts";
+import { timerStore, toStoredTimer } from "../../../src/admin/timer-store.ts";
 import type { ConfigProblem } from "../../../src/config/config-timers.ts";
 import { type Config, readConfig } from "../../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../../src/config/sync.ts";
@@ -9,7 +9,7 @@ import type { Clock, Logger } from "../../../src/ports.ts";
 import { assert } from "../../../src/primitives/assert.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import type { Runtime } from "../../../src/runtime/runtime.ts";
-import { reserve } from "../../../src/runtime/storage/service-files.ts";
+import { reserveDirectory } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { preloadPackageFiles } from "../../../src/system/process/package-files.ts";
@@ -133,7 +133,8 @@ class RuntimeService {
       this.#isStarted = true;
       void preloadPackageFiles(linkedDirectory(""));
       const view = await this.#kron.runtime();
-      if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isEnabled ? "kron runtime start" : undefined);
+      if (view.dataDir !== undefined)
+        reserveDirectory(view.dataDir, notifier.isEnabled ? "kron runtime start" : undefined);
       logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "Kron is ready");
       notifier.ready(formatStatus(view.timers, view.running));
       // Keep pinging while draining, which can outlast the watchdog timeout.
@@ -264,7 +265,7 @@ function formatStatus(timers: number, running: number): string {
 /** Adapts a started `kron` to the `TimerStore` interface. */
 function asTimerStore(kron: Kron, runtime: Pick<Runtime, "execute">): TimerStore {
   return timerStore({
-    find: async (id) => toRecordedTimer(await runtime.execute("timer.get", { id, orNull: true })),
+    find: async (id) => toStoredTimer(await runtime.execute("timer.get", { id, orNull: true })),
     schedule: (id, options) => kron.schedule(id, options),
     cancel: (id) => kron.cancel(id),
     marks: () => runtime.execute("sync.marks", {}),

@@ -7,7 +7,7 @@ import { type Config, loadConfigFile } from "../../../src/config/read-config.ts"
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { Supervisor, type SupervisorDeps, type SupervisorPhase } from "../../../src/runtime/modes/supervisor.ts";
-import { reserve } from "../../../src/runtime/storage/service-files.ts";
+import { reserveDirectory } from "../../../src/runtime/storage/service-files.ts";
 import { resolveLinked } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import {
@@ -71,7 +71,7 @@ export async function supervise(
     }).catch((error: unknown) => {
       throw isKronError(error, "KRON_DIR_LOCKED") ? lockedError(error, script) : error;
     });
-    reserve(dataDir, notifier.isEnabled ? "kron supervise" : undefined);
+    reserveDirectory(dataDir, notifier.isEnabled ? "kron supervise" : undefined);
     const name = app.isCommand ? [app.script, ...args].join(" ") : app.script;
     print(`supervising ${name} (supervisor pid ${process.pid}, data directory ${dataDir})`);
     if (config.timers.length > 0)

@@ -126,7 +126,7 @@ export class LiveSource implements Source {
         return `Resumed ${action.queue}.`;
       case "queue.update": {
         const { queue } = await client.call(action.kind, { ...action.input, by: userName() });
-        return `Limits of ${queue.name}: ${formatLimits(queue.limits) || "none"}.`;
+        return `Limits for ${queue.name}: ${formatLimits(queue.limits) || "none"}.`;
       }
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
@@ -179,7 +179,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
       timed(async () => {
         const details = await client.call("job.get", { id }, { signal });
         const error = details.job.error && (details.timer.lastError ?? details.job.error);
-        return { ...details, facts: jobDetailRows(details, zone), errorLines: errorLines(error) };
+        return { ...details, fields: jobDetailRows(details, zone), errorLines: errorLines(error) };
       }),
     async upcoming(limit, signal) {
       const query = { sort: "next", state: ["scheduled", "running"], omitJobs: true, limit } as const;

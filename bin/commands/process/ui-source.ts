@@ -20,7 +20,7 @@ import { connect, withStorage } from "../../connect/connect.ts";
 import { formatLocation } from "../../connect/notes.ts";
 import type { CommandContext } from "../../context.ts";
 
-/** How often to look for a runtime while there's none, and how long a call waits for the answer. */
+/** How often to look for a runtime while there's none, and how long a call waits for that lookup. */
 const dialIntervalMs = 500;
 /** Changed data is reread after this long, or after `rereadFactor` times the duration of the last read if that's longer. */
 const minRereadIntervalMs = 2_000;
@@ -100,10 +100,10 @@ export class DashboardSource {
       if (this.#runtime === undefined) await resolvesWithin(clock, this.#dial(), dialIntervalMs);
       if (this.#runtime !== undefined) return { client: this.#runtime };
       signal.throwIfAborted();
-      const reading = this.#read();
-      if (!(await resolvesWithin(clock, Promise.allSettled([reading]), dialIntervalMs))) continue;
-      const stored = await reading;
-      if (reading !== this.#stored) continue;
+      const pendingRead = this.#read();
+      if (!(await resolvesWithin(clock, Promise.allSettled([pendingRead]), dialIntervalMs))) continue;
+      const stored = await pendingRead;
+      if (pendingRead !== this.#stored) continue;
       if (!stored.isStale()) return stored;
       this.#discardStored();
     }
@@ -132,10 +132,10 @@ export class DashboardSource {
   /** A failed read isn't cached. */
   #read(): Promise<StoredData> {
     if (this.#stored !== undefined) return this.#stored;
-    const reading = this.#deps.read();
-    reading.catch(() => reading === this.#stored && this.#discardStored());
-    this.#stored = reading;
-    return reading;
+    const pendingRead = this.#deps.read();
+    pendingRead.catch(() => pendingRead === this.#stored && this.#discardStored());
+    this.#stored = pendingRead;
+    return pendingRead;
   }
 
   /** Closes the stored data once its calls have finished. */

@@ -146,7 +146,7 @@ function addTokenCommands(program: KronCommand): void {
     .option("--not-before <when>", "When it becomes valid, as a timestamp or duration")
     .option("--keep-old <duration>", "Rotate an existing token, keeping the old one valid for this long")
     .note(
-      "Roles: a reader can view timers and runs, an operator can also change them, a worker can only run jobs, and an admin can do everything.",
+      "Roles: a reader can view timers and runs, an operator can also change them, a worker can only run jobs, and an admin can do everything. The raft role grants no access; it exists only for compatibility with Kron for Python.",
     )
     .note("Only the token is printed to standard output, so you can redirect it to a file.")
     .example("kron token create alice --role admin --expires 90d", "Create an admin token that expires in 90 days")

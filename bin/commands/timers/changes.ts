@@ -58,8 +58,8 @@ export async function timerChange(
 export function timerRetry(context: CommandContext, id: string): Promise<void> {
   return withConnection(context, "runtime", async (connection) => {
     const result = await connection.client.call("timer.retry", { id, by: userName() });
-    const subject = result.isNewRun ? "reopened as" : "the next attempt of";
-    print(context, connection, result, `${printable(id)}: ${subject} ${result.runId} ${formatStartState(result)}`);
+    const subject = result.isNewRun ? `reopened as ${result.runId}, which` : `the next attempt of ${result.runId}`;
+    print(context, connection, result, `${printable(id)}: ${subject} ${formatStartState(result)}`);
   });
 }
 

@@ -130,7 +130,7 @@ function addChangeCommands(timer: KronCommand): void {
     if (action)
       command.example(
         `kron ${noun} ${verb} --prefix ${prefix} --dry-run`,
-        `Preview the change for every ${noun} with a prefix`,
+        `Preview the change for every ${noun} whose ID starts with "${prefix}"`,
       );
   }
   addBulkCommand(timer, "retry")
@@ -155,7 +155,7 @@ function addChangeCommands(timer: KronCommand): void {
 function addBulkCommand(timer: KronCommand, action: BulkCommand): KronCommand {
   return timer
     .command(`${action} [timer...]`)
-    .optionsGroup("Select timers (all filters apply):")
+    .optionsGroup("Select timers (all filters must match):")
     .option("--all", "Select every timer")
     .option("--prefix <text>", "Filter by ID prefix")
     .repeatableOption("--tag <tag>", "Filter by tag (repeatable)")
@@ -166,8 +166,8 @@ function addBulkCommand(timer: KronCommand, action: BulkCommand): KronCommand {
       timerStates,
     )
     .option("--error <text>", "Filter by text in the last error")
-    .option("--queue <name>", "Filter jobs by queue; changes any number of them, in batches")
-    .option("--query <terms>", "Filter jobs by search terms, as in kron search; also in batches")
+    .option("--queue <name>", "Filter jobs by queue (changes them in batches, not atomically)")
+    .option("--query <terms>", "Filter jobs by `kron search` terms (changes them in batches, not atomically)")
     .option("-n, --limit <count>", "Change at most this many timers, in the order you list them, or else in ID order")
     .option("--cursor <cursor>", "Continue a previous command that reached its --limit")
     .option("--dry-run", "Show what would change without changing it")
@@ -305,7 +305,7 @@ function addPauseCommands(program: KronCommand): void {
 
 /** Adds `kron timer add` and `kron timer update`. */
 function addScheduleCommands(timer: KronCommand): void {
-  addTimerOptions(timer.command("add <timer> [command...]"))
+  addTimerOptions(timer.command("add <timer> [command...]"), { showsDefaults: true })
     .description("Create a timer, or replace an existing one's options")
     .optionsGroup("Options:")
     .option("--declare", "Don't move or rerun a job whose --after or --at is unchanged")
@@ -328,7 +328,7 @@ function addScheduleCommands(timer: KronCommand): void {
       "Run a command once, with retries",
     )
     .handler(loadTimerAdd, "timerAdd");
-  addTimerOptions(timer.command("update <timer> [command...]"))
+  addTimerOptions(timer.command("update <timer> [command...]"), { showsDefaults: false })
     .description("Change some of a timer's options and keep the rest")
     .optionsGroup("Options:")
     .choices("--unset <options>", "Reset these options to their defaults (comma-separated)", policyNames)
@@ -343,10 +343,10 @@ function addScheduleCommands(timer: KronCommand): void {
     .handler(loadTimerAdd, "timerUpdate");
 }
 
-/** Adds a flag for each option of `schedule()`. */
-function addTimerOptions(command: KronCommand): KronCommand {
+/** Adds a flag for each option of `schedule()`. Target flags always show their defaults, because a new target replaces the old one. */
+function addTimerOptions(command: KronCommand, { showsDefaults }: { readonly showsDefaults: boolean }): KronCommand {
   addOptionFlags(command.optionsGroup("Schedule (choose one):"), scheduleChoices);
-  addOptionFlags(command.optionsGroup("Cron options (see also --tz):"), cronOnlyNames);
-  addOptionFlags(command.optionsGroup("Policies:"), policyNames);
+  addOptionFlags(command.optionsGroup("Cron options (see also --tz):"), cronOnlyNames, showsDefaults);
+  addOptionFlags(command.optionsGroup("Policies:"), policyNames, showsDefaults);
   return addOptionFlags(command.optionsGroup("Target (instead of a command):"), targetOptionNames);
 }

@@ -27,8 +27,8 @@ const allFlags = Object.entries({ ...timerOptions, ...jobOptions }).flatMap(([op
 const flagsByPath = new Map(allFlags.map(({ option, property, long }) => [pathOf(option, property), long]));
 
 /** Adds the flags for the named options to `command`. */
-export function addOptionFlags(command: KronCommand, names: readonly string[]): KronCommand {
-  for (const flag of allFlags) if (names.includes(flag.option)) addFlag(command, flag);
+export function addOptionFlags(command: KronCommand, names: readonly string[], showsDefaults = true): KronCommand {
+  for (const flag of allFlags) if (names.includes(flag.option)) addFlag(command, flag, showsDefaults);
   return command;
 }
 
@@ -67,7 +67,9 @@ function defaultFlag(path: string): string {
   return `--${path.replaceAll(".", "-").replaceAll(/[A-Z]/g, "-$&").toLowerCase()}`;
 }
 
-function addFlag(command: KronCommand, { long, type, spec: { help, requires } }: Flag): KronCommand {
+function addFlag(command: KronCommand, { long, type, spec }: Flag, showsDefault: boolean): KronCommand {
+  const { requires } = spec;
+  const help = showsDefault ? spec.help : spec.help.replace(/ \(default: [^()]*\)$/, "");
   // Cron options have their own heading, and `kron explain` takes them without a --cron flag.
   const description =
     requires === undefined || requires === "cron" ? capitalize(help) : `With ${flagForOption(requires)}: ${help}`;

@@ -27,7 +27,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   const report = new Report();
   let verifier: LogVerifier | undefined;
   let failedAt = 0;
-  const { state, snapshot, snapshotDir, reading, hasLeader } = await readStoreState(node, (base) => {
+  const { state, snapshot, snapshotDir, journalResult, hasLeader } = await readStoreState(node, (base) => {
     verifier = new LogVerifier(base, recurrenceOf);
     return (index, term, entry) => {
       rejectNewerVersion(index, term, entry);
@@ -41,7 +41,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   });
   await snapshot.file?.backend.close();
   assert(verifier !== undefined, "the log was replayed");
-  const baseIndex = reading.firstIndex - 1;
+  const baseIndex = journalResult.firstIndex - 1;
   let start: StartupPrediction = {
     isPossible: true,
     from: snapshot.file === undefined ? "journal" : "snapshot",
@@ -52,11 +52,11 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
     for (const problem of checkState(state)) report.problem("state-invariant", problem);
   } else start = { isPossible: false, reason: `entry ${failedAt} cannot be replayed`, isStale: false };
   const runtime = presenceOf(state, hasLeader);
-  reportJournal(reading, runtime, baseIndex, report);
+  reportJournal(journalResult, runtime, baseIndex, report);
   const clock = systemClock();
   const snapshots = await inspectSnapshots(
     { directory: snapshotDir, disk: nodeDisk, clock },
-    { ...reading, hasSegments: true },
+    { ...journalResult, hasSegments: true },
   );
   const count = snapshot.file?.meta.historyCount ?? 0;
   let history = await inspectHistory(new HistoryTable(node.table, 0), count);
@@ -72,7 +72,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   return {
     state,
     runtime,
-    reading,
+    journalResult,
     verifier,
     baseIndex,
     snapshots,

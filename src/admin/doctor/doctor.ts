@@ -37,11 +37,11 @@ import { maxPlainBytes } from "../../snapshot/backends/open-backend.ts";
 import { isContinuedBy } from "../../snapshot/choose-snapshot.ts";
 import type { SnapshotMeta } from "../../snapshot/codec/meta.ts";
 import {
+  findNewestSnapshot,
+  findUsableOlderSnapshot,
   type InspectedSnapshot,
   inspectSnapshots,
   loadInspected,
-  newestOf,
-  olderOf,
 } from "../../snapshot/inspect-snapshots.ts";
 import type { ReadSnapshotOptions } from "../../snapshot/read-snapshot.ts";
 import { type DiskSpace, diskSpace } from "../../system/disk-space.ts";
@@ -59,7 +59,7 @@ export const maxPendingListed = 100;
 export interface DoctorResult {
   readonly state: State;
   readonly runtime: RuntimePresence;
-  readonly reading: JournalReadResult;
+  readonly journalResult: JournalReadResult;
   readonly verifier: LogVerifier;
   /** The index of the snapshot that the replay started from, or 0 if it started from an empty state. */
   readonly baseIndex: number;
@@ -91,7 +91,7 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   progress.begin("verifying snapshots", "bytes");
   const readOptions = { directory, disk, clock: systemClock() };
   const snapshots = await inspectSnapshots(readOptions, journalInfo);
-  const newest = newestOf(snapshots);
+  const newest = findNewestSnapshot(snapshots);
   const verifyFrom = async (source: InspectedSnapshot | undefined) => {
     const origin = await loadReplayStart(readOptions, journalInfo, source);
     const setup = { origin, verifier: new LogVerifier(origin.state, recurrenceOf), report: new Report() };
@@ -104,21 +104,21 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   let isRedundancyLost = false;
   // If a later snapshot covers the damaged entries, restart the replay from there.
   for (const source of later) {
-    const { verdict } = verified.reading;
+    const { verdict } = verified.journalResult;
     if (verdict.kind !== "corrupt" || verdict.firstIndex > (source?.meta?.appliedIndex ?? 0)) continue;
     skipped ??= verdict;
     isRedundancyLost = source === newest;
     verified = await verifyFrom(source);
   }
-  const { origin, verifier, report, reading, failedAt, snapshotMatches } = verified;
-  if (snapshots.length === 0) checkHasJournal(directory, reading);
+  const { origin, verifier, report, journalResult, failedAt, snapshotMatches } = verified;
+  if (snapshots.length === 0) checkHasJournal(directory, journalResult);
   const { state } = verifier;
   const runtime = findRuntime(directory, state);
   const baseIndex = origin.meta?.appliedIndex ?? 0;
-  reportJournal(reading, runtime, baseIndex, report);
-  const start = await predictStartup(readOptions, journalInfo, { reading, baseIndex, failedAt });
-  if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isRedundancyLost, report);
-  await reportSnapshots({ journalInfo, snapshots, reading, start }, report);
+  reportJournal(journalResult, runtime, baseIndex, report);
+  const start = await predictStartup(readOptions, journalInfo, { journalResult, baseIndex, failedAt });
+  if (start.isPossible) reportSkipped(skipped ?? journalResult.skipped, isRedundancyLost, report);
+  await reportSnapshots({ journalInfo, snapshots, journalResult, start }, report);
   progress.begin("verifying history", "bytes");
   const count = (newest?.digest === undefined ? origin : newest).meta?.historyCount ?? 0;
   let history = await inspectHistory(new SegmentFiles({ directory, disk, count }), count);
@@ -127,7 +127,7 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingByReplay(directory, disk)) };
   }
   reportHistory(history, report);
-  const files = checkFiles(directory, reading, runtime, report);
+  const files = checkFiles(directory, journalResult, runtime, report);
   const space = checkSpace(directory, files, report);
   checkAuditLog(directory, disk, report);
   reportState(verifier, distrustedUntilMs(state, nowMs()), report);
@@ -135,7 +135,7 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   return {
     state,
     runtime,
-    reading,
+    journalResult,
     verifier,
     baseIndex,
     snapshots,
@@ -172,7 +172,7 @@ function replaySources(
   journalInfo: JournalInfo,
   snapshots: readonly InspectedSnapshot[],
 ): (InspectedSnapshot | undefined)[] {
-  const usable = [olderOf(snapshots, journalInfo), newestOf(snapshots)].filter(
+  const usable = [findUsableOlderSnapshot(snapshots, journalInfo), findNewestSnapshot(snapshots)].filter(
     (snapshot) => snapshot?.digest !== undefined,
   );
   return journalInfo.firstIndex > 1 || !journalInfo.hasSegments ? usable : [undefined, ...usable];
@@ -206,7 +206,7 @@ function replay(
     const replayed = digest(verifier.state);
     snapshotMatches = replayed === newest.digest;
     if (snapshotMatches) return;
-    const message = `The newest snapshot (entry ${index}) doesn't match the replayed journal: its digest is ${newest.digest}, expected ${replayed}. Keep a copy of the directory, then restore a backup or move the snapshot away`;
+    const message = `The newest snapshot (entry ${index}) doesn't match the replayed journal: its digest is ${newest.digest}, expected ${replayed}. Keep a copy of the directory, then restore a backup or move the snapshot aside`;
     report.problem("snapshot-differs", message);
   };
   compare(base?.index ?? 0);
@@ -222,23 +222,23 @@ function replay(
     }
     compare(index);
   };
-  const reading = readJournal(directory, disk, onEntry, base === undefined ? {} : { base });
+  const journalResult = readJournal(directory, disk, onEntry, base === undefined ? {} : { base });
   if (failedAt === 0) {
     verifier.finish();
     for (const problem of checkState(verifier.state)) report.problem("state-invariant", problem);
   }
-  return { reading, failedAt, snapshotMatches };
+  return { journalResult, failedAt, snapshotMatches };
 }
 
 /** Reports journal damage, gaps, and unclean shutdowns. */
 export function reportJournal(
-  reading: JournalReadResult,
+  journalResult: JournalReadResult,
   runtime: RuntimePresence,
   baseIndex: number,
   report: Report,
 ): void {
-  const { verdict, firstIndex } = reading;
-  if (verdict.kind === "corrupt") report.problem("journal-damaged", formatVerdict(reading));
+  const { verdict, firstIndex } = journalResult;
+  if (verdict.kind === "corrupt") report.problem("journal-damaged", formatVerdict(journalResult));
   if (verdict.kind === "torn" && runtime.state !== "running") {
     report.note(
       "torn-tail",
@@ -311,9 +311,9 @@ function checkAuditLog(directory: string, disk: Disk, report: Report): void {
 function checkCommands(state: State, report: Report): void {
   const { timers } = state;
   // Skip `PATH` lookups, since the scheduler's `PATH` may differ from this command's.
-  const missingOf = createPreflightCheck(state, { baseDir: process.cwd(), searchPath: undefined });
+  const findMissingDependency = createPreflightCheck(state, { baseDir: process.cwd(), searchPath: undefined });
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex += 1) {
-    const missing = missingOf(timerIndex);
+    const missing = findMissingDependency(timerIndex);
     if (missing === undefined) continue;
     report.note("missing", `Timer "${timers.idOf(timerIndex)}" cannot run on this machine: ${missing}`);
   }
@@ -334,7 +334,7 @@ interface FileInfo {
 /** Lists Kron's files in `directory` and reports any problems with them. */
 function checkFiles(
   directory: string,
-  reading: JournalReadResult,
+  journalResult: JournalReadResult,
   runtime: RuntimePresence,
   report: Report,
 ): FileInfo[] {
@@ -371,7 +371,7 @@ function checkFiles(
   }
   const names = new Set(files.map(({ name }) => name));
   if (names.has(syncMarkerName)) checkSyncMarker(directory, report);
-  else if (reading.segments > 0) {
+  else if (journalResult.segments > 0) {
     report.note(
       "sync-marker-missing",
       `${syncMarkerName} is missing. The next start will create it; until then, corruption near the end of the journal can be mistaken for a torn write`,
@@ -457,7 +457,7 @@ function checkSpace(
 interface SnapshotFindings {
   readonly journalInfo: JournalInfo;
   readonly snapshots: readonly InspectedSnapshot[];
-  readonly reading: JournalReadResult;
+  readonly journalResult: JournalReadResult;
   readonly start: StartupPrediction;
 }
 
@@ -474,7 +474,7 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
       report.note("older-snapshot-gap", message);
     }
   }
-  const newest = newestOf(snapshots);
+  const newest = findNewestSnapshot(snapshots);
   if (newest === undefined) reportMissing(findings, report);
   else reportNewest(newest, findings, report);
   if (newest?.kind === "file" && newest.error === undefined && newest.fileBytes >= maxPlainBytes) {
@@ -514,7 +514,7 @@ function reportMissing({ journalInfo, snapshots, start }: SnapshotFindings, repo
   else report.note("snapshot-missing", "The newest snapshot is missing, but the journal has all the data");
 }
 
-function reportNewest(newest: InspectedSnapshot, { snapshots, reading }: SnapshotFindings, report: Report): void {
+function reportNewest(newest: InspectedSnapshot, { snapshots, journalResult }: SnapshotFindings, report: Report): void {
   for (const other of snapshots) {
     if (other.generation !== "newest" || other === newest || other.error !== undefined) continue;
     report.note(
@@ -522,7 +522,7 @@ function reportNewest(newest: InspectedSnapshot, { snapshots, reading }: Snapsho
       `${basename(other.path)} is older than ${basename(newest.path)}; the next checkpoint will delete it`,
     );
   }
-  const { verdict, lastIndex } = reading;
+  const { verdict, lastIndex } = journalResult;
   const appliedIndex = newest.digest === undefined ? 0 : (newest.meta?.appliedIndex ?? 0);
   if (appliedIndex <= lastIndex || verdict.kind === "corrupt" || verdict.kind === "dropped") return;
   report.problem(

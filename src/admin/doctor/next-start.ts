@@ -20,18 +20,18 @@ export type StartupPrediction =
 
 /** Whether a concurrent writer made the results inconsistent. */
 export function isStale({
-  reading,
+  journalResult,
   start,
 }: {
-  readonly reading: JournalReadResult;
+  readonly journalResult: JournalReadResult;
   readonly start: StartupPrediction;
 }): boolean {
-  return reading.verdict.kind === "dropped" || (!start.isPossible && start.isStale);
+  return journalResult.verdict.kind === "dropped" || (!start.isPossible && start.isStale);
 }
 
 /** The result of replaying the journal. */
 export interface ReplayedJournal {
-  readonly reading: JournalReadResult;
+  readonly journalResult: JournalReadResult;
   readonly baseIndex: number;
   /** The index of the entry that failed to replay, or 0 if none did. */
   readonly failedAt: number;
@@ -49,14 +49,14 @@ export async function predictStartup(
     await snapshot.file?.backend.close();
     const base = baseOf(snapshot);
     const baseIndex = base?.index ?? 0;
-    const reading =
+    const journalResult =
       replayed.baseIndex === baseIndex
-        ? replayed.reading
+        ? replayed.journalResult
         : readJournal(directory, disk, rejectNewerVersion, base === undefined ? {} : { base });
-    const { kind } = reading.verdict;
+    const { kind } = journalResult.verdict;
     // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in between.
-    const isStale = kind === "dropped" || reading.firstIndex > baseIndex + 1;
-    if (isStale || kind === "corrupt") return { isPossible: false, reason: formatVerdict(reading), isStale };
+    const isStale = kind === "dropped" || journalResult.firstIndex > baseIndex + 1;
+    if (isStale || kind === "corrupt") return { isPossible: false, reason: formatVerdict(journalResult), isStale };
     if (replayed.failedAt > baseIndex) {
       return { isPossible: false, reason: `entry ${replayed.failedAt} cannot be replayed`, isStale };
     }
@@ -93,8 +93,8 @@ export function formatSkipped({ segment, offset, fault }: SkippedDamage): string
 }
 
 /** Converts a journal scan's result for `--json` output, with the journal ID in hex. */
-export function readingJson({ uuid, skipped, ...reading }: JournalReadResult): object {
-  return { ...reading, skipped: skipped ?? null, uuid: uuid === undefined ? null : hex(uuid) };
+export function journalResultJson({ uuid, skipped, ...journalResult }: JournalReadResult): object {
+  return { ...journalResult, skipped: skipped ?? null, uuid: uuid === undefined ? null : hex(uuid) };
 }
 
 /** Converts snapshot details for `--json` output. */

@@ -37,8 +37,8 @@ import type {
   DirectorySizes,
   FeedItem,
   Metric,
-  MissingOnNodes,
   PauseResult,
+  PrerequisiteReport,
   RuntimeStats,
   RuntimeStatus,
   TaskView,
@@ -959,7 +959,7 @@ export const operations = {
   "sync.marks": {
     ...read,
     ...serverAdmin,
-    summary: "List the marks that say which config or crontab declared each timer",
+    summary: "List the sync marks, which record the config or crontab that declared each timer",
     input: object({}),
     output: array(loggedMark, "marks, each `[id, source, settled, pending]`"),
   },
@@ -1020,7 +1020,7 @@ export const operations = {
     ...localOnly,
     summary: "List timers that can't run on some cluster nodes because a prerequisite is missing",
     input: object({ here: optional(boolean("Check only the node that receives the request")) }),
-    output: typed<MissingOnNodes>(
+    output: typed<PrerequisiteReport>(
       "`{ nodes: [{ nodeId, count, timers: [{ timerId, missing }] }] }`, with up to 10 timers per node",
     ),
   },

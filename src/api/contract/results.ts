@@ -232,12 +232,12 @@ export interface DirectorySizes {
 }
 
 /** The `cluster.missing` response, covering every reachable node. */
-export interface MissingOnNodes {
-  readonly nodes: readonly MissingOnNode[];
+export interface PrerequisiteReport {
+  readonly nodes: readonly NodePrerequisiteReport[];
 }
 
 /** Timers that a node can't run because it lacks a prerequisite. */
-export interface MissingOnNode {
+export interface NodePrerequisiteReport {
   readonly nodeId: number;
   readonly count: number;
   /** The first few affected timers. */
@@ -256,7 +256,7 @@ export interface TestNotification {
   readonly error?: string;
 }
 
-// Events that a server streams to clients. Each client reads at its own pace, and is told how many events it missed.
+// Events that a server streams to clients. Each client reads at its own pace, and gets a count of any events it missed.
 
 /** The event types that the API reports. */
 export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "queue" | "node">;

@@ -40,7 +40,7 @@ const rateMinutes = 5;
 const errorRateMinutes = 10;
 /** Rates and trends over less time than this are mostly noise. */
 const minSampleMs = 20_000;
-/** A burst is a bucket in which at least this many runs came due, and this many times more than is usual. */
+/** A bucket is a burst if at least `minBurstSize` runs came due in it, and at least `burstFactor` times the usual number. */
 const minBurstSize = 1_000;
 const burstFactor = 5;
 
@@ -55,12 +55,12 @@ export async function activity(
 ): Promise<Activity> {
   const { range = "1h", queue, byQueue = false } = input;
   const tenant = input.tenant === "" ? null : input.tenant;
-  const present = await scanUnfinished(context, tenant);
-  const hour = await loadRange(context, tenant, "1h", present, deadline);
-  const shown = range === "1h" ? hour : await loadRange(context, tenant, range, present, deadline);
+  const unfinished = await scanUnfinished(context, tenant);
+  const hour = await loadRange(context, tenant, "1h", unfinished, deadline);
+  const shown = range === "1h" ? hour : await loadRange(context, tenant, range, unfinished, deadline);
   const seriesOf = (name: string | undefined): ActivitySeries => ({
     buckets: shown.tallies(name).map((tally) => tally && withoutArrivals(tally)),
-    recent: summarizeRecent(hour, hour.tallies(name), present.atMs),
+    recent: summarizeRecent(hour, hour.tallies(name), unfinished.atMs),
   });
   const timeSlice = new TimeSlice(systemClock());
   const queues: (Activity["queues"][number] & { readonly load: number })[] = [];
@@ -73,13 +73,13 @@ export async function activity(
   const { fromMs, stepMs } = shown.window;
   const events = [...recordedEvents(context, tenant ?? null, queue), ...findBursts(shown.window, shown.tallies(queue))];
   return {
-    atMs: present.atMs,
+    atMs: unfinished.atMs,
     isComplete: hour.isComplete && shown.isComplete,
     fromMs,
     stepMs,
     ...seriesOf(queue),
     events: events
-      .filter(({ atMs }) => atMs >= fromMs && atMs <= present.atMs)
+      .filter(({ atMs }) => atMs >= fromMs && atMs <= unfinished.atMs)
       .sort((a, b) => a.atMs - b.atMs)
       .slice(-maxEvents),
     queues: queues
@@ -116,7 +116,7 @@ class TaskLedgers implements Aggregate {
   }
 }
 
-/** The unfinished work at one moment, and how much history there was then. */
+/** The unfinished work at one moment, and the history's row count at that moment. */
 interface UnfinishedScan {
   readonly atMs: number;
   readonly historyCount: number;
@@ -150,7 +150,7 @@ interface LoadedRange {
   readonly window: BucketWindow;
   readonly isComplete: boolean;
   /** How long Kron was up within a period, as far as we have data for it. */
-  knownMs(fromMs: number, toMs: number): number;
+  coveredMs(fromMs: number, toMs: number): number;
   readonly queueNames: readonly string[];
   /** Returns a queue's buckets, or the total. A gap is null. */
   tallies(queue: string | undefined): readonly (Tally | null)[];
@@ -160,11 +160,11 @@ async function loadRange(
   context: DashboardContext,
   tenant: TenantFilter,
   range: ActivityRange,
-  present: UnfinishedScan,
+  unfinished: UnfinishedScan,
   deadline: Deadline,
 ): Promise<LoadedRange> {
   const { engine, history } = context;
-  const window = windowOf(range, present.atMs);
+  const window = windowOf(range, unfinished.atMs);
   const { fromMs, stepMs } = window;
   // The aggregate is rebuilt once per span, which drops the buckets that have slid out of the window.
   const key = ["activity", range, tenant === undefined, floorToMultiple(fromMs, activityRanges[range].spanMs)];
@@ -172,23 +172,23 @@ async function loadRange(
     return new IncrementalAggregate(new TaskLedgers(tenant, stepMs, fromMs), { tenant, sinceMs: fromMs });
   });
   // Runs that finished after the scan began are already in it, and would be counted twice.
-  const isComplete = await incremental.catchUp(context, deadline, present.historyCount);
+  const isComplete = await incremental.catchUp(context, deadline, unfinished.historyCount);
   const { aggregate } = incremental;
   const { prunedUntilMs = 0 } = await history.gaps({ sinceMs: fromMs });
   // If older history is missing, start at the first whole bucket, since a partial one would look like a dip.
   const cutMs = Math.max(aggregate.sinceMs, prunedUntilMs, isComplete ? 0 : aggregate.oldestMs);
   const [, , firstStartMs = 0, previousStopMs] = engine.data.restarts.all[0] ?? [];
-  const knownSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
+  const coveredSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
   const down = downtimes(context);
-  const knownMs = (startMs: number, endMs: number): number => {
-    const [from, to] = [Math.max(startMs, knownSinceMs), Math.min(endMs, present.atMs + 1)];
+  const coveredMs = (startMs: number, endMs: number): number => {
+    const [from, to] = [Math.max(startMs, coveredSinceMs), Math.min(endMs, unfinished.atMs + 1)];
     const downMs = down.reduce((sum, d) => sum + Math.max(0, Math.min(to, d.toMs + 1) - Math.max(from, d.fromMs)), 0);
     return Math.max(0, to - from - downMs);
   };
   const isGap = Array.from({ length: window.steps }, (_, at) => {
-    return knownMs(fromMs + at * stepMs, fromMs + (at + 1) * stepMs) === 0;
+    return coveredMs(fromMs + at * stepMs, fromMs + (at + 1) * stepMs) === 0;
   });
-  const all = [...aggregate.byTask, ...present.ledgers.byTask];
+  const all = [...aggregate.byTask, ...unfinished.ledgers.byTask];
   const byQueue = new Map<string, Ledger[]>();
   for (const [taskKey, ledger] of all) {
     if (taskKey === "") continue;
@@ -198,7 +198,7 @@ async function loadRange(
   return {
     window,
     isComplete,
-    knownMs,
+    coveredMs,
     queueNames: [...byQueue.keys()],
     tallies(queue) {
       const ledgers = queue === undefined ? all.map(([, ledger]) => ledger) : (byQueue.get(queue) ?? []);
@@ -222,9 +222,9 @@ function summarizeRecent(hour: LoadedRange, minutes: readonly (Tally | null)[], 
   const sum = (name: keyof Tally, count: number): number =>
     minutes.slice(-count - 1).reduce((total, tally) => total + (tally?.[name] ?? 0), 0);
   const currentMs = floorToMultiple(atMs, minuteMs);
-  const knownMs = hour.knownMs(currentMs - rateMinutes * minuteMs, atMs + 1);
+  const coveredMs = hour.coveredMs(currentMs - rateMinutes * minuteMs, atMs + 1);
   const perMinute = (name: keyof Tally): number | undefined =>
-    knownMs === 0 ? undefined : (sum(name, rateMinutes) * minuteMs) / Math.max(knownMs - 1, minSampleMs);
+    coveredMs === 0 ? undefined : (sum(name, rateMinutes) * minuteMs) / Math.max(coveredMs - 1, minSampleMs);
   const attemptCount = sum("completed", errorRateMinutes) + sum("failed", errorRateMinutes);
   // Measure from the peak. Otherwise a backlog that was enqueued a minute ago would count as growing while it drains.
   const [peak] = minutes

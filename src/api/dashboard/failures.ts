@@ -53,7 +53,7 @@ interface ErrorGroup {
   /** Sample messages, used to find the parts that vary. */
   readonly messages: Set<string>;
   /** The cached result of the history lookup in `findPrecedingStart`. */
-  before?: { readonly startMs: number; readonly hadSucceeded: boolean };
+  precedingStart?: { readonly startMs: number; readonly hadSucceeded: boolean };
 }
 
 /** A timer's or job's most recent failure. */
@@ -360,11 +360,11 @@ async function findPrecedingStart(
     beforeMs: start.atMs,
     outcomes: ["SUCCEEDED"],
   } as const;
-  if (group.before?.startMs !== start.atMs) {
-    group.before = {
+  if (group.precedingStart?.startMs !== start.atMs) {
+    group.precedingStart = {
       startMs: start.atMs,
       hadSucceeded: (await newestRun(history, { ...before, ...filter })) !== undefined,
     };
   }
-  return group.before.hadSucceeded ? start : undefined;
+  return group.precedingStart.hadSucceeded ? start : undefined;
 }

@@ -17,8 +17,8 @@ const maxPrefixGroups = 100;
 const maxTasks = 10_000;
 
 /** How a timer was classified. A recurring timer's prefix number is added to `TIMER`. */
-const Classification = { FOREIGN: 1, JOB: 2, TIMER: 3 } as const;
-const stampUnit = 2 ** 14;
+const Classification = { OTHER_TENANT: 1, JOB: 2, TIMER: 3 } as const;
+const generationUnit = 2 ** 14;
 
 /** The overflow group. */
 export const overflowGroup: GroupKey = { kind: "others", id: "" };
@@ -40,7 +40,7 @@ export interface Scope {
     visit: (timerIndex: number, shared: GroupKey | undefined) => void,
   ): Promise<number>;
   /** Runs `scan`, or reuses the result of a recent scan with the same `key`. */
-  share<Result>(context: QueryContext, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result>;
+  shareScan<Result>(context: QueryContext, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result>;
 }
 
 /**
@@ -52,7 +52,7 @@ export function allTenants(signal: AbortSignal): Scope {
     nameOf: (id) => id,
     idOf: (name) => name,
     forEachTimer: (context, visit) => scanAllTimers(context, (timerIndex) => visit(timerIndex, undefined), signal),
-    share: (_context, _key, scan) => scan(),
+    shareScan: (_context, _key, scan) => scan(),
   };
 }
 
@@ -65,7 +65,7 @@ export class TimerGrouping implements Scope {
   readonly #prefixIndex: PrefixIndex;
   readonly #nameOffset: number;
   readonly #byTask = new Map<string, GroupKey>();
-  /** Each timer's classification from the first scan, so that later scans needn't read IDs. Encoded as `stamp * stampUnit + kind`. */
+  /** Each timer's classification from the first scan, so later scans can skip the ID. Encoded as `generation * generationUnit + kind`. */
   readonly #classifications: Uint32Array;
 
   private constructor(state: State, tenant: Tenant) {
@@ -85,11 +85,11 @@ export class TimerGrouping implements Scope {
       await scanAllTimers(context, (timerIndex) => {
         const isInTenant = prefixIndex.load(data.timers.ids, timerIndex);
         const kind = !isInTenant
-          ? Classification.FOREIGN
+          ? Classification.OTHER_TENANT
           : taskOfJob(data, timerIndex) !== undefined
             ? Classification.JOB
             : Classification.TIMER + prefixIndex.count();
-        grouping.#classifications[timerIndex] = stampOf(data, timerIndex) * stampUnit + kind;
+        grouping.#classifications[timerIndex] = generationOf(data, timerIndex) * generationUnit + kind;
       });
       const shared = prefixIndex.all
         .filter(({ count, text }) => count >= minPrefixGroupSize || text === reservedPrefix)
@@ -109,7 +109,7 @@ export class TimerGrouping implements Scope {
     return lookupId(this.tenant, name) ?? "";
   }
 
-  share<Result>({ engine }: QueryContext, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result> {
+  shareScan<Result>({ engine }: QueryContext, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result> {
     return cachedScan(engine, this.tenant, key, scan);
   }
 
@@ -120,23 +120,23 @@ export class TimerGrouping implements Scope {
   ): Promise<number> {
     const state = this.#state;
     return scanAllTimers(context, (timerIndex) => {
-      const kind = (this.#classifications[timerIndex] ?? 0) - stampOf(state, timerIndex) * stampUnit;
+      const kind = (this.#classifications[timerIndex] ?? 0) - generationOf(state, timerIndex) * generationUnit;
       if (kind === Classification.TIMER) visit(timerIndex, undefined);
-      else if (kind > Classification.TIMER && kind < stampUnit)
+      else if (kind > Classification.TIMER && kind < generationUnit)
         visit(timerIndex, this.#prefixIndex.all[kind - Classification.TIMER - 1]?.timerGroup);
-      else if (kind !== Classification.FOREIGN && this.#prefixIndex.load(state.timers.ids, timerIndex))
+      else if (kind !== Classification.OTHER_TENANT && this.#prefixIndex.load(state.timers.ids, timerIndex))
         visit(timerIndex, this.#sharedGroup(taskOfJob(state, timerIndex)));
     });
   }
 
   /** Returns the key for a timer that's listed individually. */
-  ofTimer(timerIndex: number): GroupKey {
+  ungroupedKeyOf(timerIndex: number): GroupKey {
     return { kind: "timer", id: this.nameOf(this.#state.timers.idOf(timerIndex) ?? "") };
   }
 
   ofTimerIndex(timerIndex: number): GroupKey {
     this.#prefixIndex.load(this.#state.timers.ids, timerIndex);
-    return this.#sharedGroup(taskOfJob(this.#state, timerIndex)) ?? this.ofTimer(timerIndex);
+    return this.#sharedGroup(taskOfJob(this.#state, timerIndex)) ?? this.ungroupedKeyOf(timerIndex);
   }
 
   ofRow(row: Pick<FinishedRun, "timerId" | "task" | "isOneShot">): GroupKey {
@@ -167,7 +167,7 @@ export function scanAllTimers(
 }
 
 /** Returns a number below 2^16 that changes when the index is reused for another timer. */
-function stampOf({ timers }: State, timerIndex: number): number {
+function generationOf({ timers }: State, timerIndex: number): number {
   return timers.reference(timerIndex) % 65_521;
 }
 

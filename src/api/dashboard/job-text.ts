@@ -273,12 +273,12 @@ function aheadCountOf(conditions: readonly StartCondition[]): number | undefined
  */
 export function estimateWaitMs({ conditions }: JobDetails, completedPerMinute: number | undefined): number | undefined {
   const aheadCount = aheadCountOf(conditions);
-  if (!aheadCount || !completedPerMinute || isStopped(conditions)) return undefined;
+  if (!aheadCount || !completedPerMinute || isStalled(conditions)) return undefined;
   return (aheadCount / completedPerMinute) * 60_000;
 }
 
 /** Whether a pause or a missing process is in the way. Unlike a limit, those don't clear up as other jobs finish. */
-export function isStopped(conditions: readonly StartCondition[]): boolean {
+export function isStalled(conditions: readonly StartCondition[]): boolean {
   return conditions.some(
     ({ kind, isBlocking }) => isBlocking && ["jobPause", "pauseAll", "queuePause", "process"].includes(kind),
   );

@@ -71,7 +71,7 @@ class OverviewScan {
     if (schedule.kind === "cron" && this.#crons.size < maxCronTimers && !this.#crons.has(definition)) {
       this.#crons.add(definition);
       getOrCreate(this.zones, schedule.timezone, () => []).push({
-        id: this.#grouping.ofTimer(timerIndex).id,
+        id: this.#grouping.ungroupedKeyOf(timerIndex).id,
         schedule,
       });
     }
@@ -96,7 +96,7 @@ class OverviewScan {
     if (entry?.atMs === atMs) entry.count += 1;
     if (atMs >= ((entry ?? upcoming[maxUpcoming - 1])?.atMs ?? Number.POSITIVE_INFINITY)) return;
     if (entry !== undefined) Object.assign(entry, { atMs, count: 1 });
-    else upcoming.push({ timerGroup: shared ?? this.#grouping.ofTimer(timerIndex), atMs, count: 1 });
+    else upcoming.push({ timerGroup: shared ?? this.#grouping.ungroupedKeyOf(timerIndex), atMs, count: 1 });
     upcoming.sort((a, b) => a.atMs - b.atMs).splice(maxUpcoming);
   }
 

@@ -80,18 +80,18 @@ export class PrefixIndex {
     const from = this.#tenantPrefix.length;
     this.#end = 0;
     if (length <= from || !this.#matchesAt(0, this.#tenantPrefix)) return false;
-    let markEnd = 0;
+    let delimiterEnd = 0;
     let digitAt = 0;
     for (let at = length - 1; at >= from; at--) {
       const byte = bytes[at] as number;
       if (byte <= colon) {
-        if (byte === colon || byte === slash) markEnd = at + 1;
+        if (byte === colon || byte === slash) delimiterEnd = at + 1;
         else if (byte >= zero && byte <= nine) digitAt = at;
       } else if (byte === separator[0] && at + separator.length <= length && this.#matchesAt(at, separator))
         return false;
     }
-    const isJoined = markEnd === 0 && digitAt > from + 1 && joiners.includes(bytes[digitAt - 1] as number);
-    this.#end = isJoined ? digitAt : markEnd;
+    const isJoined = delimiterEnd === 0 && digitAt > from + 1 && joiners.includes(bytes[digitAt - 1] as number);
+    this.#end = isJoined ? digitAt : delimiterEnd;
     let hash = 0;
     for (let at = from; at < this.#end; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
     // Maps are faster with small-integer keys.

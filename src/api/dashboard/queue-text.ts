@@ -12,13 +12,13 @@ import type { ActivitySeries, RecentActivity } from "./activity-view.ts";
 import { median } from "./median.ts";
 
 /** A short status label for a queue, and its severity. */
-export interface Verdict {
+export interface StatusLabel {
   readonly label: string;
   readonly severity?: "critical" | "warning" | undefined;
 }
 
 /** A queue's status, and its most urgent issue if it has one. */
-export interface QueueStatus extends Verdict {
+export interface QueueStatus extends StatusLabel {
   readonly issue?: HealthIssue | undefined;
 }
 
@@ -29,9 +29,9 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
     return { label: describeIssue(issue, health.asOfMs).label, severity: issue.severity, issue };
   if (queue.isPaused) return { label: "Paused", severity: "warning" };
   // The list of issues is capped, so this queue's may have been left out.
-  const isMeasured =
+  const isFullyChecked =
     health?.issues.length === health?.issueCount && health?.checks.every(({ status }) => status !== "pending");
-  return { label: isMeasured ? "Healthy" : "Unknown" };
+  return { label: isFullyChecked ? "Healthy" : "Unknown" };
 }
 
 /** Sorts queues by their most urgent issue. The rest keep their order. */
@@ -48,7 +48,7 @@ export function defaultJobState(queue: QueueView, issue: HealthIssue | undefined
 }
 
 /** Returns the "Drains in" value. The label is empty if nothing is waiting, or it's too early to tell. */
-export function drainsIn(queue: QueueView, recent: RecentActivity | undefined): Verdict {
+export function drainsIn(queue: QueueView, recent: RecentActivity | undefined): StatusLabel {
   if (queue.waiting === 0) return { label: "" };
   if (queue.isPaused) return { label: "Paused" };
   if (queue.processCount === 0) return { label: "Stalled", severity: "critical" };

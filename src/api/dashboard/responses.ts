@@ -22,7 +22,7 @@ export interface AggregatedResponse {
   readonly isComplete: boolean;
 }
 
-/** A response that took a scan over all timers. */
+/** A response that required a scan of all timers. */
 export interface ScanResponse extends AggregatedResponse {
   /** How long the scan occupied the event loop, so that a client can pace its polling. */
   readonly scanMs: number;

@@ -196,9 +196,9 @@ export async function timeline(
       .flatMap(({ timerGroups }) => timerGroups.filter(({ openCount }) => openCount > 0))
       .map(({ kind, id }) => aggregate.rowOf({ kind, id }, true)),
   );
-  const pendingScan = grouping.share(context, [...key, window.fromMs], () =>
+  const pendingScan = grouping.shareScan(context, [...key, window.fromMs], () =>
     scanPresent(context, grouping, window, (timerIndex, shared) =>
-      aggregate.rowOf(shared ?? grouping.ofTimer(timerIndex)),
+      aggregate.rowOf(shared ?? grouping.ungroupedKeyOf(timerIndex)),
     ),
   );
   const present = await withFirstRequestDeadline(engine, tenant, key, pendingScan, deadline);

@@ -41,7 +41,7 @@ export async function timerTable(
 ): Promise<TimerTable> {
   const { wait: _, lastRuns: hasLastRuns = false, ...query } = input;
   const { data, scheduler } = context.engine;
-  const { page, ...scanned } = await scope.share(context, ["table", query], () => scan(context, scope, query));
+  const { page, ...scanned } = await scope.shareScan(context, ["table", query], () => scan(context, scope, query));
   const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
   const view = createTimerViewer(data);
   const rows = page.positions.flatMap((position): TableTimer | [] => {

@@ -22,7 +22,7 @@ import {
 } from "../telemetry/server-stats.ts";
 import { defaultLeaseMs, EngineWorkApi, listWorkers } from "../workers/engine-work-api.ts";
 import { executeOperation, type HandlerName } from "./handlers.ts";
-import { createLeaderGuard } from "./leader-handlers.ts";
+import { createLeaderGuard } from "./leader-guard.ts";
 import { listReaderOf, readFromLeader } from "./leader-reads.ts";
 import { type PageOptions, paginate } from "./reads.ts";
 import type { ServedRuntime } from "./served-runtime.ts";

@@ -5,7 +5,7 @@ import { decodeDefinition, definitionKey } from "../../core/model/definition-cod
 import { scopeToTenant, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
-import { fromLoggedPayload, loggedBytes, toLoggedPayload } from "../../core/model/payload.ts";
+import { fromLoggedPayload, loggedPayloadBytes, toLoggedPayload } from "../../core/model/payload.ts";
 import { Kind, type NotifyRule } from "../../core/model/record.ts";
 import { noRetry } from "../../core/model/retry.ts";
 import { parseRunId } from "../../core/model/run.ts";
@@ -65,7 +65,7 @@ export const handlers = {
     commands.change(id, planDismiss(by), timerRequestKey("dismiss", id, requestId)),
   "timer.remove": ({ commands }, { id, requestId }) => commands.remove(id, timerRequestKey("remove", id, requestId)),
   "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
-    const bytes = loggedBytes(payload);
+    const bytes = loggedPayloadBytes(payload);
     const request = timerRequestKey("trigger", id, requestId);
     return commands.trigger(id, toLoggedPayload(payload), bytes, request, by, parseTraceparent(traceparent), targets);
   },
@@ -101,7 +101,7 @@ export const handlers = {
   "run.wait": waitForRunResult,
   "notify.test": ({ engine }) => testNotifications(engine),
   async "clock.trust"({ engine }) {
-    engine.requireOpen();
+    engine.requireWritable();
     return { changed: await engine.clockMonitor.trust() };
   },
   "sync.marks": ({ engine }) => engine.data.syncMarks.all,
@@ -355,7 +355,7 @@ function hasOneOf(options: RawOptions, names: readonly string[]): boolean {
 
 /** Enqueues a single-attempt test notification for each rule, and resolves once they're durable. */
 async function testNotifications(engine: Engine): Promise<TestNotification[]> {
-  engine.requireOpen();
+  engine.requireWritable();
   // This no-op record acts as a barrier: a process that just started may have proposed rules that haven't been applied yet.
   await engine.logWriter.submit([Kind.DEADLINES_PASSED, [], []]);
   return Promise.all(engine.data.alerts.rules.map(([, rule], at) => sendTestNotification(engine, rule, at + 1)));

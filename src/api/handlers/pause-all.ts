@@ -22,7 +22,7 @@ import type { PausedTimer, PauseResult } from "../contract/results.ts";
 import { type QueryContext, scanTimers } from "./reads.ts";
 
 /** A `PauseResult` lists at most this many timers: those that miss the most due times. */
-const maxNamedTimers = 20;
+const maxListedTimers = 20;
 
 /** How far ahead to forecast the effect of an indefinite pause. */
 const indefinitePauseForecastMs = 3_600_000;
@@ -46,7 +46,7 @@ export async function pauseAll({ engine }: QueryContext, input: InputOf<"all.pau
     });
   }
   if (changed && input.dryRun !== true) {
-    engine.requireOpen();
+    engine.requireWritable();
     await engine.logWriter.submit([Kind.ALL_PAUSED, tenant ?? "", untilMs, reason]);
     pause = pauses.get(tenant) ?? pause;
   }
@@ -69,7 +69,7 @@ export async function resumeAll({ engine }: QueryContext, input: InputOf<"all.re
     changed && isCoveredBy(timerTenant, tenant) && (timerTenant === null || otherPause(timerTenant) === undefined);
   const effect = await computeEffect(engine, engine.clock.nowMs(), isResumed);
   if (changed && input.dryRun !== true) {
-    engine.requireOpen();
+    engine.requireWritable();
     changed = (await engine.logWriter.submit([Kind.ALL_RESUMED, tenant ?? "", 0])).kind !== "rejected";
   }
   const pause = tenant === null ? undefined : otherPause(tenant);
@@ -133,12 +133,14 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
     if (status === Status.PAUSED) totals.pausedCount += 1;
     if (status === Status.PAUSED || isFinishedStatus(status)) return;
     totals.timerCount += 1;
-    const passed = forecastMisfires(engine, timerIndex, asOfMs);
-    if (passed === undefined) return;
-    totals.runCount += passed.runCount;
-    totals.missedCount += passed.missedCount;
-    if (mostAffected.length < maxNamedTimers || passed.missedCount > (mostAffected.at(-1)?.missedCount ?? 0)) {
-      mostAffected = [...mostAffected, passed].sort((a, b) => b.missedCount - a.missedCount).slice(0, maxNamedTimers);
+    const misfires = forecastMisfires(engine, timerIndex, asOfMs);
+    if (misfires === undefined) return;
+    totals.runCount += misfires.runCount;
+    totals.missedCount += misfires.missedCount;
+    if (mostAffected.length < maxListedTimers || misfires.missedCount > (mostAffected.at(-1)?.missedCount ?? 0)) {
+      mostAffected = [...mostAffected, misfires]
+        .sort((a, b) => b.missedCount - a.missedCount)
+        .slice(0, maxListedTimers);
     }
   });
   return { asOfMs, ...totals, dueCount: totals.runCount + totals.missedCount, timers: mostAffected };

@@ -9,7 +9,7 @@
 import type { HistoryGaps, HistorySource } from "../../core/model/history.ts";
 import { hasPrefix, splitScopedId } from "../../core/model/ids.ts";
 import { finishedStates } from "../../core/model/outcome.ts";
-import { loggedBytes } from "../../core/model/payload.ts";
+import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -264,7 +264,7 @@ async function* findEvicted(
         bytes < maxEvictedBytes && tombstone.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;
       if (evicted === undefined) continue;
       evictedById.set(row.timerId, evicted);
-      bytes += evictedOverheadBytes + loggedBytes(row.payload);
+      bytes += evictedOverheadBytes + loggedPayloadBytes(row.payload);
     }
     yield [];
   }

@@ -15,7 +15,7 @@ import type { ServedRuntime } from "./served-runtime.ts";
 
 type OutputContext = Pick<ServedRuntime, "dataDir" | "cluster">;
 
-/** A question about one node's output files. `positions` says how many bytes of the run's output each node has already sent. */
+/** A query on one node's output files. `positions` maps each node ID to how many bytes of the run's output it has already sent. */
 export type OutputQuery =
   | { readonly kind: "list"; readonly timerId: string }
   | { readonly kind: "tail"; readonly timerId: string; readonly runId: string; readonly lines: number }
@@ -32,7 +32,7 @@ const chunkBytes = 64 * 1024;
 const maxBytesPerQuery = 8 * chunkBytes;
 const pollIntervalMs = 500;
 
-/** Answers a query from this node's own files. */
+/** Serves a query from this node's own files. */
 export function queryOwnOutput({ dataDir, cluster }: OutputContext, query: OutputQuery): unknown {
   if (query.kind === "list") return listRunLogs(dataDir, query.timerId).map(({ runId }) => runId);
   const path = runLogPath(dataDir, query.timerId, query.runId);

@@ -22,7 +22,7 @@ export interface AwaitedRun {
   readonly runId?: string | undefined;
 }
 
-type AwaitedRuntime = Omit<QueryContext, "commands">;
+type WaitContext = Omit<QueryContext, "commands">;
 
 /** Pending waits, keyed by timer ID. They share one event subscription. */
 class TimerWaiters {
@@ -57,7 +57,7 @@ const waitersByHub = new WeakMap<EventHub, TimerWaiters>();
  * aborted.
  */
 export async function waitForRunResult(
-  runtime: AwaitedRuntime,
+  runtime: WaitContext,
   awaited: AwaitedRun,
   signal: AbortSignal,
 ): Promise<HistoryEntry> {
@@ -77,9 +77,9 @@ export async function waitForRunResult(
     run === undefined && timers.lastRow.get(timerIndex) === rowBefore && isDue(data, timerIndex, engine.clock.nowMs());
   while (timers.resolve(reference) === timerIndex && (isPending(data, timerIndex, run) || isWaiting()))
     await nextTimerEvent(events, timerId, signal);
-  const isKnown = timers.resolve(reference) === timerIndex;
-  const lastSeq = isKnown ? timers.lastRow.get(timerIndex) : history.count;
-  const above = isKnown && run === undefined ? Math.max(0, lastSeq - 1) : 0;
+  const timerExists = timers.resolve(reference) === timerIndex;
+  const lastSeq = timerExists ? timers.lastRow.get(timerIndex) : history.count;
+  const above = timerExists && run === undefined ? Math.max(0, lastSeq - 1) : 0;
   const row = await newestRun(history, { timerId, run, below: lastSeq + 1, above });
   if (row !== undefined) return toResultEntry(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {
@@ -89,7 +89,7 @@ export async function waitForRunResult(
 
 /** Finds the history row for an evicted timer. Returns undefined if the ID might be a run ID instead. */
 function findEvictedResult(
-  { engine: { data }, history }: AwaitedRuntime,
+  { engine: { data }, history }: WaitContext,
   { id, runId }: AwaitedRun,
 ): Promise<FinishedRun | undefined> | undefined {
   if (runId !== undefined) return newestRun(history, { timerId: id, run: parseRunId(runId) ?? -1 });
@@ -115,7 +115,7 @@ function resolveRun(
 }
 
 /** Looks up a finished run by its run ID. */
-async function findResultByRunId({ history }: AwaitedRuntime, id: string, run: number): Promise<HistoryEntry> {
+async function findResultByRunId({ history }: WaitContext, id: string, run: number): Promise<HistoryEntry> {
   const { name, tenant } = splitScopedId(id);
   const row = await newestRun(history, { run, tenant: tenant ?? undefined });
   if (row !== undefined && run !== 0) return toResultEntry(row);

@@ -26,7 +26,7 @@ export type AppListener = "isOwn" | "onReady" | "onBlocked";
 /** Options for running handlers in attached apps. */
 export interface AttachOptions extends Pick<AppServiceOptions, "output" | AppListener> {
   /** Receives the app service before any app can attach. */
-  readonly begin: (apps: AppService) => void;
+  readonly onServiceCreated: (apps: AppService) => void;
 }
 
 /** A runtime with an open data directory. */

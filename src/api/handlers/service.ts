@@ -24,12 +24,12 @@ import {
   operations,
 } from "../contract/operations.ts";
 import { parseInput } from "../contract/params.ts";
-import type { MissingOnNode, MissingOnNodes, TaskView } from "../contract/results.ts";
+import type { NodePrerequisiteReport, PrerequisiteReport, TaskView } from "../contract/results.ts";
 import { sendEvents } from "../telemetry/send-events.ts";
 import { sampleStats, sendStats } from "../telemetry/stats-feed.ts";
 import { listWorkers } from "../workers/engine-work-api.ts";
 import { type HandlerName, handlers } from "./handlers.ts";
-import { createLeaderGuard, type LeaderGuard } from "./leader-handlers.ts";
+import { createLeaderGuard, type LeaderGuard } from "./leader-guard.ts";
 import { type ForwardedRead, listReaderOf, readFromLeader, readListPart } from "./leader-reads.ts";
 import { listAll, paginate, scanTimers } from "./reads.ts";
 import { listOutput, readOutput } from "./run-output.ts";
@@ -72,7 +72,7 @@ const calls: Calls = {
   "token.revoke": revokeToken,
   "token.import": importTokens,
   "cluster.status": clusterStatus,
-  "cluster.missing": missingOnNodes,
+  "cluster.missing": checkPrerequisites,
   "cluster.transfer": transferLeadership,
   "cluster.remove": removeNode,
 };
@@ -168,11 +168,14 @@ function clusterStatus(runtime: ServedRuntime): Promise<ClusterView> {
 }
 
 /** Reports missing prerequisites on every node, or only on this one if `here` is set. */
-async function missingOnNodes(runtime: ServedRuntime, { here }: InputOf<"cluster.missing">): Promise<MissingOnNodes> {
+async function checkPrerequisites(
+  runtime: ServedRuntime,
+  { here }: InputOf<"cluster.missing">,
+): Promise<PrerequisiteReport> {
   const cluster = runtime.cluster?.();
-  if (here === true || cluster === undefined) return { nodes: [await missingOnNode(runtime)] };
+  if (here === true || cluster === undefined) return { nodes: [await checkLocalPrerequisites(runtime)] };
   const responses = await cluster.broadcast("cluster.missing", { here: true });
-  return { nodes: [...responses.values()].flatMap((response) => (response as MissingOnNodes).nodes) };
+  return { nodes: [...responses.values()].flatMap((response) => (response as PrerequisiteReport).nodes) };
 }
 
 async function transferLeadership(
@@ -191,13 +194,13 @@ export async function removeNode(
   return { nodeId: node };
 }
 
-async function missingOnNode(runtime: ServedRuntime): Promise<MissingOnNode> {
+async function checkLocalPrerequisites(runtime: ServedRuntime): Promise<NodePrerequisiteReport> {
   const { data } = runtime.engine;
-  const missingOf = createPreflightCheck(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
+  const findMissingPrerequisite = createPreflightCheck(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
   const timers: { timerId: string; missing: string }[] = [];
   let count = 0;
   await scanTimers(runtime, (timerIndex) => {
-    const missing = missingOf(timerIndex);
+    const missing = findMissingPrerequisite(timerIndex);
     if (missing === undefined) return;
     count += 1;
     if (timers.length < maxListedTimers) timers.push({ timerId: data.timers.idOf(timerIndex) ?? "", missing });

@@ -12,7 +12,7 @@ import type { QueryContext } from "./reads.ts";
 /** Sets or removes marks atomically. Rejects with `KRON_QUEUE_FULL` if there would be too many. */
 export async function setMarks({ engine }: QueryContext, { marks }: InputOf<"sync.mark">): Promise<null> {
   if (!marks.every(isLoggedMark)) throw optionError("marks", "Expected each mark to be an array of four strings");
-  engine.requireOpen();
+  engine.requireWritable();
   const outcome = await engine.logWriter.submit([Kind.SYNC_MARKED, marks], roughBytes(marks));
   if (outcome.kind !== "rejected") return null;
   throw new KronError(outcome.code, `Config files declare too many timers (limit: ${maxMarkBytes} bytes of marks)`, {

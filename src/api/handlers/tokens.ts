@@ -22,7 +22,7 @@ export async function createToken(
   { token, keepOldMs }: InputOf<"token.create">,
 ): Promise<OutputOf<"token.create">> {
   validateToken(token);
-  engine.requireOpen();
+  engine.requireWritable();
   const isFirst = engine.data.tokens === undefined;
   const outcome = await engine.logWriter.submit(
     keepOldMs === undefined ? [Kind.TOKEN_CREATED, token] : [Kind.TOKEN_CREATED, token, keepOldMs],
@@ -41,7 +41,7 @@ export async function revokeToken(
   { engine }: QueryContext,
   { name }: InputOf<"token.revoke">,
 ): Promise<OutputOf<"token.revoke">> {
-  engine.requireOpen();
+  engine.requireWritable();
   const changedCount = engine.data.tokens?.filter((token) => token.name === name).length ?? 0;
   if (changedCount > 0) await engine.logWriter.submit([Kind.TOKEN_REVOKED, name]);
   return { changedCount };
@@ -53,7 +53,7 @@ export async function importTokens(
   { tokens }: InputOf<"token.import">,
 ): Promise<OutputOf<"token.import">> {
   for (const token of tokens) validateToken(token);
-  engine.requireOpen();
+  engine.requireWritable();
   if (engine.data.tokens === undefined)
     await engine.logWriter.submit([Kind.TOKENS_IMPORTED, tokens], roughBytes(tokens));
   return { isImported: isEqualPayload(engine.data.tokens?.map(toLoggedToken), tokens) };

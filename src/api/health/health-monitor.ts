@@ -5,7 +5,7 @@
  * read of the history's new dead runs. Recent runs are read only for tasks and timers that look unhealthy.
  */
 
-import { assessHealth, emptyHealthMemory, type HealthMemory, updateHealthMemory } from "../../core/health/assess.ts";
+import { assessHealth, noTrackedIssues, type TrackedIssues, updateTrackedIssues } from "../../core/health/assess.ts";
 import type { HealthFacts, RuntimeFacts, Workload } from "../../core/health/facts.ts";
 import type { Health, HealthCheckName } from "../../core/health/health.ts";
 import { needsRecentRuns } from "../../core/health/rules.ts";
@@ -40,8 +40,8 @@ const maxMaybeDeadTimers = 200;
 
 /** Keeps a result well within the 30 seconds after which the dashboard stops trusting it, however slow the scan. */
 const maxScanTtlMs = 10_000;
-/** How often open issues are rechecked if no request does it. */
-const watchMs = 60_000;
+/** How often open issues are rechecked when there are no requests. */
+const recheckIntervalMs = 60_000;
 /** Time alone doesn't clear these checks, so there's no need to repeat them until the state changes. */
 const clearedByWrites: ReadonlySet<HealthCheckName> = new Set(["dead-jobs", "hung-runs", "pauses", "missed-runs"]);
 
@@ -55,7 +55,7 @@ export async function checkHealth(context: HealthContext, input: InputOf<"health
   return monitor.check(context, input.tenant === undefined ? undefined : input.tenant || null, new Deadline(waitMs));
 }
 
-/** When one of each task's jobs last died, even if it has since been retried, dismissed, or removed. */
+/** The last time a job died, by task. It counts even if the job has since been retried, dismissed, or removed. */
 class LastDeaths implements Aggregate {
   readonly byTask = new Map<string, { readonly tenant: Tenant; readonly task: string; readonly atMs: number }>();
 
@@ -75,11 +75,11 @@ class HealthMonitor {
   #samples = new Map<string, { readonly sample: RunSample; refreshedAtMs: number }>();
   /** By history row. Null means that a user's change caused the miss. */
   #misses = new Map<number, Miss | null>();
-  #memory: HealthMemory = emptyHealthMemory;
-  /** The log index of the newest scan that `#memory` reflects. Concurrent requests may finish out of order. */
-  #memoryIndex = 0;
+  #issues: TrackedIssues = noTrackedIssues;
+  /** The log index of the newest scan that `#issues` reflects. Concurrent requests may finish out of order. */
+  #issuesLogIndex = 0;
   #lastCheck: (Pick<RuntimeFacts, "role" | "sinceMs"> & { readonly atMs: number }) | undefined;
-  #cancelWatch: CancelWait | undefined;
+  #cancelRecheck: CancelWait | undefined;
 
   constructor({ clock }: Engine) {
     const sinceMs = clock.nowMs() - thresholds.maxWindowMs;
@@ -105,21 +105,23 @@ class HealthMonitor {
       tenants: scan?.tenants ?? [],
       queues: knownQueuesOf(engine),
     };
-    if (scan !== undefined && scan.appliedIndex >= this.#memoryIndex) {
-      this.#remember(facts);
-      this.#memoryIndex = scan.appliedIndex;
+    if (scan !== undefined && scan.appliedIndex >= this.#issuesLogIndex) {
+      this.#updateIssues(facts);
+      this.#issuesLogIndex = scan.appliedIndex;
     }
-    this.#watch(new WeakRef(context));
-    return assessHealth(facts, this.#memory, tenant);
+    this.#scheduleRecheck(new WeakRef(context));
+    return assessHealth(facts, this.#issues, tenant);
   }
 
-  #remember(facts: HealthFacts): void {
+  #updateIssues(facts: HealthFacts): void {
     const { role, sinceMs } = facts.runtime;
     const last = this.#lastCheck;
-    // A node can't tell when its issues cleared while another node was leading, or while nothing was watching them.
+    // A node can't tell when its issues cleared while another node was leading, or while no checks were running.
     const isContinuous =
-      last?.role === role && last.sinceMs === sinceMs && (role === "leading" || facts.nowMs - last.atMs <= watchMs);
-    this.#memory = updateHealthMemory(facts, isContinuous ? this.#memory : emptyHealthMemory);
+      last?.role === role &&
+      last.sinceMs === sinceMs &&
+      (role === "leading" || facts.nowMs - last.atMs <= recheckIntervalMs);
+    this.#issues = updateTrackedIssues(facts, isContinuous ? this.#issues : noTrackedIssues);
     this.#lastCheck = { role, sinceMs, atMs: facts.nowMs };
   }
 
@@ -127,21 +129,22 @@ class HealthMonitor {
    * Repeats the checks while any issue is open, so that it's resolved at the right time even with no requests. Holds the context weakly,
    * so that a stopped engine can be garbage collected.
    */
-  #watch(weakContext: WeakRef<HealthContext>): void {
-    this.#cancelWatch?.();
-    if (this.#memory.open.length === 0 || this.#lastCheck?.role !== "leading") return;
+  #scheduleRecheck(weakContext: WeakRef<HealthContext>): void {
+    this.#cancelRecheck?.();
+    if (this.#issues.open.length === 0 || this.#lastCheck?.role !== "leading") return;
     const recheck = (): void => {
       const context = weakContext.deref();
       if (context?.engine.isInService !== true) return;
-      const isUnchanged = context.engine.data.appliedIndex === this.#memoryIndex;
-      if (isUnchanged && this.#memory.open.every(({ check }) => clearedByWrites.has(check))) this.#watch(weakContext);
+      const isUnchanged = context.engine.data.appliedIndex === this.#issuesLogIndex;
+      if (isUnchanged && this.#issues.open.every(({ check }) => clearedByWrites.has(check)))
+        this.#scheduleRecheck(weakContext);
       else {
         this.check(context, undefined, new Deadline(0)).catch((err: unknown) =>
           context.engine.logger.debug({ err }, "Failed to repeat the health checks"),
         );
       }
     };
-    this.#cancelWatch = systemClock().wakeAfter(watchMs, recheck, false);
+    this.#cancelRecheck = systemClock().wakeAfter(recheckIntervalMs, recheck, false);
   }
 
   async #scan(context: HealthContext) {
@@ -249,8 +252,8 @@ class HealthMonitor {
 function areAllUnresponsive(processes: ReturnType<typeof listTaskProcesses>, workload: Workload): boolean {
   if (workload.waiting === undefined || workload.task === undefined) return false;
   const { task } = workload;
-  const holders = processes.filter(
+  const taskProcesses = processes.filter(
     ({ tenant, tasks }) => (tenant === null || tenant === workload.tenant) && tasks.includes(task),
   );
-  return holders.length > 0 && holders.every(({ state }) => state === "unresponsive");
+  return taskProcesses.length > 0 && taskProcesses.every(({ state }) => state === "unresponsive");
 }

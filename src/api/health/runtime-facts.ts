@@ -15,7 +15,7 @@ export type HealthContext = DashboardContext & Partial<Pick<ServedRuntime, "disk
 /** Room for the journal to grow while a checkpoint is being written. */
 const spareBytes = 16 * 2 ** 20;
 
-/** Returns the processes that have any task, and the tenant that each belongs to. */
+/** Returns every tenant's processes, each with the tenant that it belongs to. */
 export function listTaskProcesses(context: HealthContext): (ProcessRow & { readonly tenant: Tenant })[] {
   const tenants = new Set([null, ...Array.from(context.engine.data.workers.values(), ({ id }) => tenantOf(id))]);
   return [...tenants].flatMap((tenant) => processesOf(context, tenant).map((process) => ({ ...process, tenant })));

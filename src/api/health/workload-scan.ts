@@ -56,7 +56,7 @@ interface Draft {
   retryErrors?: ErrorTally;
   /** The reference of the oldest waiting job. */
   oldestWaiting?: number;
-  leftCount: number;
+  drainedCount: number;
 }
 
 interface TenantDraft extends TenantFacts {
@@ -101,7 +101,7 @@ export class WorkloadScan {
     if (timers.liveRuns.get(timerIndex) > 0) {
       for (const run of state.runs.ofTimer(timerIndex)) this.#visitRun(run, task, isJob);
     }
-    if (outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED" && this.#isUnhandled(timerIndex))
+    if (outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED" && this.#isUnacknowledged(timerIndex))
       this.missed.set(timers.lastRow.get(timerIndex), timers.reference(timerIndex));
   }
 
@@ -134,7 +134,7 @@ export class WorkloadScan {
     const { scheduler, taskDefaults, isInService } = this.#engine;
     const tenants = [...this.#tenants.values()];
     const drafts = tenants.flatMap(({ tasks, timers }) => [...tasks.values(), ...timers.values()]);
-    for (const { workload, deadErrors, retryErrors, oldestWaiting = -1, leftCount } of drafts) {
+    for (const { workload, deadErrors, retryErrors, oldestWaiting = -1, drainedCount } of drafts) {
       const { dead, retrying, waiting, timerId } = workload;
       if (dead !== undefined) Object.assign(dead, deadErrors?.mostCommon);
       if (retrying !== undefined) retrying.error = retryErrors?.mostCommon?.error;
@@ -142,7 +142,7 @@ export class WorkloadScan {
         delete workload.missed;
       const timerIndex = waiting && this.#state.timers.resolve(oldestWaiting);
       if (waiting === undefined || timerIndex === undefined) continue;
-      waiting.leftCount = leftCount;
+      waiting.drainedCount = drainedCount;
       waiting.expectMs = taskDefaults.of(timerIndex).definition.expectMs;
       waiting.reason = isInService ? scheduler.delayedBy(timerIndex) : undefined;
     }
@@ -169,11 +169,11 @@ export class WorkloadScan {
     const state = this.#state;
     const { timers } = state;
     const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
-    const isUnhandled = this.#isUnhandled(timerIndex);
-    if (isAlive(state, timerIndex) || (isUnhandled && (outcome === "DEAD" || outcome === "MISSED")))
+    const isUnacknowledged = this.#isUnacknowledged(timerIndex);
+    if (isAlive(state, timerIndex) || (isUnacknowledged && (outcome === "DEAD" || outcome === "MISSED")))
       tenant.timerCount += 1;
-    if (isUnhandled && outcome === "DEAD") this.addDeadTimer(timerIndex, timers.lastFinishedAtMs.get(timerIndex));
-    else if (isUnhandled && outcome !== "SUCCEEDED" && timers.deadCount.get(timerIndex) > 0) {
+    if (isUnacknowledged && outcome === "DEAD") this.addDeadTimer(timerIndex, timers.lastFinishedAtMs.get(timerIndex));
+    else if (isUnacknowledged && outcome !== "SUCCEEDED" && timers.deadCount.get(timerIndex) > 0) {
       if (timers.lastErrors.has(timerIndex) && isAlive(state, timerIndex))
         this.maybeDead.push(timers.reference(timerIndex));
     }
@@ -193,7 +193,7 @@ export class WorkloadScan {
   }
 
   /** Whether nobody has dismissed the timer's failure or cancelled it. A job that has been retried has a live run or a due time. */
-  #isUnhandled(timerIndex: number): boolean {
+  #isUnacknowledged(timerIndex: number): boolean {
     const state = this.#state;
     const status = state.timers.status.get(timerIndex);
     if (status === Status.CANCELLED || status === Status.DISMISSED) return false;
@@ -213,7 +213,7 @@ export class WorkloadScan {
     }
     if (run.state !== "running" || !this.#engine.isInService || this.#engine.dispatcher.prefetch.has(run)) return;
     const trendFromMs = this.nowMs - thresholds.backlogTrendMs;
-    if (task !== undefined && run.scheduledAtMs <= trendFromMs && startedAtMs > trendFromMs) task.leftCount += 1;
+    if (task !== undefined && run.scheduledAtMs <= trendFromMs && startedAtMs > trendFromMs) task.drainedCount += 1;
     const attempt = this.#longAttemptOf(run);
     // No limit is needed, since there can't be more running attempts than slots.
     const draft = attempt && (isJob ? task : this.#timerOf(timerIndex));
@@ -241,10 +241,10 @@ export class WorkloadScan {
 
   #addWaiting(draft: Draft, timerIndex: number, dueMs: number): void {
     const { workload } = draft;
-    workload.waiting ??= { count: 0, sinceMs: Number.POSITIVE_INFINITY, joinedCount: 0, leftCount: 0 };
+    workload.waiting ??= { count: 0, sinceMs: Number.POSITIVE_INFINITY, arrivedCount: 0, drainedCount: 0 };
     const waiting: WaitingFacts = workload.waiting;
     waiting.count += 1;
-    if (dueMs > this.nowMs - thresholds.backlogTrendMs) waiting.joinedCount += 1;
+    if (dueMs > this.nowMs - thresholds.backlogTrendMs) waiting.arrivedCount += 1;
     if (dueMs >= waiting.sinceMs) return;
     waiting.sinceMs = dueMs;
     draft.oldestWaiting = this.#state.timers.reference(timerIndex);
@@ -329,6 +329,6 @@ export class WorkloadScan {
       lastSuccessMs: 0,
       lastDeathMs: 0,
     };
-    return { workload, leftCount: 0 };
+    return { workload, drainedCount: 0 };
   }
 }

@@ -8,7 +8,7 @@
 
 import type { Outcome, Rejection } from "../../core/apply/applied.ts";
 import { lookupId, splitScopedId } from "../../core/model/ids.ts";
-import { loggedBytes } from "../../core/model/payload.ts";
+import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
 import type { TimerRow } from "../../core/views/views.ts";
@@ -205,7 +205,10 @@ class JobChange {
 
   #addEvicted(evicted: EvictedJob): Promise<void> | undefined {
     const { row, state } = evicted;
-    return this.#add({ id: row.timerId, state, evicted }, this.#options.input.dryRun ? 0 : loggedBytes(row.payload));
+    return this.#add(
+      { id: row.timerId, state, evicted },
+      this.#options.input.dryRun ? 0 : loggedPayloadBytes(row.payload),
+    );
   }
 
   #add(match: Match, bytes: number): Promise<void> | undefined {
@@ -296,7 +299,7 @@ const noLongerSelected: Rejection = {
   reason: "The job has changed since it was selected",
 };
 
-/** Returns when a job entered its state. Moves and pauses aren't timestamped, so those use the time of the job's previous event. */
+/** Returns when a job entered its state. Reschedules and pauses aren't timestamped, so they use the time of the previous event. */
 function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: JobStatus): number {
   const { timers } = data;
   const run = currentRunOf(data, timerIndex);

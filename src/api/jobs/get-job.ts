@@ -99,7 +99,7 @@ async function readRuns({ engine, history }: QueryContext, timerId: string): Pro
 }
 
 function identityOfRow(row: FinishedRun | undefined): Pick<JobDetails, "idempotencyKey" | "snoozeCount"> {
-  // See `cancelJob`.
+  // A job that was cancelled before it came due has no key, because a retry gets a new one. See `cancelJob`.
   if (row === undefined || (row.run === 0 && row.scheduledAtMs > row.dueAtMs)) return { snoozeCount: 0 };
   const { timerId, scheduledAtMs, run, isManual, detail } = row;
   const keyRun = keyRunOf({ id: run, isManual, metadata: detail });

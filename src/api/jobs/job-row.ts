@@ -3,7 +3,7 @@
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { LoggedError } from "../../core/model/record.ts";
-import { lastAttemptOf } from "../../core/model/run.ts";
+import { attemptLimitOf } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -36,7 +36,7 @@ export async function viewJob(
     atMs,
     // A prefetched job's attempt is in the log, but hasn't started.
     attempt: (run?.attempt ?? 0) - Number(state === "waiting" && run?.state === "running"),
-    maxAttempts: run === undefined ? retry.maxAttempts : lastAttemptOf(run, retry),
+    maxAttempts: run === undefined ? retry.maxAttempts : attemptLimitOf(run, retry),
     isSnoozed: run?.isSnoozed ?? false,
     error: summarizeError(state, lastErrorOf(data, timerIndex)),
     delayedBy: state === "waiting" ? scheduler.delayedBy(timerIndex) : undefined,

@@ -22,7 +22,7 @@ import {
 import { viewEvictedJob, viewJob } from "./job-row.ts";
 
 /** Counting evicted completed, cancelled, or missed jobs stops at this total, which is then reported as a lower bound. */
-const enoughToCount = 1_000;
+const maxCountedJobs = 1_000;
 /** The history batches to read even after the deadline, which a long scan of the state may have used up. */
 const minBatchCount = 16;
 
@@ -159,7 +159,7 @@ async function countEvicted(
   totals: Record<JobState, number>,
   deadline: Deadline,
 ): Promise<boolean> {
-  const maxCount = state === "dead" || state === "dismissed" ? Number.POSITIVE_INFINITY : enoughToCount;
+  const maxCount = state === "dead" || state === "dismissed" ? Number.POSITIVE_INFINITY : maxCountedJobs;
   let batchCount = 0;
   for await (const { jobs, below } of filter.readEvicted([state])) {
     totals[state] += jobs.length;

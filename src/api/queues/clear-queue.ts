@@ -103,7 +103,7 @@ class Batch {
     if (this.#isDryRun) this.changedCount += records.length;
     if (this.#isDryRun || records.length === 0) return;
     const { logWriter } = this.#engine;
-    this.#engine.requireOpen();
+    this.#engine.requireWritable();
     // One callback for the batch, because a promise per record would cost more than the record itself.
     await new Promise<void>((resolve, reject) => {
       let remaining = records.length;

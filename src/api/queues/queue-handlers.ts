@@ -13,8 +13,8 @@ import { parseNote, parseUntilMs } from "../handlers/pause-all.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { jobCountsOf, type TaskCounts } from "./job-counts.ts";
 
-/** What's known about a queue, before it's summarized. */
-interface Members {
+/** The raw data that a `QueueView` is built from. */
+interface QueueContents {
   readonly tasks: Set<string>;
   readonly counts: TaskCounts[];
   /** The worker numbers of the live processes that handle its tasks. */
@@ -24,7 +24,7 @@ interface Members {
 }
 
 /** The limit on paused queues and, separately, on overridden ones, since every snapshot stores them all. */
-const maxControls = 10_000;
+const maxPausedOrOverriddenQueues = 10_000;
 
 /** Lists the queues that are declared, have a handler or jobs, or have been paused or updated. */
 export async function listQueues(context: QueryContext, input: InputOf<"queue.list">): Promise<readonly QueueView[]> {
@@ -37,8 +37,8 @@ export async function listQueues(context: QueryContext, input: InputOf<"queue.li
 export async function getQueue(context: QueryContext, input: InputOf<"queue.get">): Promise<QueueView> {
   const name = parseQueueName(input.queue);
   const tenant = parseTenant(input.tenant);
-  const members = (await findQueues(context, tenant, input.tenant === undefined)).get(name);
-  if (members !== undefined || input.isDeclared === true) return viewQueue(context.engine, name, tenant, members);
+  const contents = (await findQueues(context, tenant, input.tenant === undefined)).get(name);
+  if (contents !== undefined || input.isDeclared === true) return viewQueue(context.engine, name, tenant, contents);
   const { name: queue } = context.engine.queues.of(name, tenant);
   const hint = queue === name ? "Run `kron queue list` to see every queue" : `That task is in queue ${quote(queue)}`;
   throw new KronError("KRON_QUEUE_NOT_FOUND", `Queue ${quote(name)} doesn't exist`, { hint });
@@ -95,7 +95,7 @@ async function changeQueue(
   await engine.logWriter.caughtUp();
   const record = plan(queueKey(before.tenant, before.name), before);
   if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
-  engine.requireOpen();
+  engine.requireWritable();
   const { kind } = await engine.logWriter.submit(record);
   // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after we respond.
   await engine.logWriter.caughtUp();
@@ -103,8 +103,8 @@ async function changeQueue(
 }
 
 function requireRoom(count: number, adjective: string): void {
-  if (count < maxControls) return;
-  throw new KronError("KRON_QUEUE_FULL", `Too many ${adjective} queues (limit: ${maxControls})`);
+  if (count < maxPausedOrOverriddenQueues) return;
+  throw new KronError("KRON_QUEUE_FULL", `Too many ${adjective} queues (limit: ${maxPausedOrOverriddenQueues})`);
 }
 
 function parseTenant(tenant: string | undefined): Tenant {
@@ -116,19 +116,19 @@ async function findQueues(
   { engine, history }: QueryContext,
   tenant: Tenant,
   isAllTenants: boolean,
-): Promise<Map<string, Members>> {
+): Promise<Map<string, QueueContents>> {
   const { data, clock, queues } = engine;
   const allCounts = await jobCountsOf(data).read(history, () => clock.nowMs());
-  const found = new Map<string, Members>();
-  const membersOf = (name: string): Members => {
-    const members = found.get(name) ?? { tasks: new Set(), counts: [], workers: new Set(), prefetchedCount: 0 };
-    found.set(name, members);
-    return members;
+  const found = new Map<string, QueueContents>();
+  const contentsOf = (name: string): QueueContents => {
+    const contents = found.get(name) ?? { tasks: new Set(), counts: [], workers: new Set(), prefetchedCount: 0 };
+    found.set(name, contents);
+    return contents;
   };
-  const addTask = (task: string, owner: Tenant): Members => {
-    const members = membersOf(queues.of(task, tenant ?? owner).name);
-    members.tasks.add(task);
-    return members;
+  const addTask = (task: string, owner: Tenant): QueueContents => {
+    const contents = contentsOf(queues.of(task, tenant ?? owner).name);
+    contents.tasks.add(task);
+    return contents;
   };
   const isVisible = (owner: Tenant): boolean => isAllTenants || owner === null || owner === tenant;
   for (const counts of allCounts) {
@@ -142,7 +142,7 @@ async function findQueues(
   for (const [owner, declared] of queues.declared) {
     if (!isVisible(owner)) continue;
     for (const [name, tasks] of declared.list()) {
-      if (tasks.length === 0) membersOf(name);
+      if (tasks.length === 0) contentsOf(name);
       for (const task of tasks) addTask(task, owner);
     }
   }
@@ -152,7 +152,7 @@ async function findQueues(
   }
   for (const key of [...data.queues.pauses.keys(), ...data.queues.overrides.keys()]) {
     const { tenant: owner, name } = splitScopedId(key);
-    if (owner === null || owner === tenant) membersOf(name);
+    if (owner === null || owner === tenant) contentsOf(name);
   }
   return found;
 }
@@ -162,10 +162,10 @@ function ownerOf({ queues }: Engine, name: string, tenant: Tenant, tasks: readon
   return tasks.some((task) => queues.of(task, tenant).key !== name) ? tenant : null;
 }
 
-function viewQueue(engine: Engine, name: string, tenant: Tenant, members: Members | undefined): QueueView {
+function viewQueue(engine: Engine, name: string, tenant: Tenant, contents: QueueContents | undefined): QueueView {
   const { data, queues, clock } = engine;
-  const { counts = [], workers = new Set<number>() } = members ?? {};
-  const tasks = [...(members?.tasks ?? [])].sort();
+  const { counts = [], workers = new Set<number>() } = contents ?? {};
+  const tasks = [...(contents?.tasks ?? [])].sort();
   const owner = ownerOf(engine, name, tenant, tasks);
   const key = queueKey(owner, name);
   const declared = queues.declared.get(owner)?.limitsOf(name) ?? noLimits;
@@ -175,12 +175,12 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, members: Member
   const sum = (countOf: (each: TaskCounts) => number): number =>
     counts.reduce((total, each) => total + countOf(each), 0);
   const running = sum(({ running }) => running);
-  const prefetched = Math.min(running, members?.prefetchedCount ?? 0);
+  const prefetched = Math.min(running, contents?.prefetchedCount ?? 0);
   const nowMs = clock.nowMs();
   const oldestDueMs = counts.reduce((oldestMs, { waiting }) => Math.min(oldestMs, waiting.peekDueMs()), nowMs);
-  let ownSlots = 0;
-  for (const worker of workers) ownSlots += queues.concurrencyOf({ key, name }, worker) || Number.POSITIVE_INFINITY;
-  const slots = Math.min(ownSlots, limits.globalConcurrency ?? Number.POSITIVE_INFINITY);
+  let processSlots = 0;
+  for (const worker of workers) processSlots += queues.concurrencyOf({ key, name }, worker) || Number.POSITIVE_INFINITY;
+  const slots = Math.min(processSlots, limits.globalConcurrency ?? Number.POSITIVE_INFINITY);
   return {
     name,
     tenant,

@@ -8,7 +8,7 @@
 import { splitScopedId } from "../../core/model/ids.ts";
 import { asSeenBy } from "../../core/policy/queue.ts";
 import {
-  countPositions,
+  createPositionCounter,
   type EventPosition,
   endOfEntry,
   firstEntryAfter,
@@ -199,7 +199,7 @@ export class EventFeeds {
   /** Returns false if this server can't replay its log. */
   async #fill(pending: ReadonlyMap<Feed, Backfill>): Promise<boolean> {
     if (this.#replay === undefined) return false;
-    const nextPosition = countPositions();
+    const nextPosition = createPositionCounter();
     const onEvent = (replayed: JournalEvent): void => {
       if (replayed.kind === "dropped") {
         for (const [feed, { after }] of pending) if (firstEntryAfter(after) <= replayed.lastIndex) markInexact(feed);

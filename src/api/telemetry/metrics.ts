@@ -62,7 +62,7 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
   const stats = statsOf(context);
   const series = await selectSeries(engine, tenant, maxTimers);
   const lastRuns = new LastRuns(context, stats);
-  const failing = await confirmFailing(engine, series.suspects, lastRuns);
+  const failing = await confirmFailing(engine, series.maybeFailing, lastRuns);
   const request = { tenant, wait: healthWaitMs };
   const health = await readFromLeader(context, "health", request, undefined, () => checkHealth(context, request));
   const pause = engine.data.pauses.of(tenant || null);
@@ -173,7 +173,7 @@ interface TaskLoad {
   waiting: number;
   running: number;
   retrying: number;
-  /** How long the oldest due run has been waiting for its first attempt. */
+  /** How long the oldest due run, which may be a retry, has been waiting to start. */
   waitedMs: number;
   succeededAtMs: number;
   diedAtMs: number;
@@ -216,7 +216,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
     for (const { id, isLost, tasks } of data.workers.values())
       if (!isLost) for (const task of tasks) addTask(tenantOf(id), task);
   }
-  const suspects: number[] = [];
+  const maybeFailing: number[] = [];
   let recurringCount = 0;
   await scanTimers({ engine, realClock: systemClock() }, (timerIndex) => {
     const timerTenant = timers.tenantOf(timerIndex);
@@ -230,12 +230,12 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
     if (isFinishedStatus(timers.status.get(timerIndex)) || isOneShot(data.definitionOf(timerIndex))) return;
     const isFailing = mayBeFailing(data, timerIndex);
     recurringCount += 1;
-    if (isFailing) suspects.push(timers.reference(timerIndex));
-    const rank =
+    if (isFailing) maybeFailing.push(timers.reference(timerIndex));
+    const tier =
       candidatesOf(timerTenant)[
         data.tagsOf(timerIndex).includes(priorityTag) ? "tagged" : isFailing ? "failing" : "others"
       ];
-    if (rank.length < maxTimers) rank.push(timers.reference(timerIndex));
+    if (tier.length < maxTimers) tier.push(timers.reference(timerIndex));
   });
   const all = [...byTenant.values()];
   const tasks = takeRoundRobin(
@@ -249,7 +249,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
   return {
     tasks: new Map(tasks.map((task) => [task, loads.get(task) as TaskLoad])),
     timers: chosen,
-    suspects,
+    maybeFailing,
     omittedCount: recurringCount - chosen.length,
   };
 }
@@ -263,14 +263,14 @@ function mayBeFailing({ timers }: Engine["data"], timerIndex: number): boolean {
   );
 }
 
-/** Returns the `suspects` that haven't succeeded since their last dead run. If the history is inconclusive, a timer counts as failing. */
+/** Returns the timers that haven't succeeded since their last dead run. If the history is inconclusive, a timer counts as failing. */
 async function confirmFailing(
   { data: { timers } }: Engine,
-  suspects: readonly number[],
+  maybeFailing: readonly number[],
   lastRuns: LastRuns,
 ): Promise<Set<number>> {
-  const failing = new Set(suspects);
-  for (const reference of suspects) {
+  const failing = new Set(maybeFailing);
+  for (const reference of maybeFailing) {
     const timerIndex = timers.resolve(reference);
     if (timerIndex === undefined || outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD") continue;
     const timerId = timers.idOf(timerIndex) ?? "";

@@ -1,7 +1,7 @@
 /** Counts runs for stats and metrics. It consumes log records rather than events, which keeps the cost to tens of nanoseconds each. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { countOf, Kind, type LogRecord, startsAttempt, tookUsOf } from "../../core/model/record.ts";
+import { countOf, durationUsOf, Kind, type LogRecord, startsAttempt } from "../../core/model/record.ts";
 import { outcomeFrom, type Run } from "../../core/model/run.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -47,7 +47,7 @@ export class RunCounters {
       case Kind.RUN_SUCCEEDED:
         if (outcome.kind !== "run") break;
         totals.succeeded += 1;
-        this.#listeners.onFinish?.(tookUsOf(record));
+        this.#listeners.onFinish?.(durationUsOf(record));
         break;
       case Kind.RUN_FAILED:
       case Kind.RUN_TIMED_OUT:
@@ -55,7 +55,7 @@ export class RunCounters {
       case Kind.RUN_LEASE_EXPIRED:
         if (outcome.kind !== "run") break;
         totals.failed += 1;
-        this.#listeners.onFinish?.(tookUsOf(record));
+        this.#listeners.onFinish?.(durationUsOf(record));
         break;
       case Kind.RUN_MISSED:
         if (outcome.kind === "timer") totals.missed += countOf(record);

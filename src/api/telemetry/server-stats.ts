@@ -197,8 +197,8 @@ export class Stats {
     if (outcome.kind === "rejected" || state === "stopped" || state === "failed") return;
     this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
     // The record that creates a run can also start a worker's first attempt.
-    const isDue = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
-    if (isDue && !this.#runtime.engine.data.workers.isApp(outcome.worker)) {
+    const startsRemoteAttempt = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
+    if (startsRemoteAttempt && !this.#runtime.engine.data.workers.isApp(outcome.worker)) {
       this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
     }
     this.#counters.add(atMs, record, outcome);

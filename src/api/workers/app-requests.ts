@@ -11,7 +11,7 @@ import {
   splitScopedId,
 } from "../../core/model/ids.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
-import { copyPayload, loggedBytes } from "../../core/model/payload.ts";
+import { copyPayload, loggedPayloadBytes } from "../../core/model/payload.ts";
 import type { NotifyRule } from "../../core/model/record.ts";
 import { isNotifyRule } from "../../core/model/record-shape.ts";
 import { lineLevels, maxNameChars } from "../../core/model/run-details.ts";
@@ -100,7 +100,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     key: definitionKey(definition),
     atMs: atMs ?? undefined,
     payload: copyPayload(payload),
-    payloadBytes: loggedBytes(payload),
+    payloadBytes: loggedPayloadBytes(payload),
     tags: tags === null ? undefined : parseTags(tags),
     group: group === null ? undefined : parseGroup(group),
     traceparent: parseTraceparent(traceparent),

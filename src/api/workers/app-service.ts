@@ -117,7 +117,7 @@ export class AppService {
       }),
       unary("app.notify", (params) => {
         const { engine } = this.#options;
-        engine.requireOpen();
+        engine.requireWritable();
         declareRules(engine.logWriter, ...parseNotifyRules(params));
         return null;
       }),

@@ -162,7 +162,7 @@ const ok: ReportResult = { ok: true };
 interface PendingResult {
   readonly at: number;
   readonly record: LogRecord;
-  readonly weight: number;
+  readonly estimatedBytes: number;
 }
 
 /** Records the attempt results that workers report. */
@@ -243,7 +243,7 @@ class ReportRecorder {
       // Invalid progress is dropped. Rejecting the request would lose every result in it, and those jobs would run again.
       if (!isKronError(error, "KRON_PAYLOAD_INVALID")) throw error;
     }
-    if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], weight: 64 };
+    if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], estimatedBytes: 64 };
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
       return this.#resultRecorder.recordFor(run, token, {
         kind: "succeeded",
@@ -276,15 +276,15 @@ class ReportRecorder {
         else outcomes[position] = outcome;
         if (remaining === 0) resolve(outcomes);
       };
-      logWriter.together(requestId, () => {
-        chunk.forEach(({ record, weight }, position) => {
+      logWriter.inSameEntry(requestId, () => {
+        chunk.forEach(({ record, estimatedBytes }, position) => {
           const token = record[0] === Kind.RUN_RELEASED ? tokenOf(record) : undefined;
           if (token !== undefined) this.#releasing.add(token);
           const onSettled: Settle = (outcome, error) => {
             if (token !== undefined) this.#releasing.delete(token);
             settle(position, outcome, error);
           };
-          logWriter.propose(record, onSettled, weight);
+          logWriter.propose(record, onSettled, estimatedBytes);
         });
       });
     });
@@ -310,13 +310,13 @@ function* chunksOf(pendingResults: readonly PendingResult[]): Generator<readonly
   let chunk: PendingResult[] = [];
   let bytes = 0;
   for (const pendingResult of pendingResults) {
-    if (chunk.length > 0 && bytes + pendingResult.weight > maxEntryBytes) {
+    if (chunk.length > 0 && bytes + pendingResult.estimatedBytes > maxEntryBytes) {
       yield chunk;
       chunk = [];
       bytes = 0;
     }
     chunk.push(pendingResult);
-    bytes += pendingResult.weight;
+    bytes += pendingResult.estimatedBytes;
   }
   if (chunk.length > 0) yield chunk;
 }
@@ -382,11 +382,11 @@ class KnownWorkers {
       return existing;
     }
     const record = [Kind.WORKER_REGISTERED, name, taskNames, lease] as const;
-    this.#engine.requireOpen();
-    const isBare = queues.length + tags.length === 0 && process === undefined;
-    const described = [...record, queues, process ?? null] as const;
+    this.#engine.requireWritable();
+    const hasNoOptionalFields = queues.length + tags.length === 0 && process === undefined;
+    const extendedRecord = [...record, queues, process ?? null] as const;
     const outcome = await this.#engine.logWriter.submit(
-      isBare ? record : tags.length === 0 ? described : [...described, tags],
+      hasNoOptionalFields ? record : tags.length === 0 ? extendedRecord : [...extendedRecord, tags],
       64 + 3 * fingerprint.length,
     );
     if (outcome.kind === "rejected")

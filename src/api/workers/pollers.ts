@@ -6,9 +6,9 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
-import { fromLoggedPayload, loggedBytes, payloadOfRun } from "../../core/model/payload.ts";
+import { fromLoggedPayload, loggedPayloadBytes, payloadOfRun } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
-import { formatRunId, idempotencyKeyOf, keyRunOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
+import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { Job } from "../../engine/scheduling/job-table.ts";
@@ -180,7 +180,7 @@ export class Pollers {
     const executor: Executor = { worker: poll.worker, routes: poll.tasks, scope: poll.scope, settle: batch.settle };
     if (scheduler.starter.next(executor) === undefined) return false;
     const nowMs = clock.nowMs();
-    logWriter.together(poll.requestId, () => {
+    logWriter.inSameEntry(poll.requestId, () => {
       let bytes = 0;
       while (batch.count < max && bytes < maxClaimBytes) {
         const claimed = scheduler.starter.claim(executor, nowMs);
@@ -197,7 +197,7 @@ export class Pollers {
   /** Returns the size of the run's payload in the response. */
   #payloadBytes({ timerIndex, run }: Job): number {
     const payload = run?.payload ?? this.#engine.data.timers.payload(timerIndex);
-    return loggedBytes(payload, maxClaimBytes);
+    return loggedPayloadBytes(payload, maxClaimBytes);
   }
 
   /** Called once the log has committed or rejected every claim. */
@@ -273,7 +273,7 @@ function createClaim({ data: state, notificationContext }: Engine, run: Run): Cl
       payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.timerIndex), notificationContext)),
     ),
     attempt: run.attempt,
-    maxAttempts: lastAttemptOf(run, retry),
+    maxAttempts: attemptLimitOf(run, retry),
     snoozeCount: run.metadata?.snoozeCount,
     fencingToken: run.token,
     idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun: keyRunOf(run), scheduledAtMs }),

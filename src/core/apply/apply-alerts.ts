@@ -19,6 +19,7 @@ import { checkPayload, fromLoggedPayload, payloadOfRun } from "../model/payload.
 import {
   type AllResumed,
   type DeadlinesPassed,
+  durationUsOf,
   isMissedByChange,
   Kind,
   type LoggedError,
@@ -26,7 +27,6 @@ import {
   nextAtMsOf,
   type RunDue,
   type RunMissed,
-  tookUsOf,
 } from "../model/record.ts";
 import { defaultRetry } from "../model/retry.ts";
 import { formatRunId, type Run } from "../model/run.ts";
@@ -61,7 +61,7 @@ export function hasAlerts({ alerts, definitions }: State): boolean {
 
 /** Updates the alert state after a record is applied, and reports any problem it reveals. */
 export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: Outcome): void {
-  if (record[0] === Kind.ALL_RESUMED && outcome.kind === "accepted") expectAllFrom(context, record);
+  if (record[0] === Kind.ALL_RESUMED && outcome.kind === "accepted") restartExpectWindows(context, record);
   if (outcome.kind !== "run" && outcome.kind !== "timer") return;
   const { timerIndex } = outcome;
   if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) updateAlerts(context, record, run);
@@ -75,7 +75,7 @@ export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: 
   else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) onMissed(context, record, timerIndex);
   else if (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP)
     waiveExpectation(context.state, timerIndex, record);
-  else if (record[0] === Kind.TIMER_RESUMED) expectFrom(context.state, timerIndex, context.atMs);
+  else if (record[0] === Kind.TIMER_RESUMED) restartExpectWindow(context.state, timerIndex, context.atMs);
   else if (startsSchedule(record)) context.state.timers.expectedMs.set(timerIndex, 0);
 }
 
@@ -90,7 +90,7 @@ function onDue(state: State, timerIndex: number, { 2: scheduledAtMs }: RunDue): 
 function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void {
   const { state } = context;
   state.alerts.slowRuns.delete(run.id);
-  if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, tookUsOf(record));
+  if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, durationUsOf(record));
   else if (run.cancellation === undefined) {
     onRunDead(context, run, run.failures?.at(-1)?.error as LoggedError);
   }
@@ -100,7 +100,7 @@ function onRunDead(context: ApplyContext, run: Run, [name, message, , code]: Log
   const { state } = context;
   const { onDead } = state.definitionOf(run.timerIndex);
   const error = { name, message, ...(code !== null && { code }) };
-  const { timer, isOneOff } = subjectAt(state, run.timerIndex, run.scheduledAtMs);
+  const { timer, isOneOff } = alertSubjectOf(state, run.timerIndex, run.scheduledAtMs);
   if (onDead !== undefined) createOnDeadJob(context, run, onDead, error);
   report(context, {
     event: "dead",
@@ -149,11 +149,12 @@ function withPayload(job: DeadJob, payload: unknown): DeadJob {
 function onMissed(context: ApplyContext, [, , firstAtMs, , count, , reason]: RunMissed, timerIndex: number): void {
   const { state } = context;
   expectSuccess(state, timerIndex, firstAtMs);
-  report(context, { event: "missed", ...subjectAt(state, timerIndex, firstAtMs), reason, count });
+  report(context, { event: "missed", ...alertSubjectOf(state, timerIndex, firstAtMs), reason, count });
 }
 
 function onRetry(context: ApplyContext, { timerIndex }: Run): void {
-  if (context.state.alerts.incidents.size > 0) cancelRecovering(context, subjectAt(context.state, timerIndex, 0).timer);
+  if (context.state.alerts.incidents.size > 0)
+    cancelRecovering(context, alertSubjectOf(context.state, timerIndex, 0).timer);
 }
 
 function onSuccess(context: ApplyContext, { timerIndex, token }: Run, durationUs: number): void {
@@ -173,7 +174,7 @@ function onSuccess(context: ApplyContext, { timerIndex, token }: Run, durationUs
   }
   if (alerts.incidents.size === 0) return;
   if (alerts.slowRuns.size > 0 && state.runs.ofTimer(timerIndex).some(({ id }) => alerts.slowRuns.has(id))) return;
-  const subject = subjectAt(state, timerIndex, 0);
+  const subject = alertSubjectOf(state, timerIndex, 0);
   markRecovering(context, subject, token);
   if (subject.timer.isTask)
     markRecovering(context, { timer: describeTimer(state, timerIndex, 0), isOneOff: true }, token);
@@ -266,7 +267,7 @@ function waiveExpectation(state: State, timerIndex: number, [kind]: LogRecord): 
 }
 
 /** Restarts the window at `atMs`, the end of a pause, so that time spent paused doesn't count. */
-function expectFrom(state: State, timerIndex: number, atMs: number): void {
+function restartExpectWindow(state: State, timerIndex: number, atMs: number): void {
   const { timers } = state;
   const definition = state.definitionOf(timerIndex);
   const nextAtMs = timers.nextAtMs.get(timerIndex);
@@ -277,18 +278,18 @@ function expectFrom(state: State, timerIndex: number, atMs: number): void {
   timers.expectedMs.set(timerIndex, isSuccessExpected ? atMs : 0);
 }
 
-function expectAllFrom({ state, atMs }: ApplyContext, [, tenant]: AllResumed): void {
+function restartExpectWindows({ state, atMs }: ApplyContext, [, tenant]: AllResumed): void {
   const { timers } = state;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     if (timers.has(timerIndex) && (tenant === "" || timers.tenantOf(timerIndex) === tenant))
-      expectFrom(state, timerIndex, atMs);
+      restartExpectWindow(state, timerIndex, atMs);
   }
 }
 
 function reportLate(context: ApplyContext, timerIndex: number): void {
   const { state, applied } = context;
   const { expectMs } = state.definitionOf(timerIndex);
-  const subject = subjectAt(state, timerIndex, expectedSinceMs(state, timerIndex));
+  const subject = alertSubjectOf(state, timerIndex, expectedSinceMs(state, timerIndex));
   const timer = { ...subject.timer, ...(expectMs && { withinMs: expectMs }) };
   state.changes.touch(timerIndex);
   state.timers.expectedMs.set(timerIndex, reportedLate);
@@ -315,7 +316,7 @@ function longestMsOf(state: State, timerIndex: number): number {
 function reportSlow(context: ApplyContext, { id, timerIndex, startedAtMs }: Run): void {
   const { state } = context;
   state.alerts.slowRuns.add(id);
-  const subject = subjectAt(state, timerIndex, startedAtMs);
+  const subject = alertSubjectOf(state, timerIndex, startedAtMs);
   const timer = { ...subject.timer, runId: formatRunId(id), longestMs: longestMsOf(state, timerIndex) };
   report(context, { event: "slow", ...subject, timer });
 }
@@ -332,7 +333,7 @@ function describeTimer(state: State, timerIndex: number, sinceMs: number): Notif
 }
 
 /** Identifies the timer in a notification, where a job stands for its task. */
-function subjectAt(state: State, timerIndex: number, sinceMs: number): Pick<AlertEvent, "timer" | "isOneOff"> {
+function alertSubjectOf(state: State, timerIndex: number, sinceMs: number): Pick<AlertEvent, "timer" | "isOneOff"> {
   const timer = describeTimer(state, timerIndex, sinceMs);
   if (taskOfJob(state, timerIndex) !== undefined) return { timer: { ...timer, isTask: true }, isOneOff: false };
   const definition = state.definitionOf(timerIndex);

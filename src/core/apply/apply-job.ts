@@ -18,10 +18,10 @@ import { hasStarted, type Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
 import type { TimerChange } from "./applied.ts";
 import {
-  addUnstarted,
   cancelRuns,
   finishJobIfDone,
   markEvictableIfDone,
+  recordUnstartedOccurrences,
   setReopenable,
   wouldCancel,
 } from "./finish-run.ts";
@@ -41,15 +41,15 @@ function pendingRunOf({ runs }: State, timerIndex: number): Run | undefined {
 }
 
 /**
- * Requests a run at `dueMs`. A pending run that hasn't started is reused, and rescheduled unless `keepsTime` is set. Otherwise the job
+ * Requests a run at `dueMs`. A pending run that hasn't started is reused, and rescheduled unless `keepsDueTime` is set. Otherwise the job
  * gets a new pending run. Returns the runs that it supersedes.
  */
-export function requestRun(job: TimerChange, dueMs: number, keepsTime: boolean): readonly Run[] {
+export function requestRun(job: TimerChange, dueMs: number, keepsDueTime: boolean): readonly Run[] {
   const { state, timerIndex } = job;
   const run = pendingRunOf(state, timerIndex);
   const canReuse = run === undefined ? hasPendingRun(state, timerIndex) : !hasStarted(run);
-  if (!canReuse) return addPendingRun(job, dueMs, keepsTime);
-  if (!keepsTime) movePendingRun(job, dueMs);
+  if (!canReuse) return addPendingRun(job, dueMs, keepsDueTime);
+  if (!keepsDueTime) movePendingRun(job, dueMs);
   return [];
 }
 
@@ -150,7 +150,13 @@ export function cancelUnstartedRun({ state, atMs, timerIndex }: TimerChange, rea
   const dueMs = state.timers.nextAtMs.get(timerIndex);
   if (dueMs === 0) return;
   state.timers.nextAtMs.set(timerIndex, 0);
-  addUnstarted(state, atMs, timerIndex, { outcome: "CANCELLED", firstAtMs: dueMs, lastAtMs: dueMs, count: 1, reason });
+  recordUnstartedOccurrences(state, atMs, timerIndex, {
+    outcome: "CANCELLED",
+    firstAtMs: dueMs,
+    lastAtMs: dueMs,
+    count: 1,
+    reason,
+  });
 }
 
 /** Pins the timer's current payload to its unfinished runs, because the next one belongs to different work. */

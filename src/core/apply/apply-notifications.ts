@@ -344,7 +344,7 @@ function activeGroup(
   [, , batchWindowMs, repeatMs]: NotifyRule,
 ): NotificationGroup | undefined {
   const group = context.state.alerts.groups.get(key);
-  // A due time beyond that must have come from a clock that was ahead.
+  // A due time that's too far out must have come from a clock that was ahead.
   const isPlausible = group !== undefined && group.dueMs <= context.atMs + Math.max(batchWindowMs, repeatMs);
   return isPlausible && !isExpired(context, group) ? group : undefined;
 }
@@ -425,7 +425,7 @@ export function onDeliveryAttempt(
     const dueMs = Math.max(last.dueMs, startedAtMs);
     if (unsent === undefined || phase !== "finished") alerts.groups.set(key, { ...group, dueMs });
     else if (cancellation !== undefined && !alerts.rules.some(([, , ruleKey]) => ruleKey === last.ruleKey)) {
-      // This is how a copy of the data drops inherited notifications. A follow-up would go to the original's channel.
+      // A copied data directory cancels the notifications it inherits. Drop the unsent events too, or they'd go to the original's channel.
       alerts.groups.delete(key);
     } else {
       const next = { ...last, dueMs: Math.max(unsent.dueMs, dueMs + last.repeatMs) };

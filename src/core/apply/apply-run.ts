@@ -22,13 +22,13 @@ import {
   type RunTriggered,
 } from "../model/record.ts";
 import { maxInterruptionsOf } from "../model/retry.ts";
-import { lastAttemptOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
+import { attemptLimitOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
 import { absorbCoalescedRun, movePendingRun, reactivate } from "./apply-job.ts";
 import { setPayload } from "./define-timer.ts";
-import { addRunning, countRuns, endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
+import { adjustRunningCount, countRuns, endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
 
 /** The records that `applyRun` handles. */
 export type RunRecord =
@@ -256,7 +256,7 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
   state.runs.add(run);
   if (timers.traceparents.size > 0 && !newRun.isManual) takeTraceparent(state, run);
   timers.liveRuns.add(timerIndex, 1);
-  if (startsNow) addRunning(state, timerIndex, 1);
+  if (startsNow) adjustRunningCount(state, timerIndex, 1);
   else timers.waitingRuns.add(timerIndex, 1);
   if (startsNow && newRun.worker !== 0) leaseToWorker(state, run, newRun.worker);
   if (startsNow) recordStart(state, run, 0);
@@ -296,7 +296,7 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
   if (rejection !== undefined) return rejection;
   state.changes.touch(run.timerIndex, run);
   if (run.state === "waiting") state.timers.waitingRuns.add(run.timerIndex, -1);
-  addRunning(state, run.timerIndex, 1);
+  adjustRunningCount(state, run.timerIndex, 1);
   run.state = "running";
   run.attempt = attempt;
   run.token = state.recordCount;
@@ -382,7 +382,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs });
   const { retry } = state.definitionOf(run.timerIndex);
   const mayRetry =
-    interrupted === 1 ? run.interruptions <= maxInterruptionsOf(retry) : run.attempt < lastAttemptOf(run, retry);
+    interrupted === 1 ? run.interruptions <= maxInterruptionsOf(retry) : run.attempt < attemptLimitOf(run, retry);
   if (retryAtMs === 0 || !mayRetry) {
     timers.deadCount.add(run.timerIndex, 1);
     const detail = { failures: run.failures };
@@ -390,7 +390,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   }
   timers.recordRetry(run.timerIndex, atMs);
   timers.lastTookUs.set(run.timerIndex, durationUs);
-  return waitUntil(state, run, retryAtMs);
+  return scheduleNextAttempt(state, run, retryAtMs);
 }
 
 function snooze(state: State, atMs: number, [, id, token, untilMs]: RunSnoozed, applied: Applied): Run | Rejection {
@@ -401,11 +401,11 @@ function snooze(state: State, atMs: number, [, id, token, untilMs]: RunSnoozed, 
   run.attempt -= 1;
   run.isSnoozed = true;
   run.metadata = { ...run.metadata, snoozeCount: (run.metadata?.snoozeCount ?? 0) + 1 };
-  return waitUntil(state, run, untilMs);
+  return scheduleNextAttempt(state, run, untilMs);
 }
 
 /** Ends the current attempt, and makes the next one due at `dueMs`. */
-function waitUntil(state: State, run: Run, dueMs: number): Run {
+function scheduleNextAttempt(state: State, run: Run, dueMs: number): Run {
   endAttempt(state, run);
   // Save the first attempt's start delay, because the next attempt overwrites `startedAtMs`.
   run.metadata = { lateMs: run.startedAtMs - run.scheduledAtMs, ...run.metadata };
@@ -421,7 +421,7 @@ function release(state: State, atMs: number, [, id, token]: RunReleased, applied
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   state.changes.touch(run.timerIndex, run);
   run.attempt -= 1;
-  if (run.attempt > 0) waitUntil(state, run, atMs);
+  if (run.attempt > 0) scheduleNextAttempt(state, run, atMs);
   else {
     endAttempt(state, run);
     state.timers.waitingRuns.add(run.timerIndex, 1);

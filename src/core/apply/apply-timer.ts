@@ -50,12 +50,12 @@ import {
 } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
 import {
-  addUnstarted,
   cancelRuns,
   countRuns,
   ensureNextDueTime,
   finishJobIfDone,
   markEvictableIfDone,
+  recordUnstartedOccurrences,
   setReopenable,
 } from "./finish-run.ts";
 
@@ -157,7 +157,7 @@ function checkCreation(
   }
   const definition = state.definitions.read(definitionField);
   if (definition === undefined) return noDefinition;
-  if (existing !== undefined && wouldCarryPayload(state, existing, definition, record)) return payloadInUse;
+  if (existing !== undefined && wouldRedirectPayload(state, existing, definition, record)) return payloadInUse;
   return nextAtMs === 0 && isOneShot(definition) ? noDueTime : definition;
 }
 
@@ -224,7 +224,7 @@ function checkUpdate(
   if (!wasJob && nextAtMs !== -1 && isDue(state, atMs, timerIndex)) return occurrenceStillDue;
   const definition = state.definitions.read(definitionField);
   if (definition === undefined) return noDefinition;
-  if (wouldCarryPayload(state, timerIndex, definition, record)) return payloadInUse;
+  if (wouldRedirectPayload(state, timerIndex, definition, record)) return payloadInUse;
   const isJob = isOneShot(definition);
   if (nextAtMs === -1) {
     const keepsSchedule = wasJob ? isJob : isSameRecurrence(state.definitionOf(timerIndex), definition);
@@ -288,7 +288,7 @@ function inheritOptions(state: State, timerIndex: number, record: TimerOptionsIn
 }
 
 /** Whether `change` would pass an unfinished run's payload to a command, module or request that it wasn't meant for. */
-export function wouldCarryPayload(
+export function wouldRedirectPayload(
   state: State,
   timerIndex: number,
   { target }: TimerDefinition,
@@ -414,7 +414,7 @@ function skipOccurrences(
   (isMissed ? timers.missedCount : timers.skippedCount).add(timerIndex, count);
   timers.nextAtMs.set(timerIndex, nextAtMs);
   timers.lastScheduledAtMs.set(timerIndex, Math.max(lastAtMs, timers.lastScheduledAtMs.get(timerIndex)));
-  addUnstarted(state, atMs, timerIndex, { outcome, firstAtMs, lastAtMs, count, reason });
+  recordUnstartedOccurrences(state, atMs, timerIndex, { outcome, firstAtMs, lastAtMs, count, reason });
   if (isOneTime) {
     setReopenable(state, timerIndex, firstAtMs, 0);
     finishJobIfDone(state, timerIndex, outcome);

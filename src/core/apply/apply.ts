@@ -178,7 +178,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.RUN_RETRY_ADVANCED:
       return trackChange(applied, advanceRetry(state, atMs, record));
     case Kind.RUN_LOGGED:
-      return addLines(state, record);
+      return appendRunLog(state, record);
     case Kind.WORKER_REGISTERED:
     case Kind.WORKER_HEARTBEAT:
     case Kind.WORKER_LOST:
@@ -406,7 +406,7 @@ function requestCancellation(state: State, atMs: number, record: RunCancelReques
 }
 
 /** Stores log lines and progress on the run. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */
-function addLines(state: State, record: RunLogged): Accepted | Rejection {
+function appendRunLog(state: State, record: RunLogged): Accepted | Rejection {
   const [, id, lines, droppedCount, progress = null] = record;
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");

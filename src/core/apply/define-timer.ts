@@ -7,7 +7,7 @@ import type { State } from "../state/state.ts";
 export function setDefinition(state: State, timerIndex: number, definition: TimerDefinition): void {
   const { timers, definitions } = state;
   const before = timers.definition.get(timerIndex);
-  // Add before dropping: both may be the same definition, with this timer as its last user.
+  // Retain before releasing: both may be the same definition, with this timer as its last user.
   timers.definition.set(timerIndex, definitions.retain(definition));
   if (before !== 0) definitions.release(before);
   timers.revision.set(timerIndex, state.recordCount);

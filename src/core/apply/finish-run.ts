@@ -10,7 +10,7 @@ import { maxDurationMs } from "../time/duration.ts";
 import type { Applied } from "./applied.ts";
 
 /** How a run finished. */
-export interface RunEnd {
+export interface RunCompletion {
   readonly outcome: RunOutcome;
   readonly durationUs: number;
   /** The next due time of a fixed-delay timer, or 0 for other schedules. */
@@ -19,7 +19,7 @@ export interface RunEnd {
 }
 
 /** Moves a run to the history. The caller must already have called `changes.touch` for it. */
-export function finishRun(state: State, atMs: number, run: Run, end: RunEnd, applied: Applied): Run {
+export function finishRun(state: State, atMs: number, run: Run, end: RunCompletion, applied: Applied): Run {
   const { timers } = state;
   const { outcome, durationUs } = end;
   const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
@@ -117,7 +117,7 @@ export function finishCancelled(
   atMs: number,
   run: Run,
   applied: Applied,
-  attempt?: Partial<Omit<RunEnd, "outcome">>,
+  attempt?: Partial<Omit<RunCompletion, "outcome">>,
 ): Run {
   assert(run.cancellation !== undefined, "only a cancelled run finishes as cancelled");
   const { durationUs = 0, nextAtMs = 0 } = attempt ?? {};
@@ -127,14 +127,14 @@ export function finishCancelled(
 }
 
 /** Adjusts the number of running attempts. */
-export function addRunning(state: State, timerIndex: number, delta: 1 | -1): void {
+export function adjustRunningCount(state: State, timerIndex: number, delta: 1 | -1): void {
   state.timers.runningRuns.add(timerIndex, delta);
   state.runningCount += delta;
 }
 
 /** Removes the run's current attempt from the running and leased counts. */
 export function endAttempt(state: State, run: Run): void {
-  addRunning(state, run.timerIndex, -1);
+  adjustRunningCount(state, run.timerIndex, -1);
   if (run.worker === 0) return;
   state.leasedCount -= 1;
   const worker = state.workers.get(run.worker);
@@ -182,7 +182,12 @@ export interface UnstartedOccurrences {
 }
 
 /** Adds one history row for occurrences that never became a run. */
-export function addUnstarted(state: State, atMs: number, timerIndex: number, unstarted: UnstartedOccurrences): void {
+export function recordUnstartedOccurrences(
+  state: State,
+  atMs: number,
+  timerIndex: number,
+  unstarted: UnstartedOccurrences,
+): void {
   const { outcome, firstAtMs, lastAtMs, count, reason } = unstarted;
   addHistory(state, timerIndex, {
     outcome,

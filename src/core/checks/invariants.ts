@@ -4,7 +4,7 @@
  */
 
 import { isFinishedStatus, outcomeOf, Status, statusAfter } from "../model/outcome.ts";
-import { lastAttemptOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
+import { attemptLimitOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 
@@ -255,7 +255,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
   const number = timers.definition.get(run.timerIndex);
   // An earlier definition may have allowed more attempts.
   if (definitions.referenceCountOf(number) === 0 || timers.revision.get(run.timerIndex) > run.id) return;
-  const maxAttempts = lastAttemptOf(run, definitions.get(number).retry);
+  const maxAttempts = attemptLimitOf(run, definitions.get(number).retry);
   const committedAttempt = run.state === "retrying" ? run.attempt + 1 : run.attempt;
   if (committedAttempt > maxAttempts) problems.push(`run ${run.id} has attempt ${committedAttempt} of ${maxAttempts}`);
 }

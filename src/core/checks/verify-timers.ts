@@ -382,7 +382,7 @@ export interface Finding {
   readonly message: string;
 }
 
-/** The most problems, and the most notes, to retain. Any beyond that are only counted. */
+/** How many problems, and how many notes, to retain. Any beyond that are only counted. */
 export const maxFindings = 200;
 
 /** Counts all findings and retains the first `maxFindings` of each kind. */

@@ -6,7 +6,7 @@
 import type { Outcome } from "../apply/applied.ts";
 import { apply } from "../apply/apply.ts";
 import { type Entry, Kind, type KindName, kindName, type LogRecord, startsAttempt, tokenOf } from "../model/record.ts";
-import { formatRunId, lastAttemptOf, outcomeFrom, type Run } from "../model/run.ts";
+import { attemptLimitOf, formatRunId, outcomeFrom, type Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
 import { Findings, type RecurrenceOf, TimerVerifier } from "./verify-timers.ts";
 
@@ -306,7 +306,7 @@ export class RunVerifier {
   }
 
   #maxAttempts(run: Run): number {
-    return lastAttemptOf(run, this.#state.definitionOf(run.timerIndex).retry);
+    return attemptLimitOf(run, this.#state.definitionOf(run.timerIndex).retry);
   }
 
   #problem(code: Parameters<Findings["problem"]>[0], index: number, run: Run, message: string): void {

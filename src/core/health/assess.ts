@@ -18,20 +18,20 @@ import { type Finding, type RuleInput, rules } from "./rules.ts";
 /** An issue that was open when the checks last ran. */
 export type OpenIssue = Omit<ResolvedIssue, "resolvedAtMs">;
 
-/** What earlier assessments found, for all tenants. */
-export interface HealthMemory {
+/** The open and recently resolved issues for all tenants, carried over from one assessment to the next. */
+export interface TrackedIssues {
   readonly open: readonly OpenIssue[];
   /** Newest first. */
   readonly resolved: readonly ResolvedIssue[];
 }
 
-/** The initial `HealthMemory`, with no open or resolved issues. */
-export const emptyHealthMemory: HealthMemory = { open: [], resolved: [] };
+/** The initial state, before any assessment. */
+export const noTrackedIssues: TrackedIssues = { open: [], resolved: [] };
 
 const maxListed = 100;
 /** How many timers get their own issue for each check and tenant. */
 const maxTimerIssues = 10;
-const maxRemembered = 1_000;
+const maxTracked = 1_000;
 
 type KeyedFinding = Finding & { readonly key: string; readonly check: HealthCheckName };
 
@@ -45,11 +45,11 @@ interface Evaluation {
 }
 
 /** Builds the `health` response for a tenant, for the timers without one (null), or for everything (undefined). */
-export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant?: Tenant): Health {
+export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tenant?: Tenant): Health {
   const facts = tenant === undefined ? allFacts : factsOfTenant(allFacts, tenant);
   const { nowMs, workloads = [] } = facts;
-  const { checks, findings, issues: ownIssues } = evaluate(facts, memory);
-  const issues = tenant === null ? [...ownIssues, ...summarizeTenants(allFacts, memory)].sort(byUrgency) : ownIssues;
+  const { checks, findings, issues: ownIssues } = evaluate(facts, tracked);
+  const issues = tenant === null ? [...ownIssues, ...summarizeTenants(allFacts, tracked)].sort(byUrgency) : ownIssues;
   const failing = findings.filter(({ isSuppressed }) => !isSuppressed);
   const queues = new Set([
     ...facts.queues.map(({ name }) => name),
@@ -58,7 +58,7 @@ export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant
   const unhealthyTimers = new Set(failing.flatMap(({ tenant, timerId }) => (timerId ? `${tenant} ${timerId}` : [])));
   const omittedCount = facts.tenants.reduce((total, { omitted }) => total + Math.max(0, ...omitted.values()), 0);
   const timerCount = facts.tenants.reduce((total, { timerCount }) => total + timerCount, 0);
-  const resolved = memory.resolved.filter(
+  const resolved = tracked.resolved.filter(
     (issue) => nowMs - issue.resolvedAtMs < dayMs && (tenant === undefined || issue.tenant === tenant),
   );
   return {
@@ -78,29 +78,29 @@ export function assessHealth(allFacts: HealthFacts, memory: HealthMemory, tenant
 }
 
 /**
- * Returns the memory after assessing every tenant's facts, or `memory` itself if no issue has opened, cleared, or become critical. An issue
- * clears only when a complete check no longer finds it, so it stays open while it's hidden behind its root cause, suppressed, or pending.
+ * Updates the tracked issues from every tenant's facts. Returns `tracked` itself if no issue has opened, cleared, or become critical. An
+ * issue clears only when a complete check no longer finds it, so it stays open while it's suppressed, pending, or hidden by its root cause.
  */
-export function updateHealthMemory(facts: HealthFacts, memory: HealthMemory): HealthMemory {
-  const { complete, findings, issues } = evaluate(facts, memory);
+export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues): TrackedIssues {
+  const { complete, findings, issues } = evaluate(facts, tracked);
   const found = new Set(findings.map(({ key }) => key));
-  const cleared = new Set(memory.open.filter(({ key, check }) => complete.has(check) && !found.has(key)));
-  const open = new Map(memory.open.flatMap((issue) => (cleared.has(issue) ? [] : [[issue.key, issue] as const])));
+  const cleared = new Set(tracked.open.filter(({ key, check }) => complete.has(check) && !found.has(key)));
+  const open = new Map(tracked.open.flatMap((issue) => (cleared.has(issue) ? [] : [[issue.key, issue] as const])));
   let hasChanged = cleared.size > 0;
   for (const { key, check, kind, severity, sinceMs, tenant, queue, task, timerId } of issues) {
     const before = open.get(key);
-    const isNew = before === undefined && open.size < maxRemembered && kind !== "more-timers";
+    const isNew = before === undefined && open.size < maxTracked && kind !== "more-timers";
     const isWorse = before?.severity === "warning" && severity === "critical";
     if (!isNew && !isWorse) continue;
     const subject = { tenant, ...(queue && { queue }), ...(task && { task }), ...(timerId && { timerId }) };
     open.set(key, { key, check, kind, sinceMs, ...subject, ...before, severity });
     hasChanged = true;
   }
-  if (!hasChanged) return memory;
-  const resolved = [...Array.from(cleared, (issue) => ({ ...issue, resolvedAtMs: facts.nowMs })), ...memory.resolved];
+  if (!hasChanged) return tracked;
+  const resolved = [...Array.from(cleared, (issue) => ({ ...issue, resolvedAtMs: facts.nowMs })), ...tracked.resolved];
   return {
     open: [...open.values()],
-    resolved: resolved.filter(({ resolvedAtMs }) => facts.nowMs - resolvedAtMs < dayMs).slice(0, maxRemembered),
+    resolved: resolved.filter(({ resolvedAtMs }) => facts.nowMs - resolvedAtMs < dayMs).slice(0, maxTracked),
   };
 }
 
@@ -110,14 +110,14 @@ export function healthWithoutLeader(nowMs: number): Health {
   const none = { pauses: [], tenants: [], queues: [], workloads: undefined, areDeathsKnown: false };
   return assessHealth(
     { ...none, nowMs, runtime: { ...runtime, downNodes: [], unresponsive: [], failingRules: [] } },
-    emptyHealthMemory,
+    noTrackedIssues,
   );
 }
 
 /** Returns one issue for each tenant that has any, so that an operator's default view can't look healthy while a tenant's jobs are dead. */
-function summarizeTenants(facts: HealthFacts, memory: HealthMemory): KeyedFinding[] {
+function summarizeTenants(facts: HealthFacts, tracked: TrackedIssues): KeyedFinding[] {
   const summaries = new Map<string, KeyedFinding & { count: number }>();
-  for (const { tenant, check, severity, sinceMs } of evaluate(facts, memory).issues) {
+  for (const { tenant, check, severity, sinceMs } of evaluate(facts, tracked).issues) {
     if (tenant === null) continue;
     const subject = { kind: "tenant-issues", tenant } as const;
     const summary = summaries.get(tenant) ?? { ...subject, key: keyOf(subject), check, severity, sinceMs, count: 0 };
@@ -127,8 +127,8 @@ function summarizeTenants(facts: HealthFacts, memory: HealthMemory): KeyedFindin
   return [...summaries.values()];
 }
 
-function evaluate(facts: HealthFacts, memory: HealthMemory): Evaluation {
-  const open = new Map(memory.open.map(({ key, sinceMs }) => [key, sinceMs]));
+function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
+  const open = new Map(tracked.open.map(({ key, sinceMs }) => [key, sinceMs]));
   const input: RuleInput = {
     ...facts,
     workloads: facts.workloads ?? [],
@@ -154,7 +154,7 @@ function evaluate(facts: HealthFacts, memory: HealthMemory): Evaluation {
     findings.filter(({ isSuppressed }) => !isSuppressed),
     facts,
   );
-  return { checks, complete, findings, issues: foldTimers(causes, facts).sort(byUrgency) };
+  return { checks, complete, findings, issues: collapseTimerIssues(causes, facts).sort(byUrgency) };
 }
 
 function keyOf(finding: IssueSubject & Pick<Finding, "kind"> & { names?: readonly string[]; rule?: number }): string {
@@ -198,7 +198,7 @@ function rootCauses(findings: readonly KeyedFinding[], { runtime }: HealthFacts)
 }
 
 /** Keeps a fault that hits thousands of timers from burying everything else. The oldest keep their rows, so the list stays stable. */
-function foldTimers(findings: readonly KeyedFinding[], { tenants, nowMs }: HealthFacts): KeyedFinding[] {
+function collapseTimerIssues(findings: readonly KeyedFinding[], { tenants, nowMs }: HealthFacts): KeyedFinding[] {
   const listed: KeyedFinding[] = [];
   const listedCounts = new Map<string, number>();
   const folded = new Map<string, KeyedFinding & { readonly kind: "more-timers" }>();

@@ -160,7 +160,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
           timerId === undefined
             ? `${pluralize(count, `${name} job was`, `${name} jobs were`)} missed`
             : `${name} missed ${count === 1 ? "a run" : pluralize(count, "run")}`,
-        cause: `${why}, and it hasn't succeeded since.`,
+        cause: `${why}, and no run has succeeded since.`,
         nextStep: "Run it now, or dismiss this.",
       };
     }
@@ -251,13 +251,13 @@ export function describeResolved(issue: ResolvedIssue): string {
     backlog: `${name} caught up`,
     paused: `${issue.queue === undefined ? "The" : `${name}'s`} open-ended pause ended`,
     "no-process": `${name} stopped waiting for a process`,
-    late: `${name} stopped being late`,
+    late: `${name} was back on schedule`,
     missed: `Missed ${name} runs were cleared`,
     "more-timers": "Timers recovered",
     "tenant-issues": "A tenant recovered",
     stopped: "Kron started",
     "no-leader": "Kron found a leader",
-    "disk-full": "Kron could write again",
+    "disk-full": "Writes resumed",
     "disk-low": "Disk space was freed",
     "node-down": "A node outage ended",
     "process-unresponsive": "A process outage ended",

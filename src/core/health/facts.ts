@@ -102,8 +102,8 @@ export interface WaitingFacts {
   expectMs?: number | undefined;
   reason?: string | undefined;
   /** Waiting jobs that came due within the trend window, and running ones that were already waiting before it. */
-  joinedCount: number;
-  leftCount: number;
+  arrivedCount: number;
+  drainedCount: number;
 }
 
 /** Unfinished runs with a failed attempt. */

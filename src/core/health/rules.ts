@@ -77,7 +77,7 @@ function checkDeadJobs({ workloads, runtime, nowMs }: RuleInput): RuleResult {
   return { findings, value, isComplete: true };
 }
 
-/** Whether one of the task's jobs has died recently, or none has completed since the last one did. */
+/** Whether one of the task's jobs has died recently, or none has succeeded since the last one died. */
 function hasRecentDeaths({ lastDeathMs, lastSuccessMs }: Workload, nowMs: number): boolean {
   if (lastDeathMs === 0 || nowMs - lastDeathMs > thresholds.maxWindowMs) return false;
   return nowMs - lastDeathMs < thresholds.failureRate.windowMs || lastSuccessMs < lastDeathMs;
@@ -209,9 +209,10 @@ type HungLimit = Pick<Extract<IssueDetails, { kind: "hung" }>, "limit" | "limitM
 function hungLimitOf(attempt: LongAttempt, recent: RecentRuns | undefined): HungLimit | undefined {
   const { hungMarginMs, hungWithoutSuccessMs, timeoutMarginMs } = thresholds;
   const { expectMs, timeoutMs, graceMs } = attempt;
-  const killedMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs + graceMs + timeoutMarginMs;
-  if (expectMs !== undefined && expectMs < killedMs) return { limit: "expect", limitMs: expectMs, afterMs: expectMs };
-  if (timeoutMs > 0) return { limit: "timeout", limitMs: timeoutMs, afterMs: killedMs };
+  const killAfterMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs + graceMs + timeoutMarginMs;
+  if (expectMs !== undefined && expectMs < killAfterMs)
+    return { limit: "expect", limitMs: expectMs, afterMs: expectMs };
+  if (timeoutMs > 0) return { limit: "timeout", limitMs: timeoutMs, afterMs: killAfterMs };
   if (recent === undefined) return undefined;
   const { longestMs } = recent;
   if (longestMs === undefined) return { limit: "none", limitMs: hungWithoutSuccessMs, afterMs: hungWithoutSuccessMs };
@@ -268,7 +269,7 @@ function checkBacklogAge({ workloads, nowMs, runtime, openSinceMs }: RuleInput):
   return result;
 }
 
-/** Returns how much shorter a task's backlog is than at the start of the trend window: the jobs that have left it, less the new ones. */
+/** Returns how much shorter a task's backlog is than at the start of the trend window: the jobs that have started, minus the new ones. */
 function backlogDecrease({ waiting, recent }: Workload, nowMs: number): number {
   const { backlogTrendMs, maxSample } = thresholds;
   const fromMs = nowMs - backlogTrendMs;
@@ -277,7 +278,7 @@ function backlogDecrease({ waiting, recent }: Workload, nowMs: number): number {
   // A busy task's sample doesn't reach back over the whole window, so extrapolate.
   const coveredMs = nowMs - (runs[maxSample - 1]?.finishedAtMs ?? fromMs);
   const scale = Math.max(1, backlogTrendMs / Math.max(1, coveredMs));
-  return finishedCount * scale + (waiting?.leftCount ?? 0) - (waiting?.joinedCount ?? 0);
+  return finishedCount * scale + (waiting?.drainedCount ?? 0) - (waiting?.arrivedCount ?? 0);
 }
 
 function checkPauses({ pauses, workloads, nowMs }: RuleInput): RuleResult {

@@ -14,7 +14,7 @@ import type { RetryPolicy } from "./retry.ts";
 
 /** A timer's own history limits. Undefined fields fall back to the scheduler's limits. */
 export interface HistoryPolicy {
-  /** The most finished occurrences to show in the timer's history. At least 1. */
+  /** How many finished occurrences to show in the timer's history. At least 1. */
   readonly count?: number;
   /** How long to retain them, in milliseconds. */
   readonly ageMs?: number;
@@ -50,7 +50,7 @@ export interface MisfirePolicy {
   readonly mode: "skip" | "once" | "all";
   /** Occurrences older than this many milliseconds are missed. `skip` uses `lateGraceMs` instead. */
   readonly withinMs: number;
-  /** With `all`, the most occurrences to run. Any older ones are missed. */
+  /** With `all`, the maximum number of occurrences to run. Any older ones are missed. */
   readonly max: number;
 }
 
@@ -334,7 +334,7 @@ export function asTuple(value: unknown, length: number, label: string): readonly
 
 /** Validates a non-empty string. */
 export function asNonEmptyString(value: unknown, label: string): string {
-  if (typeof value !== "string" || value === "") throw corruptDefinitionError(label, "a string", value);
+  if (typeof value !== "string" || value === "") throw corruptDefinitionError(label, "a non-empty string", value);
   return value;
 }
 

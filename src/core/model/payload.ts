@@ -224,7 +224,7 @@ export function fromLoggedPayload(logged: unknown): unknown {
 }
 
 /** Returns the size of a logged payload in bytes, or 0 if there's none. Throws as `checkPayload` does. */
-export function loggedBytes(logged: unknown, maxBytes?: number): number {
+export function loggedPayloadBytes(logged: unknown, maxBytes?: number): number {
   return logged === null || logged === undefined || logged === noPayload || Number.isNaN(logged)
     ? 0
     : checkPayload(logged, "payload", maxBytes);

@@ -633,7 +633,7 @@ export function tokenOf(record: RunSucceeded | RunFailed | RunReleased | RunSnoo
 }
 
 /** Returns the attempt's duration in microseconds. */
-export function tookUsOf(record: RunSucceeded | RunFailed): number {
+export function durationUsOf(record: RunSucceeded | RunFailed): number {
   return record[3];
 }
 

@@ -131,7 +131,7 @@ export function toStoredLine({
     return fields === undefined ? [...line, text] : [...line, text, fieldsJson(fields)];
   } catch {
     // A getter threw, or the fields are circular.
-    return [...line, typeof message === "string" ? sanitizeText(message) : "", '{"text":"fields that cannot be read"}'];
+    return [...line, typeof message === "string" ? sanitizeText(message) : "", '{"text":"[unreadable fields]"}'];
   }
 }
 
@@ -177,7 +177,7 @@ function depthOf(value: unknown): number {
 }
 
 /** Converts a stored line to its public form. */
-export function viewLine([atMs, attempt, level, message, json = ""]: StoredLine): LogLine {
+export function toLogLine([atMs, attempt, level, message, json = ""]: StoredLine): LogLine {
   const fields = json === "" ? undefined : parseFields(json, maxLogChars);
   return { atMs, attempt, level, message, ...(fields !== undefined && { fields }) };
 }

@@ -29,7 +29,7 @@ export interface AttemptRecord {
   readonly process?: string;
 }
 
-/** The most failed attempts to store per run: the earliest few, and the latest. */
+/** How many failed attempts to store per run: the earliest few, and the latest. */
 export const maxStoredFailures = 20;
 /** How many of the stored failures are the earliest ones. */
 export const retainedFirstFailures = 4;
@@ -104,7 +104,7 @@ export function outcomeFrom(record: LogRecord, run: Run): RunOutcome | undefined
 }
 
 /** Returns the highest attempt number the run may reach, barring further interruptions. */
-export function lastAttemptOf({ interruptions }: Run, { maxAttempts }: RetryPolicy): number {
+export function attemptLimitOf({ interruptions }: Run, { maxAttempts }: RetryPolicy): number {
   return maxAttempts + interruptions;
 }
 

@@ -162,7 +162,7 @@ export function parseEnqueueArguments(
 }
 
 /** Whether every job's ID is generated, and therefore new. The arguments must already have passed `parseEnqueueArguments`. */
-export function hasNoIds(first: string | readonly Job[], options: unknown): boolean {
+export function hasOnlyGeneratedIds(first: string | readonly Job[], options: unknown): boolean {
   if (typeof first === "string") return (options as JobOptions | undefined)?.id === undefined;
   return first.every(({ id }) => id === undefined);
 }

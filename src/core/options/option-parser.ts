@@ -174,7 +174,7 @@ export function parseNonEmptyString(value: unknown, label: string, maxLength = 4
   if (raw.length > maxLength)
     throw optionError(label, `Expected ${label} to have at most ${maxLength} characters, got ${raw.length}`);
   const text = raw.trim();
-  if (text === "") throw optionError(label, `Expected ${label} to be a string, got an empty string`);
+  if (text === "") throw optionError(label, `Expected ${label} to be a non-empty string, got an empty string`);
   return text;
 }
 

@@ -44,7 +44,7 @@ export const scheduleOptions = {
   },
   dayMatch: {
     type: oneOf("rule", dayMatches),
-    help: "whether either day field (or) or both day fields (and) must match (default: or)",
+    help: '"or" runs when either day field matches, "and" only when both do (default: or)',
     requires: "cron",
   },
 } satisfies Record<string, OptionSpec>;
@@ -165,7 +165,7 @@ export const uniqueModes = ["ever", "waiting"] as const;
 export const jobOptions: OptionSpecs = {
   unique: {
     type: oneOf("mode", uniqueModes),
-    help: "deduplicate by ID: ever (default), or waiting to merge only with a job that hasn't started",
+    help: "deduplicate by ID against any job (ever, the default), or only one that hasn't started (waiting)",
   },
   after: scheduleOptions.after,
   at: scheduleOptions.at,

@@ -86,7 +86,7 @@ export interface MisfireOptions {
   readonly mode?: MisfirePolicy["mode"] | undefined;
   /** How late an occurrence may be and still run. Defaults to one day, or to no limit for one-time timers. Not allowed with `"skip"`. */
   readonly within?: DurationInput | undefined;
-  /** The most occurrences to run, keeping the latest, from 1 to 1,000 (the default). Only with `"all"`. */
+  /** The maximum number of occurrences to run, keeping the latest, from 1 to 1,000 (the default). Only with `"all"`. */
   readonly max?: number | undefined;
 }
 
@@ -106,7 +106,7 @@ export interface JitterOptions {
  * `size`, so a busy tenant can push out the history of others.
  */
 export interface HistoryOptions {
-  /** The most occurrences to show in one timer's history, from 1 to 10,000,000. A search still finds the rest. No limit by default. */
+  /** How many occurrences to show in one timer's history, from 1 to 10,000,000. A search still finds the rest. No limit by default. */
   readonly count?: number | undefined;
   /** How long to keep finished runs, at least 1 ms. Defaults to 30 days. */
   readonly age?: DurationInput | undefined;
@@ -183,7 +183,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
   /** The maximum delay to add to each due time, so that timers don't all start at once. It can't exceed `every`. Defaults to none. */
   readonly jitter?: DurationInput | JitterOptions | undefined;
   /**
-   * The most concurrent runs of this timer across all processes, from 1 to 100,000. More than 1 requires `overlap: "allow"`. No limit by
+   * The maximum number of concurrent runs across all processes, from 1 to 100,000. More than 1 requires `overlap: "allow"`. No limit by
    * default.
    */
   readonly concurrency?: number | undefined;

@@ -301,7 +301,7 @@ export function parseRetention(value: unknown): Partial<Retention> {
 }
 
 const deadlineProperties: OptionSpecs = {
-  within: { type: duration, help: "report it as late unless it succeeds within this long of being due" },
+  within: { type: duration, help: "report a run as late if it hasn't succeeded this long after its due time" },
 };
 const deadlineNames = new Set(Object.keys(deadlineProperties));
 

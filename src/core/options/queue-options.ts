@@ -17,11 +17,11 @@ import { parseTaskName } from "./target-options.ts";
 
 /** A queue's limits. Each count is from 1 to 10,000, and there are no limits by default. */
 export interface QueueLimitOptions {
-  /** The most attempts that each process executes concurrently. The queue gets these slots to itself, rather than sharing the process's. */
+  /** How many attempts each process executes concurrently. The queue gets these slots to itself, rather than sharing the process's. */
   readonly concurrency?: number | undefined;
-  /** The most concurrent attempts across all processes and workers. */
+  /** The maximum number of concurrent attempts across all processes and workers. */
   readonly globalConcurrency?: number | undefined;
-  /** The most concurrent attempts for each `group`, across all processes and workers. */
+  /** The maximum number of concurrent attempts for each `group`, across all processes and workers. */
   readonly groupConcurrency?: number | undefined;
   /** A rate limit across all processes and workers. `"10/1m"` allows at most 10 starts in any one-minute window, including retries. */
   readonly rate?: string | undefined;
@@ -58,7 +58,7 @@ export function parseQueueLimits(options: RawOptions): QueueLimits {
 export function parseQueueChanges(changes: unknown): QueueLimits {
   const raw = validateOptions(changes, "the queue limits", "", limitNames);
   if (queueLimitNames.every((name) => raw[name] === undefined)) {
-    throw optionError("limits", `Nothing to update: set ${queueLimitNames.join(", ")}, or several of them`);
+    throw optionError("limits", `Nothing to update: set at least one of ${queueLimitNames.join(", ")}`);
   }
   const limits = parseQueueLimits(Object.fromEntries(queueLimitNames.map((name) => [name, raw[name] ?? undefined])));
   return mapLimits((at) => (raw[queueLimitNames[at === 4 ? 3 : at]] === undefined ? -1 : limits[at]));
@@ -119,7 +119,7 @@ export class QueueDefinitions {
   readonly #byName = new Map<string, { settings: QueueSettings | undefined; readonly tasks: string[] }>();
 
   /** Registers a queue's name without any options, so that tasks can refer to it. */
-  mention(name: string): void {
+  ensureRegistered(name: string): void {
     if (!this.#byName.has(name)) this.#byName.set(name, { settings: undefined, tasks: [] });
   }
 
@@ -165,7 +165,7 @@ export class QueueDefinitions {
       }
       this.define(parseQueueName(name, "the name of a task with limits"), { limits, defaults: {} });
     }
-    this.mention(name);
+    this.ensureRegistered(name);
     this.#byName.get(name)?.tasks.push(task);
     return this.declarationOf(name);
   }

@@ -12,7 +12,7 @@ import {
   type TargetSpec,
 } from "../model/definition.ts";
 import { checkPayload, copyPayload } from "../model/payload.ts";
-import { isReference } from "../views/redact.ts";
+import { isEnvReference } from "../views/redact.ts";
 import {
   bytesPerMiB,
   identityLabel,
@@ -368,7 +368,7 @@ export function parseUrl(value: unknown, label: string): string {
 
 /** Validates a webhook URL, or a reference to an environment variable that holds one. Throws `KRON_OPTION_INVALID`. */
 export function parseWebhookUrl(value: unknown, label: string): string {
-  return typeof value === "string" && isReference(value) ? value : parseUrl(value, label);
+  return typeof value === "string" && isEnvReference(value) ? value : parseUrl(value, label);
 }
 
 /** Validates headers and returns them with lowercase names. Throws `KRON_OPTION_INVALID`. */

@@ -24,8 +24,8 @@ import { type PlanContext, planMissedOccurrences } from "./schedule-plan.ts";
  * - Use `RUN_MISSED` to skip occurrences, including future ones. It must start at the timer's `nextAtMs`, which is 0 if there's no due time
  *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? fixedDelayDueMs(definition, ms)`.
  *   Any later schedule also starts after the skipped occurrences.
- * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `firstTimes`, and any due occurrences
- *   need the record from `planMissedOccurrences` first. It also replaces the definition and payload. To keep them, pass
+ * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `anchorAndFirstDueMs`, and any due
+ *   occurrences need the record from `planMissedOccurrences` first. It also replaces the definition and payload. To keep them, pass
  *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
  */
 export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];

@@ -54,7 +54,7 @@ export function firstToRunMs(
   const policy = recurrence.definition.misfire;
   const oldestMs = oldestToRunMs(recurrence.definition, nowMs);
   if (lastMs < oldestMs) return undefined;
-  return policy.mode === "all" ? firstOfAll(recurrence, policy, firstMs, lastMs, oldestMs) : lastMs;
+  return policy.mode === "all" ? firstCatchUpMs(recurrence, policy, firstMs, lastMs, oldestMs) : lastMs;
 }
 
 /** Returns the cutoff before which occurrences are too old to run. */
@@ -94,7 +94,7 @@ export function fixedDelayDueMs(definition: TimerDefinition, nowMs: number): num
 }
 
 /** Returns the earliest of the last `max` occurrences at or after `oldestMs`, stepping from whichever end is closer. */
-function firstOfAll(
+function firstCatchUpMs(
   recurrence: Recurrence,
   policy: MisfirePolicy,
   firstMs: number,

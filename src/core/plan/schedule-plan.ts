@@ -100,7 +100,7 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
     return planEdit(context, timerIndex, request, definitionField);
   }
   if (timerIndex === undefined || (intent !== "move" && state.isIdFree(timerIndex))) {
-    const [anchorMs, nextAtMs] = firstTimes(context, request, previousDueMs(context, timerIndex));
+    const [anchorMs, nextAtMs] = anchorAndFirstDueMs(context, request, previousDueMs(context, timerIndex));
     const created = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload] as const;
     const hasLabels = (request.tags?.length ?? 0) > 0 || request.group !== undefined;
     const change: TimerCreated = hasLabels ? [...created, ...labelFields(request)] : created;
@@ -112,7 +112,7 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
   }
   const missed = planMissedOccurrences(context, timerIndex, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), missed?.[3] ?? 0);
-  const [anchorMs, nextAtMs] = firstTimes(context, request, lastMs, timers.aheadOf(timerIndex));
+  const [anchorMs, nextAtMs] = anchorAndFirstDueMs(context, request, lastMs, timers.aheadOf(timerIndex));
   const waitsForFinish =
     isFixedDelay(definition) && state.runs.ofTimer(timerIndex).some((run) => !run.isManual && !run.cancellation);
   const change: TimerUpdated = [
@@ -260,7 +260,7 @@ export function planMissedOccurrences(
 }
 
 /** Returns a new schedule's anchor and first due time. `lastMs` is the latest due time that has already been used. */
-function firstTimes(
+function anchorAndFirstDueMs(
   { recurrences, nowMs }: PlanContext,
   { id, definition, atMs = 0, requestedAtMs, imported }: TimerRequest,
   lastMs: number,

@@ -34,7 +34,7 @@ export interface StoredTimer {
   readonly tags?: readonly string[] | undefined;
   readonly group?: string | undefined;
   /** Whether the definition's secrets have been replaced with `[redacted]`. */
-  readonly hidesSecrets?: boolean;
+  readonly hasRedactedSecrets?: boolean;
 }
 
 /**
@@ -132,7 +132,7 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
   if (stored === undefined) return { kind: hasFinished(declared, mark) ? "finished" : "create", id, declared };
   if (stored.definition.target.kind === "callback") return { kind: "reject", id, reason: "callback", source: "" };
   const adopts = !isMarked(mark, stored);
-  const isRedacted = stored.hidesSecrets === true;
+  const isRedacted = stored.hasRedactedSecrets === true;
   const comparable = isRedacted ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
   if (!isUpToDate(comparable, stored))
     return { kind: "update", id, declared, changes: optionChanges(stored, comparable), adopts };

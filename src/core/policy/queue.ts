@@ -61,9 +61,9 @@ export interface Queue {
   readonly name: string;
   /** Identifies the queue for counting running attempts and starts. It includes the tenant if the queue belongs to one. */
   readonly key: string;
-  /** The most attempts across all processes, or 0 for no limit. The limit per process depends on the process. */
+  /** The concurrency limit across all processes, or 0 for no limit. The limit per process depends on the process. */
   readonly globalConcurrency: number;
-  /** The most attempts per group across all processes, or 0 for no limit. */
+  /** The concurrency limit per group across all processes, or 0 for no limit. */
   readonly groupConcurrency: number;
   readonly rate: { readonly count: number; readonly withinMs: number } | undefined;
   readonly pause: QueuePause | undefined;
@@ -172,7 +172,7 @@ export function mapLimits(limitAt: (at: 0 | 1 | 2 | 3 | 4) => number): QueueLimi
 }
 
 /** Returns a warning to log if the queues' `concurrency` limits add up to more than the process's. */
-export function checkCeiling(
+export function checkQueueConcurrency(
   declarations: Iterable<QueueDeclaration>,
   concurrency: number,
 ): readonly [fields: object, message: string] | undefined {

@@ -99,7 +99,7 @@ export class ClockHistory {
 
   /**
    * Whether the last step undid an earlier forward step: the clock is no earlier than it would be if it had kept running from before that
-   * step. A clock that lands in a time it has already shown has gone back rather than returned.
+   * step. Landing on a time that the log already covers counts as a step back instead.
    */
   get isStepUndone(): boolean {
     const current = this.#spans.at(-1);

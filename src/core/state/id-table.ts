@@ -101,7 +101,7 @@ export class IdTable {
    * Returns the part of an ID before the first `separator`, which must not be ASCII. Returns undefined, without allocating, if there's no
    * `separator`.
    */
-  partBefore(timerIndex: number, separator: DataView): string | undefined {
+  prefixBefore(timerIndex: number, separator: DataView): string | undefined {
     const position = this.#positionOf(timerIndex);
     if (position === 0) return undefined;
     const bytes = this.#slab.bytesAt(position);
@@ -109,7 +109,7 @@ export class IdTable {
     const to = from + this.#slab.lengthAt(position);
     if (isAscii(bytes, from, to)) return undefined;
     const last = to - separator.byteLength;
-    for (let at = from; at <= last; at++) if (isPartAt(separator, bytes, at)) return readUtf8(bytes, from, at);
+    for (let at = from; at <= last; at++) if (matchesAt(separator, bytes, at)) return readUtf8(bytes, from, at);
     return undefined;
   }
 
@@ -222,7 +222,7 @@ export class IdTable {
     let link = this.#heads.get(this.#bucketOf(hash));
     while (link !== 0) {
       const timerIndex = link & indexMask;
-      if (link >>> 24 === tag && this.#isAt(timerIndex, bytes, from, to)) return timerIndex;
+      if (link >>> 24 === tag && this.#idEquals(timerIndex, bytes, from, to)) return timerIndex;
       link = this.#nextOf(timerIndex);
     }
     return -1;
@@ -232,10 +232,10 @@ export class IdTable {
   #isSame(timerIndex: number, other: number): boolean {
     const position = this.#positionOf(other);
     const offset = this.#slab.offsetAt(position);
-    return this.#isAt(timerIndex, this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
+    return this.#idEquals(timerIndex, this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
   }
 
-  #isAt(timerIndex: number, bytes: DataView, from: number, to: number): boolean {
+  #idEquals(timerIndex: number, bytes: DataView, from: number, to: number): boolean {
     const position = this.#positionOf(timerIndex);
     const length = this.#slab.lengthAt(position);
     if (length !== to - from) return false;
@@ -316,7 +316,7 @@ export class IdTable {
   }
 }
 
-function isPartAt(part: DataView, bytes: DataView, at: number): boolean {
+function matchesAt(part: DataView, bytes: DataView, at: number): boolean {
   for (let i = 0; i < part.byteLength; i++) if (bytes.getUint8(at + i) !== part.getUint8(i)) return false;
   return true;
 }

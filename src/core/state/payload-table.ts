@@ -56,7 +56,7 @@ sizes[msgpackType.float64] = 9;
 /** Scratch space for packing. It's large enough that no single string or number that starts within an entry can overflow it. */
 const packed = new DataView(new ArrayBuffer(4 * maxSlabEntryBytes + 16));
 /** How many items remain in each open container. See `#copy`. */
-const open = new Int32Array(maxDepth + 1);
+const remainingByDepth = new Int32Array(maxDepth + 1);
 
 /** Stores plain data by timer index. `null` and `undefined` both mean no payload. */
 export class PayloadTable {
@@ -111,7 +111,7 @@ export class PayloadTable {
     while (remaining !== 0 || depth > 0) {
       if (remaining === 0) {
         depth -= 1;
-        remaining = open[depth] as number;
+        remaining = remainingByDepth[depth] as number;
         continue;
       }
       const typeByte = bytes.getUint8(at);
@@ -121,7 +121,7 @@ export class PayloadTable {
       copyBytes(name ?? bytes, name === undefined ? at : 0, target, end, length);
       remaining += remaining > 0 ? -1 : 1;
       if (isContainer(typeByte)) {
-        open[depth] = remaining;
+        remainingByDepth[depth] = remaining;
         depth += 1;
         remaining = initialRemaining(bytes, at);
       }
@@ -239,7 +239,7 @@ export class PayloadTable {
     while (remaining !== 0 || depth > 0) {
       if (remaining === 0) {
         depth -= 1;
-        remaining = open[depth] as number;
+        remaining = remainingByDepth[depth] as number;
         continue;
       }
       if (remaining > 0 && remaining % 2 === 0) {
@@ -257,7 +257,7 @@ export class PayloadTable {
       const typeByte = bytes.getUint8(at);
       if (isContainer(typeByte)) {
         if (depth === maxDepth) return -1;
-        open[depth] = remaining;
+        remainingByDepth[depth] = remaining;
         depth += 1;
         remaining = initialRemaining(bytes, at);
       }

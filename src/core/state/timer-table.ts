@@ -151,7 +151,7 @@ export class TimerTable {
 
   /** Returns a timer's tenant without decoding its whole ID, since this may be called for a million timers. */
   tenantOf(timerIndex: number): Tenant {
-    return this.ids.partBefore(timerIndex, separatorBytes) ?? null;
+    return this.ids.prefixBefore(timerIndex, separatorBytes) ?? null;
   }
 
   /** Returns how many times an index has been freed. */

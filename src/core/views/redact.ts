@@ -20,7 +20,7 @@ export function redactDefinition(definition: TimerDefinition): TimerDefinition {
 }
 
 /** Whether `text` is exactly one variable reference, such as `${env:HOOK}`. */
-export function isReference(text: string): boolean {
+export function isEnvReference(text: string): boolean {
   return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
 }
 
@@ -63,7 +63,7 @@ export function redactValue(value: unknown, name = ""): unknown {
 }
 
 function hide(value: string): string {
-  return value === "" || isReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedPlaceholder;
+  return value === "" || isEnvReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedPlaceholder;
 }
 
 function redactUrl(url: string): string {

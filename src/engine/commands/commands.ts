@@ -1,12 +1,12 @@
 /** Turns API calls such as `schedule`, `cancel`, and `trigger` into log records. */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
-import { wouldCarryPayload } from "../../core/apply/apply-timer.ts";
+import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { loggedBytes } from "../../core/model/payload.ts";
+import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import {
   CancelMode,
   Kind,
@@ -43,9 +43,9 @@ import type { KeyedMutex } from "./keyed-mutex.ts";
 import {
   checkIdConflict,
   checkOutboxRowChange,
+  estimateRecordBytes,
   type Registration,
   taskOf,
-  weightOf,
   withCurrentClock,
 } from "./registration.ts";
 
@@ -242,7 +242,7 @@ export class Commands {
     }
     const isOutboxUpdate = !isNew && registration.isOutboxRow === true;
     const carriesPayload =
-      timerIndex !== undefined && wouldCarryPayload(data, timerIndex, registration.definition, plan.change);
+      timerIndex !== undefined && wouldRedirectPayload(data, timerIndex, registration.definition, plan.change);
     const rejection =
       (isOutboxUpdate ? checkOutboxRowChange(id, data.definitionOf(timerIndex), registration.definition) : undefined) ??
       (carriesPayload ? payloadInUseError(registration) : undefined) ??
@@ -280,7 +280,7 @@ export class Commands {
     const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
     const importedRunCount = nextAtMsOf(change) === -1 ? 0 : (registration.imported?.runCount ?? 0);
     const propose = (): void => {
-      logWriter.propose(change, settle, weightOf(registration));
+      logWriter.propose(change, settle, estimateRecordBytes(registration));
       if (declaredTime !== undefined)
         logWriter.propose([Kind.TIMER_DECLARED, previousTimer, declaredTime], ignoreOutcome);
       if (importedRunCount > 0)
@@ -288,10 +288,10 @@ export class Commands {
       if (late !== undefined) logWriter.propose(late, ignoreOutcome);
       if (startsPaused) logWriter.propose([Kind.TIMER_PAUSED, previousTimer], ignoreOutcome);
     };
-    logWriter.together(undefined, () => {
+    logWriter.inSameEntry(undefined, () => {
       // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
       if (missed !== undefined) logWriter.propose(missed);
-      logWriter.together(requestId, propose);
+      logWriter.inSameEntry(requestId, propose);
     });
     return true;
   }
@@ -347,7 +347,11 @@ export class Commands {
   }
 
   /** Like `change`, for a plan that has to read the history first. The timer stays in the state until the change has completed. */
-  changeAfter(id: string, createPlan: () => Promise<ChangePlan>, requestId: string | undefined): Promise<PlanResult> {
+  changeWithAsyncPlan(
+    id: string,
+    createPlan: () => Promise<ChangePlan>,
+    requestId: string | undefined,
+  ): Promise<PlanResult> {
     return this.#engine.finishedTimers.withPinned(new Set([id]), () =>
       this.#withLock(
         id,
@@ -369,7 +373,7 @@ export class Commands {
       const timerIndex = findTimer(data, id);
       const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { changed: false };
-      this.#engine.requireOpen();
+      this.#engine.requireWritable();
       const settled = this.#propose(records, requestId);
       // Without this, a timer with a backlog would always start its next occurrence first.
       this.#engine.scheduler.timeline.beginChange(timerIndex);
@@ -406,7 +410,7 @@ export class Commands {
     if (restoring !== undefined) await restoring;
     for (let tries = 0; ; tries++) {
       const timerIndex = findTimer(this.#engine.data, id);
-      this.#engine.requireOpen();
+      this.#engine.requireWritable();
       if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(timerIndex), allowed);
       if (this.#engine.data.isJob(timerIndex)) {
         return this.#withLock(id, () => this.#triggerJob(id, this.planTrigger(payload, by, traceparent), requestId));
@@ -490,9 +494,9 @@ export class Commands {
     const { logWriter } = this.#engine;
     const main = records.at(-1) as LogRecord;
     const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
-    const outcome = await logWriter.together(undefined, () => {
+    const outcome = await logWriter.inSameEntry(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
-      return logWriter.submit(main, 64 + loggedBytes(payloadOf(main)), isRemoval ? undefined : requestId);
+      return logWriter.submit(main, 64 + loggedPayloadBytes(payloadOf(main)), isRemoval ? undefined : requestId);
     });
     if (outcome.kind !== "timer" || !isRemoval) return outcome;
     // The second step of `planRemove`. It carries the request ID, so that a resend after a crash between the steps completes the removal.
@@ -519,13 +523,13 @@ export class Commands {
 
   async #changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
     const { logWriter, scheduler } = this.#engine;
-    this.#engine.requireOpen();
+    this.#engine.requireWritable();
     const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
     for (const timerIndex of timerIndexes) scheduler.timeline.beginChange(timerIndex);
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
       await logWriter.caughtUp();
-      this.#engine.requireOpen();
+      this.#engine.requireWritable();
       const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
       logWriter.writeSeparately(requestId, (nowMs) => {
         for (const plan of plans.values()) outcomes.push(this.#proposePlan(plan, nowMs));

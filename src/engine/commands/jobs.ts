@@ -23,10 +23,10 @@ import { isEvicted } from "./find-timer.ts";
 import {
   checkTombstoneConflict,
   dataBytesOf,
+  estimateRecordBytes,
   parseRegistration,
   type Registration,
   rejectTakenIds,
-  weightOf,
 } from "./registration.ts";
 import type { KeyedDefinition } from "./task-defaults.ts";
 
@@ -109,7 +109,7 @@ interface PlannedJob {
   readonly record: TimerCreated | TimerUpdated;
   readonly definition: TimerDefinition;
   readonly nowMs: number;
-  readonly weight: number;
+  readonly estimatedBytes: number;
 }
 
 /** Creates jobs. */
@@ -155,7 +155,7 @@ export class Jobs {
       );
     }
     const { data } = this.#engine;
-    this.#engine.requireOpen();
+    this.#engine.requireWritable();
     const tryAgain = (): void => {
       try {
         this.#enqueue(jobs, areIdsNew, resolve, reject);
@@ -221,7 +221,7 @@ export class Jobs {
     const nowMs = clock.nowMs();
     const record = planSchedule({ state: data, recurrences, nowMs }, job, definitionField)?.change;
     assert(record !== undefined, "a request for a run always has a record");
-    return { record, definition, nowMs, weight: weightOf(job) };
+    return { record, definition, nowMs, estimatedBytes: estimateRecordBytes(job) };
   }
 
   /** A request that coalesces with a pending run never makes that run less urgent. */
@@ -243,9 +243,9 @@ export class Jobs {
     const { logWriter, scheduler } = this.#engine;
     // If the jobs differ in task, priority, or group, the first ones may not be the ones that should start first.
     const isInOrder = jobs.every((job) => isInSameLane(job, jobs[0] ?? job));
-    logWriter.together(requestId ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
-      for (const [index, { record, definition, nowMs, weight }] of jobs.entries()) {
-        logWriter.propose(record, index === 0 ? settle : undefined, weight);
+    logWriter.inSameEntry(requestId ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
+      for (const [index, { record, definition, nowMs, estimatedBytes }] of jobs.entries()) {
+        logWriter.propose(record, index === 0 ? settle : undefined, estimatedBytes);
         if (record[0] === Kind.TIMER_CREATED) scheduler.starter.onJobCreated(definition, record, nowMs, isInOrder);
       }
     });

@@ -173,7 +173,7 @@ export function rejectTakenIds(
 }
 
 /** Estimates the size of a registration's record. For definitions with a large target, the length of `key` approximates their size. */
-export function weightOf(registration: Registration): number {
+export function estimateRecordBytes(registration: Registration): number {
   const { key } = registration;
   return 256 + dataBytesOf(registration) + (key.length > 256 ? 3 * key.length : 0);
 }

@@ -81,7 +81,7 @@ export class RunCommands {
   async cancel(runId: string): Promise<RunCancelResult> {
     const run = this.find(runId);
     const timerId = this.#engine.data.timers.idOf(run.timerIndex) ?? "";
-    this.#engine.requireOpen();
+    this.#engine.requireWritable();
     const outcome = await this.#engine.logWriter.submit([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
     if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot cancel run "${runId}": ${outcome.reason}`);
@@ -94,7 +94,7 @@ export class RunCommands {
    */
   async retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
     const { data } = this.#engine;
-    const { run = 0 } = await this.#commands.changeAfter(
+    const { run = 0 } = await this.#commands.changeWithAsyncPlan(
       timerId,
       () => this.planRetry(findTimer(data, timerId), by),
       requestId,
@@ -163,7 +163,7 @@ export class RunCommands {
     const timerId = timerIdOf(run);
     const notRetrying = new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
     if (!isBackingOff(run)) throw notRetrying;
-    this.#engine.requireOpen();
+    this.#engine.requireWritable();
     const outcome = await logWriter.submit([Kind.RUN_RETRY_ADVANCED, run.id], undefined, requestId);
     if (outcome.kind === "rejected" && outcome.originalRuns === undefined) throw notRetrying;
     return this.#retryResult(timerId, run.id, requestId);

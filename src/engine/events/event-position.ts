@@ -30,7 +30,7 @@ export function firstEntryAfter({ index, count }: EventPosition): number {
 }
 
 /** Numbers replayed events. Call the result with each event's entry, in order, starting with the first event of an entry. */
-export function countPositions(): (index: number) => EventPosition {
+export function createPositionCounter(): (index: number) => EventPosition {
   let position = endOfEntry(0);
   return (index) => {
     position = nextPosition(position, index);

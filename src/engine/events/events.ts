@@ -5,6 +5,7 @@ import { splitScopedId } from "../../core/model/ids.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import { copyPayload, fromLoggedPayload } from "../../core/model/payload.ts";
 import {
+  durationUsOf,
   type Entry,
   Kind,
   kindName,
@@ -14,7 +15,6 @@ import {
   type RecordOf,
   type RecordsOf,
   startsAttempt,
-  tookUsOf,
 } from "../../core/model/record.ts";
 import { formatRunId, outcomeFrom, type Run } from "../../core/model/run.ts";
 import { formatQueueLimits, type QueueLimitOptions } from "../../core/options/queue-options.ts";
@@ -407,7 +407,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
       break;
     case Kind.RUN_SUCCEEDED: {
       const event = runEvent(state, atMs, run, "RUN_SUCCEEDED", run.attempt);
-      event.durationMs = tookUsOf(record) / 1_000;
+      event.durationMs = durationUsOf(record) / 1_000;
       const { 5: result } = record;
       if (result !== null) event.result = fromLoggedPayload(result);
       sink.emit("run", event);
@@ -449,7 +449,7 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
       const error = errorInfo(logged);
       const { maxAttempts } = state.definitionOf(run.timerIndex).retry;
       emit(kindName(record[0]), run.attempt, {
-        durationMs: tookUsOf(record) / 1_000,
+        durationMs: durationUsOf(record) / 1_000,
         error,
         maxAttempts,
         ...terminationOf(termination),

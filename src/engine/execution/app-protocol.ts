@@ -171,8 +171,8 @@ export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report
 
 /** The inverse of `resultMessage`. Throws `KRON_IPC_PROTOCOL`. */
 export function parseResultMessage(message: Message): ResultReport {
-  const { 0: kind, 3: rawTookUs } = message;
-  const durationUs = parseIntegerField(rawTookUs);
+  const { 0: kind, 3: rawDurationUs } = message;
+  const durationUs = parseIntegerField(rawDurationUs);
   if (kind === FromApp.SUCCEEDED) {
     const { 4: result, 5: note } = message;
     return { kind: "succeeded", durationUs, result, note: parseOptionalStringField(note) };

@@ -11,7 +11,7 @@
  *     ▼ the process exited or its lease expired: its attempts are lost
  * ```
  *
- * An app enforces timeouts and grace periods itself, and holds on to each result until it hears that the result is committed
+ * An app enforces timeouts and grace periods itself, and holds on to each result until the engine acknowledges that it's committed
  * (`app-protocol.ts`). Every message renews its lease. Leases are counted in once-a-second checks, so time that the engine spends suspended
  * or blocked doesn't count. An unresponsive app gets no new runs, and keeps its attempts past the lease only if the OS shows that its
  * process is CPU-bound or blocked, rather than suspended.
@@ -142,7 +142,7 @@ export class App {
   busyCount = 0;
   /** The number of checks since its last message. */
   missedChecks = 0;
-  /** Whether only its heartbeat thread has been heard from since then. */
+  /** Whether its heartbeat thread has reported since that message. */
   isCpuBound = false;
   /** Whether the next check includes this app. We don't wake an idle local process with pings. */
   isWatched = false;

@@ -15,7 +15,7 @@ import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
 import { type NotificationContext, payloadToSend } from "../../core/model/notification.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
 import { payloadOfRun } from "../../core/model/payload.ts";
-import { formatRunId, idempotencyKeyOf, keyRunOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
+import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, type Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -383,7 +383,7 @@ export class RunAttemptSpec implements StoppableSpec {
     this.attempt = run.attempt;
     this.snoozeCount = run.metadata?.snoozeCount ?? 0;
     this.fencingToken = run.token;
-    this.maxAttempts = lastAttemptOf(run, this.definition.retry);
+    this.maxAttempts = attemptLimitOf(run, this.definition.retry);
     this.startedAtMs = startedAtMs;
     this.group = state.timers.groups.get(run.timerIndex);
     this.#timerPayload = state.timers.payload(run.timerIndex);

@@ -166,7 +166,7 @@ export class Dispatcher {
   expire(monotonicMs: number): void {
     this.prefetch.expire(monotonicMs);
     this.#timeouts.expire(monotonicMs);
-    // An attempt that's overdue or waiting in `finished()` has given back its slot.
+    // An attempt that's overdue or waiting in `finished()` has released its slot.
     this.prefetch.dispatch();
   }
 
@@ -213,8 +213,8 @@ export class Dispatcher {
       this.prefetch.recordDuration(slot?.own, durationMs);
       this.prefetch.recordDuration(slot?.shared, durationMs);
     }
-    const { record, weight } = this.#deps.results.recordFor(spec.run, spec.fencingToken, report);
-    this.#deps.logWriter.propose(record, undefined, weight);
+    const { record, estimatedBytes } = this.#deps.results.recordFor(spec.run, spec.fencingToken, report);
+    this.#deps.logWriter.propose(record, undefined, estimatedBytes);
     this.prefetch.dispatch();
   }
 

@@ -151,8 +151,8 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   complete(lease: Lease<Holder, Reason>, report: ResultReport): void {
     if (!this.#markFinishing(lease)) return;
     const { results, logWriter, lostKind } = this.#deps;
-    const { record, weight } = results.recordFor(lease.spec.run, lease.spec.fencingToken, report, lostKind);
-    logWriter.propose(record, undefined, weight);
+    const { record, estimatedBytes } = results.recordFor(lease.spec.run, lease.spec.fencingToken, report, lostKind);
+    logWriter.propose(record, undefined, estimatedBytes);
   }
 
   /**

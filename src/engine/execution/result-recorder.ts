@@ -20,7 +20,7 @@ import {
   retryDelayMs,
   snoozeMsOf,
 } from "../../core/model/retry.ts";
-import { lastAttemptOf, type Run } from "../../core/model/run.ts";
+import { attemptLimitOf, type Run } from "../../core/model/run.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
@@ -82,18 +82,18 @@ export class ResultRecorder {
     token: number,
     report: ResultReport,
     lostKind: LostKind = Kind.RUN_LOST,
-  ): { record: LogRecord; weight: number } {
+  ): { record: LogRecord; estimatedBytes: number } {
     if (report.kind === "succeeded") return this.#success(run, token, report.durationUs, report.result, report.note);
     const { durationUs, error, termination, abortReason, isFinal } = report;
     if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
-      return { record: this.#cancellation(run, abortReason, termination), weight: 64 };
+      return { record: this.#cancellation(run, abortReason, termination), estimatedBytes: 64 };
     }
     const isLost = report.kind === "lost" || abortReason !== undefined;
     const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? lostKind : Kind.RUN_FAILED;
     const snoozeMs = kind === Kind.RUN_FAILED ? snoozeMsOf(error) : undefined;
     if (snoozeMs !== undefined) {
       this.#output.write(run);
-      return { record: [Kind.RUN_SNOOZED, run.id, token, this.#clock.nowMs() + snoozeMs], weight: 64 };
+      return { record: [Kind.RUN_SNOOZED, run.id, token, this.#clock.nowMs() + snoozeMs], estimatedBytes: 64 };
     }
     const record = this.failure(run, {
       kind,
@@ -104,7 +104,7 @@ export class ResultRecorder {
       isFinal,
       wasStopped: abortReason === "shutdown",
     });
-    return { record, weight: failureWeight(record) };
+    return { record, estimatedBytes: estimateFailureBytes(record) };
   }
 
   /** Returns the record and its approximate size. `runnerNote` explains why the runner discarded the returned value. */
@@ -114,7 +114,7 @@ export class ResultRecorder {
     durationUs: number,
     result: unknown,
     runnerNote?: string,
-  ): { record: RunSucceeded; weight: number } {
+  ): { record: RunSucceeded; estimatedBytes: number } {
     this.#output.write(run);
     const stored = runnerNote === undefined ? toStoredResult(result) : { note: runnerNote };
     const note = stored !== undefined && "note" in stored ? stored.note : null;
@@ -122,7 +122,7 @@ export class ResultRecorder {
     const value = hasValue ? (stored.value ?? toLoggedPayload(null)) : null;
     return {
       record: [Kind.RUN_SUCCEEDED, run.id, token, durationUs, this.#nextFixedDelayAtMs(run), value, note],
-      weight: 64 + (hasValue ? stored.bytes : (note?.length ?? 0)),
+      estimatedBytes: 64 + (hasValue ? stored.bytes : (note?.length ?? 0)),
     };
   }
 
@@ -143,7 +143,7 @@ export class ResultRecorder {
   /** Returns the backoff after a failure, or undefined if there are no attempts left or the error isn't retriable. */
   #backoffMs(run: Run, error: LoggedError): number | undefined {
     const { retry } = this.#state.definitionOf(run.timerIndex);
-    if (run.attempt >= lastAttemptOf(run, retry) || isNonRetriable(error)) return undefined;
+    if (run.attempt >= attemptLimitOf(run, retry) || isNonRetriable(error)) return undefined;
     return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id));
   }
 
@@ -178,6 +178,6 @@ export class ResultRecorder {
 }
 
 /** Estimates an upper bound on a failure record's size. An error can have a long message, which its stack repeats. */
-function failureWeight({ 6: [, message, stack, , details] }: RunFailed): number {
+function estimateFailureBytes({ 6: [, message, stack, , details] }: RunFailed): number {
   return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : maxDetailsBytes);
 }

@@ -14,7 +14,7 @@ import type { LogWriter } from "../log-writer.ts";
 
 const flushIntervalMs = 1_000;
 /** An upper bound on the size of a progress value in a record. */
-const progressWeight = 4_200;
+const maxProgressRecordBytes = 4_200;
 
 /** If the disk is full, these lines are dropped and the run continues. */
 const ignoreOutcome = (): void => undefined;
@@ -60,8 +60,9 @@ export class RunOutput {
     const { log: { lines, droppedCount } = { lines: [], droppedCount: 0 }, progress } = buffered;
     const logged = [Kind.RUN_LOGGED, run.id, lines, droppedCount] as const;
     const record: RunLogged = progress === undefined ? logged : [...logged, progress];
-    const weight = 64 + 32 * lines.length + 3 * charsOf(lines) + (progress === undefined ? 0 : progressWeight);
-    this.#logWriter.propose(record, ignoreOutcome, weight);
+    const estimatedBytes =
+      64 + 32 * lines.length + 3 * charsOf(lines) + (progress === undefined ? 0 : maxProgressRecordBytes);
+    this.#logWriter.propose(record, ignoreOutcome, estimatedBytes);
     this.discard(run);
   }
 

@@ -17,7 +17,7 @@ import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { StallAllowance } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
-import type { TaskSignals } from "../scheduling/task-router.ts";
+import type { WorkerSignals } from "../scheduling/task-router.ts";
 import { abortError } from "./attempt.ts";
 import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
 import type { AbortReason, ResultRecorder } from "./result-recorder.ts";
@@ -34,14 +34,14 @@ export class WorkerRegistry {
   readonly monitor: WorkerMonitor;
   readonly #state: State;
   readonly #clock: Clock;
-  readonly #signals: TaskSignals;
+  readonly #signals: WorkerSignals;
   readonly #stallAllowance = new StallAllowance();
 
   constructor(
     logWriter: LogWriter,
     clock: Clock,
     results: ResultRecorder,
-    signals: TaskSignals,
+    signals: WorkerSignals,
     notificationContext: NotificationContext,
   ) {
     this.#state = logWriter.state;
@@ -59,7 +59,7 @@ export class WorkerRegistry {
     for (const run of runs.values()) this.reconcile(run);
   }
 
-  /** Call with each applied worker record. */
+  /** Call with each accepted record. */
   applied(record: LogRecord): void {
     if (record[0] !== Kind.WORKER_REGISTERED) return;
     const [, id] = record;

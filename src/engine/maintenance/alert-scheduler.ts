@@ -58,7 +58,7 @@ export class AlertScheduler {
   readonly #deps: AlertSchedulerDeps;
   readonly #late = new DueQueue();
   readonly #slow = new DueRunQueue();
-  readonly #slowFromMs: number;
+  readonly #startupGraceEndsAtMs: number;
   readonly #warnedVariables = new Set<string>();
   #proposedCount = 0;
 
@@ -66,7 +66,7 @@ export class AlertScheduler {
     this.#logWriter = logWriter;
     this.#state = logWriter.state;
     this.#deps = deps;
-    this.#slowFromMs = deps.clock.nowMs() + startupGraceMs;
+    this.#startupGraceEndsAtMs = deps.clock.nowMs() + startupGraceMs;
     // Replace the rules first: as long as its rule exists, a cancelled notification is followed by a new one.
     if (deps.notify !== undefined) this.#declare(deps.notify);
     if (deps.origin?.isCopy() === true) removeInheritedHooks(logWriter, deps.origin, deps);
@@ -147,8 +147,8 @@ export class AlertScheduler {
         for (const run of runs) this.#armRun(run);
       };
       this.#proposedCount += 1;
-      const weight = 64 + 9 * (timerIndexes.length + runs.length);
-      this.#logWriter.propose([Kind.DEADLINES_PASSED, references, runs.map(({ id }) => id)], settle, weight);
+      const estimatedBytes = 64 + 9 * (timerIndexes.length + runs.length);
+      this.#logWriter.propose([Kind.DEADLINES_PASSED, references, runs.map(({ id }) => id)], settle, estimatedBytes);
     }
   }
 
@@ -166,7 +166,7 @@ export class AlertScheduler {
   #armRun(run: Run): void {
     const atMs = slowAtMs(this.#state, run);
     if (atMs === Number.POSITIVE_INFINITY) this.#slow.drop(run);
-    else this.#slow.add(run, Math.max(atMs, this.#slowFromMs));
+    else this.#slow.add(run, Math.max(atMs, this.#startupGraceEndsAtMs));
   }
 
   /** A run sends one start ping and one finish ping, regardless of how many attempts it takes. */

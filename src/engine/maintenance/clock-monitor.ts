@@ -7,7 +7,7 @@
  *
  * Trust returns in one of three ways:
  *
- * - The clock reaches the log's time, by a step or by running.
+ * - The clock reaches the log's time, either by stepping forward or as time passes.
  * - This process saw the mistake happen, and the clock is back where it would have been without it. The time a process starts with is
  *   never such evidence, since a board starts with the same wrong time on every boot.
  * - An operator runs `kron runtime trust-clock`.
@@ -44,7 +44,7 @@ export class ClockMonitor {
   #offsetMs: number;
   /** Steps that `check` hasn't recorded yet. */
   #pendingStepMs = 0;
-  /** False until this engine first writes to the log. */
+  /** Whether the clock has been compared with the log yet. */
   #hasAssessed = false;
   /** Our view of `State.untrustedClock`, which the log follows one write later. `#untilMs` is undefined while the clock is trusted. */
   #untilMs: number | undefined;
@@ -81,7 +81,7 @@ export class ClockMonitor {
   }
 
   /** Call when the engine becomes the leader, before the scheduler has looked at any timer. */
-  begin(scheduler: Scheduler): void {
+  onBecomeLeader(scheduler: Scheduler): void {
     this.#assess();
     const { clockHistory, atMs } = this.#logWriter.state;
     scheduler.timeline.onClockStep(clockHistory.trustedNowMs(atMs, this.#createdAtMs), this.#createdAtMs);
@@ -113,7 +113,7 @@ export class ClockMonitor {
   /** Returns the record that must open the next entry, so that `apply` knows which clock computed the deadlines in it. */
   leadingRecord(): LogRecord | undefined {
     this.#isWriteQueued = false;
-    // An offline command never calls `begin`.
+    // An offline command never calls `onBecomeLeader`.
     if (this.#hasAssessed) this.#observe();
     else this.#assess();
     if (this.isInSync) return undefined;
@@ -122,7 +122,7 @@ export class ClockMonitor {
   }
 
   /** Call after each entry that another leader wrote. */
-  onFollowed(): void {
+  onAppliedAsFollower(): void {
     const { untrustedClock, atMs } = this.#logWriter.state;
     this.#hasClockEvidence ||= untrustedClock === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
   }

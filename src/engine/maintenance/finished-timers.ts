@@ -7,7 +7,7 @@
 import type { Applied } from "../../core/apply/applied.ts";
 import type { HistorySource } from "../../core/model/history.ts";
 import { finishedStateOf } from "../../core/model/outcome.ts";
-import { loggedBytes } from "../../core/model/payload.ts";
+import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { declaredTimeOf } from "../../core/plan/schedule-plan.ts";
@@ -21,7 +21,7 @@ import { type EvictedTimer, readEvictedTimer, sourceOfView } from "./evicted-tim
 const maxRetainedCallbacks = 1_000;
 /** The limit on the total payload size of retained timers. Dead, missed, cancelled, and other finished timers each get this much. */
 const maxPayloadBytesPerBudget = 32 << 20;
-const checkInterval = 1_000;
+const timersPerCheck = 1_000;
 const maxExpiredPerEntry = 2_000;
 /** While eviction is deferred for due work, the state may hold this many times the usual number of finished timers. */
 const deferralFactor = 5;
@@ -40,7 +40,7 @@ interface FinishedTimersDeps {
   /** Releases a timer's callbacks in all processes. */
   readonly free: (timerIndex: number, reference: number) => void;
   /** Throws if changes can't be made right now. */
-  readonly requireOpen: () => void;
+  readonly requireWritable: () => void;
   /** Whether a change to this timer is waiting or in flight. */
   readonly isChanging: (timerIndex: number) => boolean;
   /** Whether the application may still be declaring its timers. */
@@ -58,7 +58,7 @@ export class FinishedTimers {
   readonly #recentlyFinished: FinishedTimer[] = [];
   #next = 0;
   /** Check for a surplus again once this many timers have finished. */
-  #checkAt: number;
+  #nextCheckAtCount: number;
   /** The number of timers that have finished since the last check. */
   #newCount = 0;
   /** The number of timers that the last check left in the state. */
@@ -83,7 +83,7 @@ export class FinishedTimers {
     this.#logWriter = logWriter;
     this.#state = logWriter.state;
     this.#deps = deps;
-    this.#checkAt = Math.min(checkInterval, logWriter.state.limits.maxEvictable + 1);
+    this.#nextCheckAtCount = Math.min(timersPerCheck, logWriter.state.limits.maxEvictable + 1);
   }
 
   /** Call with each applied entry. Only the leader decides which timers to evict. */
@@ -91,9 +91,9 @@ export class FinishedTimers {
     for (const timerIndex of applied.evictable) this.#retainCallback(timerIndex);
     if (!isLeading) return;
     this.#newCount += applied.evictable.length;
-    if (this.#state.evictable.size >= this.#checkAt && this.#evicting === undefined) {
+    if (this.#state.evictable.size >= this.#nextCheckAtCount && this.#evicting === undefined) {
       // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the event loop.
-      if (!this.#canDefer(applied)) this.#evict(Math.max(checkInterval, this.#newCount) + checkInterval);
+      if (!this.#canDefer(applied)) this.#evict(Math.max(timersPerCheck, this.#newCount) + timersPerCheck);
       this.#newCount = 0;
     }
     this.syncWithHistory();
@@ -211,9 +211,9 @@ export class FinishedTimers {
   async #restore(id: string, viewed: TimerRow | undefined): Promise<boolean> {
     const record = ((viewed && sourceOfView(viewed)) ?? (await this.#read(id)))?.record;
     if (record === undefined) return this.#state.timers.indexOf(id) !== undefined;
-    this.#deps.requireOpen();
+    this.#deps.requireWritable();
     const { 4: payload } = record;
-    const outcome = await this.#logWriter.submit(record, restoreRecordBytes + loggedBytes(payload));
+    const outcome = await this.#logWriter.submit(record, restoreRecordBytes + loggedPayloadBytes(payload));
     if (outcome.kind !== "rejected") return true;
     // A concurrent call restored it first.
     if (outcome.code === "KRON_CONFLICT") return this.restore(id) ?? true;
@@ -222,8 +222,8 @@ export class FinishedTimers {
 
   #evict(maxEvictions: number): void {
     const timerIndexes = this.#takeSurplus(maxEvictions);
-    this.#checkAt =
-      this.#state.evictable.size - timerIndexes.length + (timerIndexes.length < maxEvictions ? checkInterval : 0);
+    this.#nextCheckAtCount =
+      this.#state.evictable.size - timerIndexes.length + (timerIndexes.length < maxEvictions ? timersPerCheck : 0);
     this.#remainingCount = this.#state.timers.size - timerIndexes.length;
     this.#proposeEviction(timerIndexes);
   }

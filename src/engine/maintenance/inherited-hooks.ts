@@ -7,11 +7,11 @@
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
-import { loggedBytes } from "../../core/model/payload.ts";
+import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
-import { isReference } from "../../core/views/redact.ts";
+import { isEnvReference } from "../../core/views/redact.ts";
 import type { Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
@@ -40,10 +40,14 @@ export function removeInheritedHooks(
 ): void {
   const { state } = logWriter;
   let pendingCount = 0;
-  const propose = (record: LogRecord, weight?: number): void => {
+  const propose = (record: LogRecord, estimatedBytes?: number): void => {
     pendingCount += 1;
     // If the disk rejects a record, the count never reaches zero and the next start tries again.
-    logWriter.propose(record, (outcome) => outcome !== undefined && --pendingCount === 0 && origin.claim(), weight);
+    logWriter.propose(
+      record,
+      (outcome) => outcome !== undefined && --pendingCount === 0 && origin.claim(),
+      estimatedBytes,
+    );
   };
   // Sharing the entry's timestamp keeps a notification from becoming due between the plan and its records.
   logWriter.writeSeparately(undefined, (nowMs) => {
@@ -74,17 +78,17 @@ function* timersWithHeartbeats(state: State): Generator<number> {
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     if (!timers.has(timerIndex) || (!state.isJob(timerIndex) && state.isIdFree(timerIndex))) continue;
     const { heartbeat } = state.definitionOf(timerIndex);
-    if (heartbeat !== undefined && !isReference(heartbeat)) yield timerIndex;
+    if (heartbeat !== undefined && !isEnvReference(heartbeat)) yield timerIndex;
   }
 }
 
-function heartbeatRemoval(state: State, timerIndex: number): readonly [record: LogRecord, weight: number] {
+function heartbeatRemoval(state: State, timerIndex: number): readonly [record: LogRecord, estimatedBytes: number] {
   const { heartbeat: _, ...definition } = state.definitionOf(timerIndex);
   const payload = state.timers.payload(timerIndex);
-  const weight = 256 + loggedBytes(payload) + 3 * definitionKey(definition).length;
+  const estimatedBytes = 256 + loggedPayloadBytes(payload) + 3 * definitionKey(definition).length;
   return [
     [Kind.TIMER_UPDATED, state.timers.reference(timerIndex), encodeDefinition(definition), 0, -1, payload],
-    weight,
+    estimatedBytes,
   ];
 }
 

@@ -42,12 +42,12 @@ export interface StallWarningsDeps {
 /** Runs periodic checks, and reports each problem once until it's resolved. */
 export class StallWarnings {
   readonly #deps: StallWarningsDeps;
-  #countedFromMs = Number.NEGATIVE_INFINITY;
+  #ignoreWaitsBeforeMs = Number.NEGATIVE_INFINITY;
   #hasWarnedAboutSlots = false;
   #deadlocked: ReadonlySet<QueueState> = new Set();
   /** The scan over all timers that's in progress, and whether another must follow. */
   #scan: Generator<void> | undefined;
-  #isScanWanted = false;
+  #isScanRequested = false;
   /** Tasks already reported as having no process. The value is the affected tenant, or undefined if no process has the task at all. */
   readonly #missingTasks = new Map<string, Tenant | undefined>();
 
@@ -60,7 +60,7 @@ export class StallWarnings {
 
   /** Ignores any waiting before `nowMs`. Call it at startup and after a clock step, when timers may look long overdue. */
   ignoreWaitsBefore(nowMs: number): void {
-    this.#countedFromMs = nowMs;
+    this.#ignoreWaitsBeforeMs = nowMs;
   }
 
   /**
@@ -68,13 +68,13 @@ export class StallWarnings {
    * has gone `orphanAfter` without a handler. Returns whether there's more to do.
    */
   scanForMissingHandlers(router: TaskRouter, hasOrphanDeadlinePassed: boolean): boolean {
-    this.#isScanWanted ||= hasOrphanDeadlinePassed;
-    if (this.#scan === undefined && this.#isScanWanted) {
+    this.#isScanRequested ||= hasOrphanDeadlinePassed;
+    if (this.#scan === undefined && this.#isScanRequested) {
       this.#scan = this.#scanTimers(router);
-      this.#isScanWanted = false;
+      this.#isScanRequested = false;
     }
     if (this.#scan?.next().done === true) this.#scan = undefined;
-    return this.#scan !== undefined || this.#isScanWanted;
+    return this.#scan !== undefined || this.#isScanRequested;
   }
 
   *#scanTimers(router: TaskRouter): Generator<void> {
@@ -191,7 +191,7 @@ export class StallWarnings {
 
   /** Returns the time at which work due at `dueMs` will have waited `waitMs`. */
   #warnAtMs(dueMs: number, waitMs: number): number {
-    return Math.max(dueMs, this.#countedFromMs) + waitMs;
+    return Math.max(dueMs, this.#ignoreWaitsBeforeMs) + waitMs;
   }
 
   /** Returns the wall-clock time at which `check` will have something new to report, or Infinity if nothing is waiting. */
@@ -235,7 +235,9 @@ export class StallWarnings {
   #oldestAwaitingSlot(scheduler: Scheduler): RouteLanes | undefined {
     const { lanes, tasks } = scheduler;
     if (lanes.size === 0) return undefined;
-    const routes = [tasks.local, ...this.#deps.apps.ready].flatMap((one) => oldestAwaitingSlot(scheduler, one) ?? []);
+    const routes = [tasks.local, ...this.#deps.apps.ready].flatMap(
+      (executor) => oldestAwaitingSlot(scheduler, executor) ?? [],
+    );
     return routes.sort((a, b) => lanes.oldestDueMsOf(a) - lanes.oldestDueMsOf(b))[0];
   }
 
@@ -252,7 +254,8 @@ export class StallWarnings {
     // Runs are in creation order, so the first ones have usually been running longest.
     for (const run of state.runs.values()) {
       const slot = slots.of(run);
-      if (slot?.group === undefined || slot.shared === undefined || slot.isIdle || slot.isPrefetched) continue;
+      if (slot?.group === undefined || slot.shared === undefined || slot.hasReleasedSharedSlot || slot.isPrefetched)
+        continue;
       if (route === undefined ? slot.shared !== slots.shared : !fullApps.some(({ worker }) => worker === slot.worker))
         continue;
       count += 1;

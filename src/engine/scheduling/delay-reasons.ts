@@ -8,7 +8,7 @@ import { formatInstant } from "../../core/time/instant.ts";
 import { quote } from "../../primitives/describe.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState, type RouteLanes } from "./lanes.ts";
 import type { Gate, Slots } from "./slots.ts";
-import { type Address, isTaskRoute, type TaskRouter } from "./task-router.ts";
+import { isTaskRoute, type LaneAddress, type TaskRouter } from "./task-router.ts";
 
 /** The parts of the scheduler that have gates. */
 interface Gates {
@@ -37,7 +37,7 @@ export function describeTaskDelay(gates: Gates, task: string): string | undefine
   return queueDelays(gates, gates.lanes.queueAt(address), address).join("; ") || undefined;
 }
 
-function queueDelays(gates: Gates, queue: QueueState, address: Address): string[] {
+function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): string[] {
   const { tasks, slots } = gates;
   const { name, globalConcurrency, rate } = queue.config;
   const { pause } = tasks.queueOf(address.route, address.tenant);
@@ -58,7 +58,7 @@ function queueDelays(gates: Gates, queue: QueueState, address: Address): string[
 }
 
 /** Returns the per-process limits that hold up an address's jobs. They only matter if no process has room. */
-export function closedProcessGates({ tasks, slots }: Gates, queue: QueueState, address: Address): Gate[] {
+export function closedProcessGates({ tasks, slots }: Gates, queue: QueueState, address: LaneAddress): Gate[] {
   const workers = tasks.workersFor(address);
   if (workers.some((worker) => slots.freeCountOf(queue, worker) > 0)) return [];
   return (["concurrency", "slots"] as const).filter((gate) =>

@@ -23,7 +23,7 @@ import type { Queue } from "../../core/policy/queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { Heap, type HeapItem } from "../../primitives/heap.ts";
 import { type Job, JobTable } from "./job-table.ts";
-import type { Address, Executor, TaskRouter, TenantScope } from "./task-router.ts";
+import type { Executor, LaneAddress, TaskRouter, TenantScope } from "./task-router.ts";
 
 /** A job table with more rows than this is replaced once it's empty, to free its memory. */
 const maxRetainedRows = 2 ** 16;
@@ -54,7 +54,7 @@ export interface GroupState {
 }
 
 /** One group's jobs for one route, ordered by priority and then due time. */
-export interface Lane extends Address, PairingHeap, HeapItem {
+export interface Lane extends LaneAddress, PairingHeap, HeapItem {
   readonly parent: TenantLanes;
   readonly groupState: GroupState;
   count: number;
@@ -216,19 +216,19 @@ export class Lanes {
   }
 
   /** Returns the queue that an address belongs to. */
-  queueAt(address: Address): QueueState {
+  queueAt(address: LaneAddress): QueueState {
     return this.#tenantLanesFor(address).parent.queue;
   }
 
   /** Whether the gates of this address's lane are open, even if it has no jobs. */
-  isOpenAt(address: Address): boolean {
+  isOpenAt(address: LaneAddress): boolean {
     const tenant = this.#tenantLanesFor(address);
     const group = tenant.parent.queue.groups.get(groupKeyOf(address));
     return !this.#isPaused(tenant, address) && (group === undefined || !isGroupFull(group));
   }
 
   /** Counts an attempt in its group and queue, until `leave`. If `isNew`, both move to the back of the round-robin order. */
-  enter(address: Address, isNew: boolean): GroupState {
+  enter(address: LaneAddress, isNew: boolean): GroupState {
     const group = this.#groupFor(this.queueAt(address), address);
     group.runningCount += 1;
     group.queue.runningCount += 1;
@@ -368,12 +368,12 @@ export class Lanes {
     else tenant.parent.open.set(tenant);
   }
 
-  #isPaused(tenant: TenantLanes, { isNotification }: Address): boolean {
+  #isPaused(tenant: TenantLanes, { isNotification }: LaneAddress): boolean {
     // Notifications ignore `pauseAll`, but not a pause of their own queue.
     return tenant.isPaused && (!isNotification || tenant.parent.queue.config.pause !== undefined);
   }
 
-  #laneFor(address: Address, dueMs: number): Lane {
+  #laneFor(address: LaneAddress, dueMs: number): Lane {
     const parent = this.#tenantLanesFor(address);
     const groupState = this.#groupFor(parent.parent.queue, address);
     for (const lane of groupState.lanes) if (lane.parent === parent) return lane;
@@ -388,7 +388,7 @@ export class Lanes {
     return lane;
   }
 
-  #groupFor(queue: QueueState, address: Address): GroupState {
+  #groupFor(queue: QueueState, address: LaneAddress): GroupState {
     const key = groupKeyOf(address);
     let group = queue.groups.get(key);
     if (group === undefined) {
@@ -398,7 +398,7 @@ export class Lanes {
     return group;
   }
 
-  #tenantLanesFor({ route, tenant }: Address): TenantLanes {
+  #tenantLanesFor({ route, tenant }: LaneAddress): TenantLanes {
     return this.#routes.get(route)?.byTenant.get(tenant) ?? this.#createTenantLanes(route, tenant);
   }
 
@@ -436,7 +436,7 @@ export function isGroupFull({ queue, runningCount }: GroupState): boolean {
 }
 
 /** Equal names in two tenants are different groups, and notifications are a group of their own. */
-function groupKeyOf({ tenant, group = "", isNotification }: Address): string {
+function groupKeyOf({ tenant, group = "", isNotification }: LaneAddress): string {
   if (isNotification) return `${tenant ?? ""}\0\0`;
   return tenant === null ? group : `${tenant}\0${group}`;
 }

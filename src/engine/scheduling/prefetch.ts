@@ -44,7 +44,7 @@ export function canPrefetch(definition: TimerDefinition): boolean {
   return kind === "task" || (kind === "callback" && (definition.overlap === "allow" || isOneShot(definition)));
 }
 
-/** Like `canPrefetch`, for one job. It needs an interruption to spare, in case the process crashes before its handler is called. */
+/** Like `canPrefetch`, for one job. It must be below `maxInterruptions`, because a crash while it's buffered counts as one. */
 export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined): boolean {
   return canPrefetch(definition) && (run?.interruptions ?? 0) < maxInterruptionsOf(definition.retry);
 }

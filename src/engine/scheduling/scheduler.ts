@@ -38,7 +38,7 @@ export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<Slot
   readonly logger: Logger;
 }
 
-/** What the timeline and the starter both work on. */
+/** The components that the timeline and the starter share. */
 export interface SchedulerParts {
   readonly tasks: TaskRouter;
   readonly lanes: Lanes;
@@ -103,11 +103,11 @@ export class Scheduler implements SchedulerParts {
       this.timeline.advance(nowMs);
     }
     this.timeline.hasNewWork = !this.starter.startAll(nowMs);
-    if (!this.timeline.hasNewWork) this.#deferRest(nowMs, monotonicMs);
+    if (!this.timeline.hasNewWork) this.#deferRemaining(nowMs, monotonicMs);
   }
 
   /** Offers the jobs that are still waiting to the workers, and works out when a rate limit next allows a start. */
-  #deferRest(nowMs: number, monotonicMs: number): void {
+  #deferRemaining(nowMs: number, monotonicMs: number): void {
     this.#rateOpensAtMs = Number.POSITIVE_INFINITY;
     for (const lanes of this.lanes.routes()) {
       lanes.deferredAtMs = nowMs;
@@ -291,8 +291,8 @@ export class Scheduler implements SchedulerParts {
 
   /** Whether any timer, retry, or job is due at `nowMs` and waiting for this process. */
   hasDueWork(nowMs: number): boolean {
-    const isOpenButForSlots = ({ groupState }: Lane): boolean => !this.slots.isClosed("rate", groupState.queue, 0);
-    return this.timeline.nextDueMs <= nowMs || this.lanes.next(this.tasks.local, isOpenButForSlots) !== undefined;
+    const isOpenIgnoringSlots = ({ groupState }: Lane): boolean => !this.slots.isClosed("rate", groupState.queue, 0);
+    return this.timeline.nextDueMs <= nowMs || this.lanes.next(this.tasks.local, isOpenIgnoringSlots) !== undefined;
   }
 
   /** Whether this process's shared pool has a free slot. */

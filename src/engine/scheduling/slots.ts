@@ -18,12 +18,12 @@ import type { Apps } from "../execution/apps.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
 import { type ConfirmStart, RateWindow } from "./rate-window.ts";
-import { type AbandonedHandler, type Address, slotlessRoute, type TaskRouter } from "./task-router.ts";
+import { type AbandonedHandler, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
 /** A limit that closes a whole queue to an executor. `slots` is the process's shared pool. */
 export type Gate = "globalConcurrency" | "rate" | "concurrency" | "slots";
 
-/** Some of one process's slots. */
+/** A fixed number of slots in one process. */
 export class Pool {
   limit: number;
   /** Includes prefetched jobs, so it can exceed `limit`. */
@@ -60,7 +60,7 @@ export interface Pools {
 
 /** One attempt's share of the limits. */
 export class Slot {
-  readonly address: Address;
+  readonly address: LaneAddress;
   /** -1 if there's no timer: it's being created, or the handler was abandoned. */
   readonly timerIndex: number;
   worker: number;
@@ -81,7 +81,7 @@ export class Slot {
   /** Set if the start counts toward a rate, and its time isn't known yet. */
   confirmStart: ConfirmStart | undefined;
 
-  constructor(address: Address, timerIndex: number, worker: number) {
+  constructor(address: LaneAddress, timerIndex: number, worker: number) {
     this.address = address;
     this.timerIndex = timerIndex;
     this.worker = worker;
@@ -92,7 +92,7 @@ export class Slot {
     return this.own?.limit === Number.POSITIVE_INFINITY ? (this.shared ?? this.own) : this.own;
   }
 
-  /** Marks the attempt as started ahead of its slot. */
+  /** Marks the attempt as prefetched: its start is logged before a slot is free. */
   prefetch(priority: number): void {
     this.priority = priority;
     if (this.own !== undefined) this.own.maxPrefetchedPriority = Math.max(this.own.maxPrefetchedPriority, priority);
@@ -105,8 +105,8 @@ export class Slot {
     this.count(1);
   }
 
-  /** Whether the attempt has given back its place in the shared pool. It still counts toward its queue's limits. */
-  get isIdle(): boolean {
+  /** Whether the attempt has left the shared pool. It still counts toward its queue's limits. */
+  get hasReleasedSharedSlot(): boolean {
     return this.isOverdue || this.awaitedId !== undefined;
   }
 
@@ -120,7 +120,7 @@ export class Slot {
   count(delta: 1 | -1): void {
     if (this.group === undefined) return;
     this.#countIn(this.own, delta);
-    if (!this.isIdle) this.#countIn(this.shared, delta);
+    if (!this.hasReleasedSharedSlot) this.#countIn(this.shared, delta);
   }
 
   #countIn(pool: Pool | undefined, delta: 1 | -1): void {
@@ -231,7 +231,7 @@ export class Slots {
   }
 
   /** Takes a slot for a start that's being proposed, until `settle`. */
-  reserve(record: LogRecord, address: Address, timerIndex: number, worker: number): Slot {
+  reserve(record: LogRecord, address: LaneAddress, timerIndex: number, worker: number): Slot {
     const slot = new Slot(address, timerIndex, worker);
     const { key, rate } = this.#place(slot, true).config;
     if (rate !== undefined) slot.confirmStart = this.#rateWindowOf(key).reserve(rate, this.#deps.clock.monotonicMs());

@@ -50,7 +50,7 @@ export class Starter {
     return this.#remainingSteps > 0;
   }
 
-  /** Starts and returns a worker's next job, or returns undefined if it has none. Call it inside `LogWriter.together`. */
+  /** Starts and returns a worker's next job, or returns undefined if it has none. Call it inside `LogWriter.inSameEntry`. */
   claim(worker: Executor, nowMs: number): Job | undefined {
     if (!this.#canStart()) return undefined;
     this.#parts.waitReasons.setTime(nowMs);
@@ -135,7 +135,7 @@ export class Starter {
   #start(lane: Lane, executor: Executor, nowMs: number, isPrefetched: boolean): boolean {
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
     this.#parts.lanes.remove(timerIndex, run);
-    const isStarting = this.#deps.logWriter.together(undefined, () => {
+    const isStarting = this.#deps.logWriter.inSameEntry(undefined, () => {
       this.#applyTaskDefaults(timerIndex);
       return run === undefined
         ? this.#startOccurrence(timerIndex, lane, executor, nowMs, isPrefetched)

@@ -36,7 +36,7 @@ export function isTaskRoute(route: string): boolean {
 }
 
 /** Identifies a lane. */
-export interface Address {
+export interface LaneAddress {
   readonly route: string;
   readonly tenant: Tenant;
   /** Undefined for a tenant's ungrouped jobs. */
@@ -72,7 +72,7 @@ export interface TaskRouterDeps {
   readonly apps: Apps;
   readonly queues: QueueRegistry;
   readonly defaults: TaskDefaults;
-  readonly signals: TaskSignals;
+  readonly signals: WorkerSignals;
 }
 
 /** Maps timers to lanes, and knows which processes have which tasks. */
@@ -98,7 +98,7 @@ export class TaskRouter {
     return this.#local;
   }
 
-  addressOf(timerIndex: number): Address {
+  addressOf(timerIndex: number): LaneAddress {
     const { timers } = this.#state;
     return {
       route: this.routeOf(timerIndex),
@@ -108,7 +108,7 @@ export class TaskRouter {
     };
   }
 
-  addressOfHandler({ task, timerId, group }: AbandonedHandler): Address {
+  addressOfHandler({ task, timerId, group }: AbandonedHandler): LaneAddress {
     return { route: task, tenant: tenantOf(timerId), group, isNotification: false };
   }
 
@@ -179,7 +179,7 @@ export class TaskRouter {
   }
 
   /** Returns the worker numbers of the processes that can run an address's jobs. */
-  workersFor({ route, tenant }: Address): number[] {
+  workersFor({ route, tenant }: LaneAddress): number[] {
     const processes = [this.local, ...this.#deps.apps.ready].filter(({ routes }) => routes.includes(route));
     const workers = Array.from(this.#state.workers.withTask(route, tenant), ({ number }) => number);
     return [...processes.map(({ worker }) => worker), ...workers];
@@ -187,7 +187,7 @@ export class TaskRouter {
 
   /** Whether no process has the timer's task, and no worker could provide it because this runtime doesn't accept workers. */
   isOrphaned(timerIndex: number): boolean {
-    if (this.#deps.signals.hasWorkers) return false;
+    if (this.#deps.signals.acceptsWorkers) return false;
     const task = this.taskOf(timerIndex);
     return task !== undefined && !this.hasHandler(task);
   }
@@ -199,12 +199,12 @@ const noop = (): void => undefined;
  * Relays engine changes to the worker API, and outlives any one scheduler. Each signal has a single listener, which must not change
  * anything synchronously, because the engine may be mid-update.
  */
-export class TaskSignals {
+export class WorkerSignals {
   /** The task has due jobs that neither this process nor an app has taken. */
   onJobsWaiting: (task: string) => void = noop;
 
   /** Whether this runtime accepts workers. */
-  get hasWorkers(): boolean {
+  get acceptsWorkers(): boolean {
     return this.onJobsWaiting !== noop;
   }
 

@@ -1,5 +1,5 @@
 /**
- * Keeps every timer and pending run in its place: on the timeline until it's due, and then in a lane.
+ * Holds each timer and pending run on the timeline until it's due, and then moves it to a lane.
  *
  * Work that its own timer holds back is in neither place: the timer is paused, has no callback, is being changed, or is waiting for one of
  * its other runs. Whatever changes that must call `arm`.

@@ -239,7 +239,6 @@ export class SyncMarkerWriter {
     }
   }
 
-  /** Cancels the idle timeout. */
   #cancelIdleCheck(): void {
     this.#cancel?.();
     this.#cancel = undefined;

@@ -44,7 +44,7 @@ export class HistoryTable implements Archive {
     const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
     const text = `select first_seq, last_seq, min_ms, block ${this.#fromSql} where series = $1 and last_seq < $2 and last_seq > $3
       and first_seq < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
-      ${terms.map(mayHaveTerm).join(" ")} order by last_seq desc limit $9`;
+      ${terms.map(mayHaveTermSql).join(" ")} order by last_seq desc limit $9`;
     const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
     for (
       let [before, limit] = [Number.MAX_SAFE_INTEGER, firstPageBlocks];
@@ -98,12 +98,12 @@ export class HistoryTable implements Archive {
     await this.#query(text, [series, firstSeq, lastSeq]);
   }
 
-  async readDropped(): Promise<string | undefined> {
+  async readPruneRecordJson(): Promise<string | undefined> {
     const [row] = (await this.#query(`select dropped from "${this.#table.schema}".head`)).rows;
     return typeof row?.dropped === "string" ? row.dropped : undefined;
   }
 
-  async writeDropped(dropped: string): Promise<void> {
+  async writePruneRecordJson(dropped: string): Promise<void> {
     const { schema } = this.#table;
     await this.#query(`update "${schema}".head set dropped = $1 where epoch = $2`, [dropped, this.#epoch]);
   }
@@ -131,10 +131,10 @@ export class HistoryTable implements Archive {
 
 /** Returns the sequence number of the last stored row in each series. Rejects with the driver's error. */
 export async function readLastSeqs(table: LogTable): Promise<ReadonlyMap<Series, number>> {
-  const counts = seriesNames.map(
+  const subqueries = seriesNames.map(
     (series) => `(select max(last_seq) ${fromClause(table)} where series = '${series}') as ${series}`,
   );
-  const [row] = (await table.database.query(`select ${counts.join()}`)).rows;
+  const [row] = (await table.database.query(`select ${subqueries.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
 }
 
@@ -149,7 +149,7 @@ function bloomFilterOf(terms: Int32Array): Buffer {
   return filter;
 }
 
-function mayHaveTerm(term: number): string {
+function mayHaveTermSql(term: number): string {
   return probes.map((probe) => `and get_bit(terms, ${hashOf(term, probe)} % (8 * length(terms))) = 1`).join(" ");
 }
 

@@ -17,7 +17,7 @@ export const RenewalTime = {
 
 /** The lease state that's shared with the heartbeat thread, so it can renew the lease too. */
 export interface SharedLease {
-  /** See `LogTable.renewal`. */
+  /** See `LogTable.renewSql`. */
   readonly statement: string;
   readonly epoch: number;
   readonly leaseMs: number;
@@ -71,7 +71,7 @@ export class LeaderLease {
   }
 
   get shared(): SharedLease {
-    return { statement: this.#table.renewal, epoch: this.epoch, leaseMs: this.#table.leaseMs, times: this.#times };
+    return { statement: this.#table.renewSql, epoch: this.epoch, leaseMs: this.#table.leaseMs, times: this.#times };
   }
 
   /** Records that a statement sent at `sentMs` extended the lease. */

@@ -17,7 +17,7 @@ import { type Database, type Prepared, prepare, type Query, throwStoreError } fr
 
 /** A plan cached for a nearly empty table keeps doing a full scan after the table has grown, so the first appends aren't prepared. */
 const unpreparedAppends = 100;
-const nowUs = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
+const nowUsSql = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 
 /** The `head` row, which identifies the log and its leader. */
 export interface Head {
@@ -64,10 +64,10 @@ export class LogTable {
   readonly schema: string;
   readonly leaseMs: number;
   /** The last row of the log, as a subquery. */
-  readonly #tail: string;
-  readonly #lease: string;
+  readonly #tailSql: string;
+  readonly #leaseSequence: string;
   /** Tests whether the `witness` row is the one a leader wrote. A crash empties that table, and a restored row has a different `xmin`. */
-  readonly #isWitnessed: string;
+  readonly #isWitnessIntactSql: string;
   readonly #append: Prepared;
   #appendCount = 0;
   /** Oldest first. Earlier terms stay here until `findLoss` has checked them. */
@@ -78,35 +78,35 @@ export class LogTable {
     this.database = database;
     this.schema = schema;
     this.leaseMs = leaseMs;
-    this.#tail = `(select position, last, epoch, created_at from "${schema}".log order by position desc limit 1) tail`;
-    this.#lease = `"${schema}".lease`;
-    this.#isWitnessed = `exists (select from "${schema}".witness where xmin::text::bigint = xact % 4294967296)`;
+    this.#tailSql = `(select position, last, epoch, created_at from "${schema}".log order by position desc limit 1) tail`;
+    this.#leaseSequence = `"${schema}".lease`;
+    this.#isWitnessIntactSql = `exists (select from "${schema}".witness where xmin::text::bigint = xact % 4294967296)`;
     // The server's setting can change at any time.
     const synced = `case when $5 and current_setting('synchronous_commit') = 'off'
       then set_config('synchronous_commit', 'on', true) = 'on' else true end`;
     this.#append = prepare(`insert into "${schema}".log (position, last, epoch, frames)
-      select position + 1, $2, epoch, $4 from ${this.#tail} where last = $1 and epoch = $3 and ${synced}
+      select position + 1, $2, epoch, $4 from ${this.#tailSql} where last = $1 and epoch = $3 and ${synced}
       on conflict (position) do nothing`);
   }
 
   /** The SQL expression that extends the lease. A sequence is updated in place, so it leaves no dead rows. */
-  get #extend(): string {
-    return `setval('${this.#lease}', ${nowUs} / 1000 + ${Math.ceil(this.leaseMs)})`;
+  get #extendLeaseSql(): string {
+    return `setval('${this.#leaseSequence}', ${nowUsSql} / 1000 + ${Math.ceil(this.leaseMs)})`;
   }
 
-  get #hasLeader(): string {
-    return `(select last_value > ${nowUs} / 1000 from ${this.#lease})`;
+  get #hasLeaderSql(): string {
+    return `(select last_value > ${nowUsSql} / 1000 from ${this.#leaseSequence})`;
   }
 
   /** The statement that writes the `witness` row, provided that `source` returns a row. */
-  #witness(source: string): string {
-    return `insert into "${this.schema}".witness (id) select 0 from ${source} where not ${this.#isWitnessed}
+  #writeWitnessSql(source: string): string {
+    return `insert into "${this.schema}".witness (id) select 0 from ${source} where not ${this.#isWitnessIntactSql}
       on conflict (id) do update set xact = excluded.xact`;
   }
 
   /** Reads the `head` row. Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
-    const text = `select uuid, epoch, address, standby, ${this.#hasLeader} as has_leader from "${this.schema}".head`;
+    const text = `select uuid, epoch, address, standby, ${this.#hasLeaderSql} as has_leader from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
     if (row === undefined) throw missingDataError("a row in the head table", "none");
     return {
@@ -121,7 +121,7 @@ export class LogTable {
   /** Returns the last entry's index. Rejects with `KRON_STORE_FAILED`, or with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */
   async lastSeq(query: Query = (text) => this.database.query(text)): Promise<number> {
     const text = `select seq, last, tail.epoch = head.epoch and last >= seq as whole
-      from "${this.schema}".head left join ${this.#tail} on true`;
+      from "${this.schema}".head left join ${this.#tailSql} on true`;
     const { seq = 0, last, whole } = (await query(text).catch(throwStoreError)).rows[0] ?? {};
     if (whole !== true) throw missingDataError(`entries up to ${seq} or later`, last ?? "none");
     return Number(last);
@@ -135,15 +135,15 @@ export class LogTable {
     const { schema } = this;
     // A promoted replica may not know about the last leader. Deriving the epoch from the time keeps it unique anyway.
     const text = `with before as (
-        select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as may_lack_entries from "${schema}".head, ${this.#tail}
-        where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#hasLeader})
+        select tail.*, tail.epoch > 0 and not ${this.#isWitnessIntactSql} as may_lack_entries from "${schema}".head, ${this.#tailSql}
+        where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#hasLeaderSql})
       ), mark as (
         insert into "${schema}".log (position, last, epoch)
-        select position + 1, last, greatest(epoch + 1, ${nowUs}) from before
+        select position + 1, last, greatest(epoch + 1, ${nowUsSql}) from before
         on conflict (position) do nothing returning last, epoch
-      ), witnessed as (${this.#witness("mark")})
+      ), witnessed as (${this.#writeWitnessSql("mark")})
       update "${schema}".head set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before
-      returning uuid, mark.epoch, mark.last, before.epoch as earlier, may_lack_entries, ${msOf("created_at")} as created_at, ${this.#extend}`;
+      returning uuid, mark.epoch, mark.last, before.epoch as earlier, may_lack_entries, ${unixMsSql("created_at")} as created_at, ${this.#extendLeaseSql}`;
     // Under `repeatable read`, the loser of a race gets a serialization error.
     const onError = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
     const [row] = (await this.database.query(text, [exitedEpoch, address]).catch(onError)).rows;
@@ -160,9 +160,9 @@ export class LogTable {
   }
 
   /** The statement behind `renew`. Returns one row on success. */
-  get renewal(): string {
-    return `with own as (select from ${this.#tail} where epoch = $1 and last >= $2), witnessed as (${this.#witness("own")})
-      select ${this.#extend} from own`;
+  get renewSql(): string {
+    return `with own as (select from ${this.#tailSql} where epoch = $1 and last >= $2), witnessed as (${this.#writeWitnessSql("own")})
+      select ${this.#extendLeaseSql} from own`;
   }
 
   /**
@@ -170,13 +170,13 @@ export class LogTable {
    * error.
    */
   async renew(epoch: number, seq: number): Promise<boolean> {
-    return (await this.database.query(this.renewal, [epoch, seq])).rowCount === 1;
+    return (await this.database.query(this.renewSql, [epoch, seq])).rowCount === 1;
   }
 
   /** Expires the lease, so that another node can become the leader immediately. */
   async release(epoch: number): Promise<void> {
-    const text = `update "${this.schema}".head set address = null, seq = greatest(seq, last) from ${this.#tail}
-      where head.epoch = $1 returning setval('${this.#lease}', 0)`;
+    const text = `update "${this.schema}".head set address = null, seq = greatest(seq, last) from ${this.#tailSql}
+      where head.epoch = $1 returning setval('${this.#leaseSequence}', 0)`;
     await this.database.query(text, [epoch]);
   }
 
@@ -209,8 +209,8 @@ export class LogTable {
     const { schema } = this;
     const markerRows = `from "${schema}".log where frames is null`;
     const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as is_leader, exists (select ${markerRows} and epoch = $1) as known,
-        (select ${msOf("created_at")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as created_at
-      from ${this.#tail} left join (select position, last ${markerRows} and epoch > $1 order by epoch limit 1) next on true`;
+        (select ${unixMsSql("created_at")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as created_at
+      from ${this.#tailSql} left join (select position, last ${markerRows} and epoch > $1 order by epoch limit 1) next on true`;
     const {
       last = 0,
       created_at: createdAt,
@@ -255,7 +255,7 @@ export function missingDataError(expected: string, found: unknown): KronError {
   });
 }
 
-function msOf(time: string): string {
+function unixMsSql(time: string): string {
   return `(extract(epoch from ${time}) * 1000)::bigint`;
 }
 

@@ -11,7 +11,7 @@
 import type { Clock } from "../../ports.ts";
 import { codeOf, messageOf } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
-import { type Database, onPrimary, type Query } from "../database.ts";
+import { type Database, type Query, requirePrimarySql } from "../database.ts";
 
 /** A job in the outbox. */
 export interface OutboxJob {
@@ -54,7 +54,9 @@ export function insertIntoOutbox(schema: string, jobs: readonly string[]): strin
 export async function drainOutbox(database: Database, schema: string, consume: OutboxConsumer): Promise<number> {
   const table = `"${schema}".outbox`;
   // The outbox is usually empty, so check before opening a transaction.
-  const { rows } = await database.query(`select 1 from ${table} where error is null and ${onPrimary(table)} limit 1`);
+  const { rows } = await database.query(
+    `select 1 from ${table} where error is null and ${requirePrimarySql(table)} limit 1`,
+  );
   if (rows.length === 0) return 0;
   try {
     return await drainBatches(database, table, consume);

@@ -74,8 +74,8 @@ export async function downloadSnapshot(
 }
 
 /**
- * Uploads the file at `path`, which holds the state as of `snapshot.seq`. Rejects with driver or disk errors. Rejects with `KRON_NOT_LEADER` if
- * `shouldContinue` returns false, another process has become the leader, or the database has lost entries or parts.
+ * Uploads the file at `path`, which holds the state as of `snapshot.seq`. Rejects with driver or disk errors, or with
+ * `KRON_NOT_LEADER` if `shouldContinue` returns false, another process has become the leader, or the database has lost entries or parts.
  */
 export async function uploadSnapshot(
   table: LogTable,
@@ -122,8 +122,8 @@ export async function uploadSnapshot(
 }
 
 /**
- * Deletes the snapshots and entries that `snapshot` supersedes. Does nothing once another process is the leader, since it may be reading them.
- * Rejects with the driver's error.
+ * Deletes the snapshots and entries that `snapshot` supersedes. Does nothing once another process is the leader, since it may be reading
+ * them. Rejects with the driver's error.
  */
 export async function deleteBefore({ database, schema }: LogTable, snapshot: StoredSnapshot): Promise<void> {
   const { epoch, number, position } = snapshot;

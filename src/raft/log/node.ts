@@ -69,7 +69,7 @@ export interface NodeOptions {
   readonly listener: NodeListener;
   /** Returns a snapshot for followers that need compacted entries, or undefined if there is none. */
   readonly snapshot: () => Snapshot | undefined;
-  /** The wall time of the last applied entry. Settles which of two disagreeing clocks is wrong. */
+  /** The wall time of the last applied entry. Breaks the tie when two clocks disagree. */
   readonly logTimeMs: () => number;
 }
 

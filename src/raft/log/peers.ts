@@ -20,7 +20,7 @@ export interface ClockComparison {
   readonly agreeingCount: number;
 }
 
-/** How many heartbeat rounds we remember send times for. */
+/** How many heartbeat rounds to retain send times for. */
 const maxRounds = 1_000;
 /** Clocks drift, so after this long a new measurement replaces the old one even if it's less precise. */
 const measurementTtlMs = 10_000;
@@ -37,7 +37,7 @@ export class Peers {
   #term = 0;
   /** The nodes whose clocks we've measured as skewed. Key 0 stands for this node. */
   #skewedIds: ReadonlySet<number> | undefined;
-  /** Whether the leader has told us that our clock is skewed. */
+  /** Whether the leader's last heartbeat flagged our clock as skewed. */
   #isSkewedPerLeader = false;
 
   constructor(clock: Clock) {

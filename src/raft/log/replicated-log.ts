@@ -233,7 +233,7 @@ interface Proposal {
   readonly data: Uint8Array;
 }
 
-interface Appended extends Proposal {
+interface AppendedProposal extends Proposal {
   readonly term: number;
 }
 
@@ -241,7 +241,7 @@ interface Appended extends Proposal {
 class PendingProposals {
   /** Proposals that haven't been assigned an index yet. */
   #unappended: Proposal[] = [];
-  readonly #appended = new ChurnMap<number, Appended>();
+  readonly #appended = new ChurnMap<number, AppendedProposal>();
   #bytes = 0;
 
   get count(): number {

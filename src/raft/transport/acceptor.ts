@@ -87,7 +87,7 @@ export class Acceptor {
       this.#unauthenticated.markAuthenticated(socket);
       this.#context.onLink(link, hello);
     } catch (error) {
-      // A peer that knows the key or has an untrusted certificate has already been told why. Anyone else gets no explanation.
+      // A peer that knows the key or has an untrusted certificate has already been sent the reason. Anyone else gets no explanation.
       // It's routine for a node to arrive too early, or for an app to arrive after an election.
       const isRoutine = isKronError(error, "KRON_NOT_STARTED") || isKronError(error, "KRON_NOT_LEADER");
       if (!isRoutine) this.#logRejection(remoteAddress, messageOf(error));

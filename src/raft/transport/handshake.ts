@@ -127,7 +127,7 @@ export async function serverHandshake(
   link.send(FRAME_KIND.nodeChallenge, packCopy([challengeBody, proof]));
   const [clientProof] = unpackFields(await nextFrame(link, clock, FRAME_KIND.nodeProof));
   const expected = proofOf(credentials.key, "client", helloMessage.body, challengeBody, protocolName);
-  // Only a node that knows the key is told why it was rejected.
+  // We only send a rejection reason to a node that knows the key.
   if (!(clientProof instanceof Uint8Array) || !isSameProof(clientProof, expected))
     throw handshakeError("proof of a different cluster key");
   const fault = hello.from === 0 ? undefined : checkCertificate(link, credentials, hello.from);

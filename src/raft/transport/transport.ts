@@ -48,7 +48,7 @@ export interface TransportOptions extends HandshakeContext {
   /** Called when the process of node `id` has exited. */
   readonly onGone: (id: number) => void;
   /** Called when a peer reports that we're no longer a member, or that our version can't read the log. */
-  readonly onReplaced: (error: KronError) => void;
+  readonly onFatalRejection: (error: KronError) => void;
   /** Handles an RPC from another node. Errors are sent back to the caller. `signal` aborts when the connection closes. */
   readonly onCall: (method: string, params: unknown, signal: AbortSignal) => Promise<unknown>;
   /** Returns the function that takes over an app's connection, or undefined while this node doesn't accept apps. */
@@ -58,7 +58,7 @@ export interface TransportOptions extends HandshakeContext {
 
 /** Timeout for an RPC to another node. */
 const rpcTimeoutMs = 30_000;
-/** A removed node stops as soon as it's told, so it first gets this long to respond to the request that removed it. */
+/** How long to wait before notifying a removed node. It stops immediately, and may still have to respond to the removal request. */
 const removalNoticeMs = 2_000;
 const emptyBody = new Uint8Array(0);
 
@@ -126,7 +126,7 @@ export class Transport {
     for (const [id, list] of byNode) this.#getOrCreateLink(id)?.send(list);
   }
 
-  /** Connects to every peer, which also tells them that we're up. */
+  /** Connects to every peer, which also signals that we're up. */
   dialAll(): void {
     const { members, credentials } = this.#options;
     for (const id of memberIds(members().confState)) if (id !== credentials.id) this.#getOrCreateLink(id);
@@ -134,7 +134,7 @@ export class Transport {
 
   /**
    * Closes the links to nodes that have left or changed address. The leader stops replicating to a removed node, which may therefore never
-   * apply its own removal. We tell it by rejecting its connections, whether they're already open or it dials us later.
+   * apply its own removal. We notify it by rejecting its connections, whether they're already open or it dials us later.
    */
   refresh(): void {
     const members = this.#options.members();
@@ -162,7 +162,7 @@ export class Transport {
     if (existing !== undefined) return existing;
     const address = this.addressOf(to);
     if (address === undefined) return undefined;
-    const { onUnreachable, onGone, onReplaced, members } = this.#options;
+    const { onUnreachable, onGone, onFatalRejection, members } = this.#options;
     const link = new PeerLink({
       ...this.#options,
       to,
@@ -171,7 +171,7 @@ export class Transport {
       incarnation: () => members().nodes.get(to)?.incarnation,
       onUnreachable: () => onUnreachable(to),
       onGone: () => onGone(to),
-      onRejected: onReplaced,
+      onRejected: onFatalRejection,
     });
     this.#links.set(to, link);
     return link;
@@ -199,7 +199,7 @@ export class Transport {
   }
 
   #onLink(link: FrameSocket, { purpose, from, address }: NodeHello): void {
-    const { credentials, onMessages, snapshots, onReplaced, onCall, appListener } = this.#options;
+    const { credentials, onMessages, snapshots, onFatalRejection, onCall, appListener } = this.#options;
     if (purpose === "fetch") serveSnapshot(link, snapshots);
     else if (purpose === "call") link.onFrame((frame) => void serveCall(link, frame, onCall));
     else if (purpose === "app") {
@@ -218,7 +218,7 @@ export class Transport {
         // The dialing node expected to find a different incarnation or a newer version here.
         if (kind === FRAME_KIND.nodeRejection) {
           const error = decodeRejection(frame);
-          if (isFatalRejection(error)) onReplaced(error);
+          if (isFatalRejection(error)) onFatalRejection(error);
           return;
         }
         if (kind !== FRAME_KIND.raft)

@@ -12,10 +12,10 @@ import { doubledMs } from "../../core/model/retry.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { packageFile } from "../../system/process/package-files.ts";
-import { ownGroup, type Reaper, signalTree } from "../../system/process/reaper.ts";
+import { ownProcessGroup, type Reaper, signalTree } from "../../system/process/reaper.ts";
 import { IdleTimeout } from "../../system/waiting.ts";
 import { inheritableEnvironment } from "../environment.ts";
-import { entryPath, type PoolMessage, type PoolRequest, type TaskPool } from "./module-protocol.ts";
+import { type ExecutionPool, entryPath, type PoolMessage, type PoolRequest } from "./module-protocol.ts";
 import { ModuleRunner, type RunnerDeps } from "./module-runner.ts";
 
 /** Dependencies for creating hosts. `threads` applies to each host. */
@@ -112,7 +112,7 @@ export interface HostView {
 }
 
 /** One host process, from its startup backoff to its exit, and the runner for its attempts. */
-class Host implements TaskPool {
+class Host implements ExecutionPool {
   readonly runner: ModuleRunner;
   readonly exited: Promise<void>;
   isReady = false;
@@ -126,7 +126,7 @@ class Host implements TaskPool {
   #resolveExited: () => void = () => undefined;
   /** Cancels the current state's timeout: startup backoff, readiness, idleness or exit. */
   #cancelWait: CancelWait | undefined;
-  /** Timeouts for threads that are being terminated, by task ID. */
+  /** Timeouts for threads that are being terminated, by execution ID. */
   readonly #terminations = new Map<number, CancelWait>();
   #responseTimeout: IdleTimeout | undefined;
   #readyAtMs = Number.POSITIVE_INFINITY;
@@ -189,7 +189,7 @@ class Host implements TaskPool {
 
   #spawn(): void {
     const { baseDir, threads, reaper } = this.#deps;
-    const pending = reaper.expect();
+    const pending = reaper.prepareSpawn();
     const [name, value] = pending.variable;
     try {
       this.#child = spawn(
@@ -197,7 +197,7 @@ class Host implements TaskPool {
         [...hostArguments(process.execArgv), entryPath(entryName, initialEntryPath), String(threads)],
         {
           cwd: baseDir,
-          ...ownGroup,
+          ...ownProcessGroup,
           stdio: ["ignore", "pipe", "pipe", "ipc"],
           serialization: "advanced",
           env: { ...inheritableEnvironment(process.env), [name]: value },

@@ -1,4 +1,4 @@
-/** Runs modules in worker threads. Each attempt is one piscina task, and each heap limit has its own piscina pool. */
+/** Runs modules in worker threads. Each execution is one piscina task, and each heap limit has its own piscina pool. */
 
 import { EventEmitter } from "node:events";
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
@@ -8,13 +8,13 @@ import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { IdleTimeout, resolvesWithin } from "../../system/waiting.ts";
 import {
+  type Execution,
+  type ExecutionPool,
+  type ExecutionResult,
   entryPath,
   loadFailure,
   type PoolMessage,
   type PoolRequest,
-  type Task,
-  type TaskPool,
-  type TaskResult,
   type ThreadMessage,
   type ThreadOutput,
 } from "./module-protocol.ts";
@@ -23,7 +23,7 @@ import {
 export interface PoolDeps {
   /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;
-  /** The maximum number of tasks that the caller sends concurrently. */
+  /** The maximum number of executions that the caller sends concurrently. */
   readonly threads: number;
   /** How long a module may take to load. Defaults to 10 seconds. */
   readonly loadTimeoutMs?: number;
@@ -43,22 +43,22 @@ const exitTimeoutMs = 10_000;
 /** How long `close` waits for a thread, measured from when the thread was terminated. */
 const closeTimeoutMs = 2_000;
 
-/** A task that has been submitted to piscina. */
+/** An execution that has been submitted to piscina. */
 interface Submission {
-  readonly task: Task;
+  readonly execution: Execution;
   readonly piscina: Piscina;
   readonly port: MessagePort;
-  /** On `abort`, piscina terminates the task's thread. An emitter is much cheaper than an `AbortController`. */
+  /** On `abort`, piscina terminates the execution's thread. An emitter is much cheaper than an `AbortController`. */
   readonly signal: EventEmitter;
   state: "sent" | "loading" | "executing";
   /** What the thread reported. It wins over anything that happens to the thread afterwards. */
-  result?: TaskResult;
+  result?: ExecutionResult;
   /** Set when this pool terminates the thread: the result to use if the thread hasn't reported one. */
-  termination?: Promise<TaskResult>;
+  termination?: Promise<ExecutionResult>;
 }
 
 /** The module threads in one process. */
-export class ModulePool implements TaskPool {
+export class ModulePool implements ExecutionPool {
   readonly isReady = true;
   readonly #deps: PoolDeps;
   readonly #listener: PoolListener;
@@ -107,33 +107,33 @@ export class ModulePool implements TaskPool {
     await Promise.all(this.#pendingExits);
   }
 
-  async #run(task: Task): Promise<TaskResult> {
+  async #run(execution: Execution): Promise<ExecutionResult> {
     const { clock, loadTimeoutMs = defaultLoadTimeoutMs } = this.#deps;
-    const piscina = this.#piscinaFor(task);
+    const piscina = this.#piscinaFor(execution);
     const { port1: port, port2: threadPort } = new MessageChannel();
     // A new thread needs the main thread in order to start, so time that the main thread spends blocked must not count.
     const loadTimeout = new IdleTimeout(clock, loadTimeoutMs, () => this.#onLoadTimeout(submission, loadTimeoutMs));
-    const submission: Submission = { task, piscina, port, signal: new EventEmitter(), state: "sent" };
-    this.#submissions.set(task.id, submission);
+    const submission: Submission = { execution, piscina, port, signal: new EventEmitter(), state: "sent" };
+    this.#submissions.set(execution.id, submission);
     port.on("message", (message: ThreadMessage) => this.#onMessage(message, submission)).unref();
-    let failure: TaskResult | undefined;
+    let failure: ExecutionResult | undefined;
     try {
-      await piscina.run({ task, port: threadPort }, { signal: submission.signal, transferList: [threadPort] });
+      await piscina.run({ execution, port: threadPort }, { signal: submission.signal, transferList: [threadPort] });
     } catch (error) {
       this.#drain(submission);
-      const crash = loadFailure(task, `crashed its thread: ${toLoggedError(error)[1]}`);
+      const crash = loadFailure(execution, `crashed its thread: ${toLoggedError(error)[1]}`);
       failure = await (submission.termination ?? (submission.state === "loading" ? crash : threadLost(error)));
     }
-    // piscina has its own channel, so it can settle before the task's messages are emitted.
+    // piscina has its own channel, so it can settle before the execution's messages are emitted.
     this.#drain(submission);
     port.close();
     loadTimeout.stop();
-    this.#submissions.delete(task.id);
+    this.#submissions.delete(execution.id);
     return submission.result ?? failure ?? threadLost("it sent no result");
   }
 
   /** Single-use threads get their own pool, so that they don't displace threads that have modules loaded. */
-  #piscinaFor({ maxHeapMb, maxRuns }: Task): Piscina {
+  #piscinaFor({ maxHeapMb, maxRuns }: Execution): Piscina {
     const key = `${maxHeapMb} ${maxRuns === 1}`;
     const piscina = this.#piscinas.get(key) ?? this.#createPiscina(maxHeapMb, maxRuns === 1 ? 0 : 1);
     this.#piscinas.set(key, piscina);
@@ -153,7 +153,7 @@ export class ModulePool implements TaskPool {
       minThreads,
       maxThreads: this.#deps.threads,
       idleTimeout: idleTimeoutMs,
-      // With atomics, the thread would block between tasks. Timers left by one attempt would then fire during another.
+      // With atomics, the thread would block between executions. Timers left by one attempt would then fire during another.
       atomics: "disabled",
       recordTiming: false,
       ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
@@ -161,7 +161,7 @@ export class ModulePool implements TaskPool {
     piscina.on("message", (message: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
       if (message?.kronMessage !== undefined) this.#forwardOutput(message.kronMessage);
     });
-    // A thread died without a task. If it was still starting, piscina won't start another for the task that was waiting on it.
+    // An idle thread died. If it was still starting, piscina won't start another for the execution that was waiting on it.
     piscina.on("error", (error: unknown) => {
       for (const submission of this.#submissions.values()) {
         this.#drain(submission);
@@ -188,14 +188,15 @@ export class ModulePool implements TaskPool {
 
   #onLoadTimeout(submission: Submission, afterMs: number): void {
     this.#drain(submission);
-    const { task, state } = submission;
+    const { execution, state } = submission;
     const hint = "Check its top-level code for an await that never settles or an infinite loop";
     if (state === "sent") this.#terminate(submission, threadLost(`it didn't respond within ${afterMs} ms`));
-    if (state === "loading") this.#terminate(submission, loadFailure(task, `took longer than ${afterMs} ms`, hint));
+    if (state === "loading")
+      this.#terminate(submission, loadFailure(execution, `took longer than ${afterMs} ms`, hint));
   }
 
-  /** Kills a task's thread, which can be replaced immediately. With `waitMs`, the result waits up to that long for the thread to exit. */
-  #terminate(submission: Submission, result: TaskResult, waitMs?: number): void {
+  /** Kills an execution's thread, which can be replaced immediately. The result waits up to `waitMs` for the thread to exit. */
+  #terminate(submission: Submission, result: ExecutionResult, waitMs?: number): void {
     if (submission.termination !== undefined) return;
     const { piscina, signal } = submission;
     const before = piscina.threads;
@@ -222,7 +223,7 @@ export class ModulePool implements TaskPool {
     else if (message.kind === "loading") submission.state = "loading";
     else if (message.kind === "started") {
       submission.state = "executing";
-      this.#listener({ ...message, id: submission.task.id });
+      this.#listener({ ...message, id: submission.execution.id });
     } else {
       submission.result = message.result;
       if (!message.isReusable) this.#terminate(submission, message.result);
@@ -234,7 +235,7 @@ export class ModulePool implements TaskPool {
   }
 }
 
-function threadLost(error: unknown): TaskResult {
+function threadLost(error: unknown): ExecutionResult {
   const [, reason, , code] = toLoggedError(error);
   const message =
     code === "ERR_WORKER_OUT_OF_MEMORY"

@@ -1,8 +1,8 @@
 /**
  * The messages between a `ModuleRunner` and a thread pool, which is either in the same process or in a host process.
  *
- * Each attempt is one `Task`. The thread reports `started` just before it calls the module's function, and every task gets exactly one
- * `TaskResult`. A task whose thread died before `started` is therefore safe to send again.
+ * An attempt is sent as an `Execution`, which gets exactly one `ExecutionResult`. The thread reports `started` just before it calls the
+ * module's function, so an attempt whose thread died before `started` is safe to send again.
  */
 
 import { toLoggedError } from "../../core/model/logged-error.ts";
@@ -13,24 +13,24 @@ import { pathOf } from "../../system/file-path.ts";
 import { packageFile } from "../../system/process/package-files.ts";
 import type { ContextSpec, LogLevel } from "../callback-context.ts";
 
-/** Executes tasks. Never delivers a task's result synchronously from `send`. */
-export interface TaskPool {
+/** Runs executions. Never delivers a result synchronously from `send`. */
+export interface ExecutionPool {
   readonly isReady: boolean;
   send(request: PoolRequest): void;
   /** Delivers the results that threads have already sent, then stops all threads. Doesn't wait long for a thread that's stuck. */
   close(): Promise<void>;
 }
 
-/** A message to a pool. `terminate` kills the task's thread. */
-export type PoolRequest = Task | Abort | { readonly kind: "terminate"; readonly id: number };
+/** A message to a pool. `terminate` kills the execution's thread. */
+export type PoolRequest = Execution | Abort | { readonly kind: "terminate"; readonly id: number };
 
-/** One attempt of a module. */
-export interface Task {
+/** A request to run one attempt of a module. */
+export interface Execution {
   readonly kind: "task";
   readonly id: number;
   readonly url: string;
   readonly exportName: string;
-  /** Changes when the file does. A thread that has loaded another version declines the task and is replaced. */
+  /** Changes when the file does. A thread that has loaded another version declines the execution and is replaced. */
   readonly version: string;
   readonly maxHeapMb: number;
   /** The thread is replaced after this many attempts. */
@@ -49,11 +49,11 @@ export interface Abort {
 /** A message from a pool. In `started`, `atMs` is on the machine's monotonic clock. In output, it's wall-clock time. */
 export type PoolMessage =
   | { readonly kind: "started"; readonly id: number; readonly atMs: number }
-  | { readonly kind: "result"; readonly id: number; readonly result: TaskResult }
+  | { readonly kind: "result"; readonly id: number; readonly result: ExecutionResult }
   | Output;
 
-/** How a task finished. */
-export type TaskResult =
+/** How an execution finished. */
+export type ExecutionResult =
   /** `note` explains why the return value couldn't be stored. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
   | { readonly kind: "failed"; readonly error: LoggedError }
@@ -78,7 +78,7 @@ export type Output =
 export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
 
 /**
- * What a thread sends over its task's port. Between tasks, it sends output over `parentPort`.
+ * What a thread sends over its execution's port. Between executions, it sends output over `parentPort`.
  *
  * The result comes this way too, rather than as piscina's return value. piscina discards an unread return value when the thread exits,
  * which would turn finished work into a lost attempt.
@@ -86,7 +86,7 @@ export type ThreadOutput = { readonly kind: "output"; readonly output: Output; r
 export type ThreadMessage =
   | { readonly kind: "loading" }
   | { readonly kind: "started"; readonly atMs: number }
-  | { readonly kind: "result"; readonly result: TaskResult; readonly isReusable: boolean }
+  | { readonly kind: "result"; readonly result: ExecutionResult; readonly isReusable: boolean }
   | ThreadOutput;
 
 /** The error for a module that can't be used. The hint is repeated in the message, because the history doesn't store hints. */
@@ -94,8 +94,8 @@ export function unusableModuleError(message: string, hint?: string): KronError {
   return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
 }
 
-/** The result for a task whose module didn't finish loading. `reason` continues the sentence "Loading the file …". */
-export function loadFailure({ url }: Task, reason: string, hint?: string): TaskResult {
+/** The result for an execution whose module didn't finish loading. `reason` continues the sentence "Loading the file …". */
+export function loadFailure({ url }: Execution, reason: string, hint?: string): ExecutionResult {
   return { kind: "unusable", error: toLoggedError(unusableModuleError(`Loading ${pathOf(url)} ${reason}`, hint)) };
 }
 

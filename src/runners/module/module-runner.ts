@@ -1,8 +1,8 @@
 /**
  * Runs module attempts on a thread pool, which is either in this process (`module-pool.ts`) or in a host (`module-hosts.ts`).
  *
- * Attempts wait here until a thread is free, rather than in piscina's queue. That queue reorders abortable tasks, and doesn't replace a
- * terminated thread for the tasks behind it. Modules take turns, so one module's backlog doesn't starve the others.
+ * Attempts wait here until a thread is free, rather than in piscina's queue. That queue reorders abortable work, and doesn't replace a
+ * terminated thread for the work behind it. Modules take turns, so one module's backlog doesn't starve the others.
  */
 
 import type { ModuleTarget } from "../../core/model/definition.ts";
@@ -20,7 +20,7 @@ import type {
 import { KronError } from "../../primitives/errors.ts";
 import type { ContextSpec, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import { type PoolMessage, type TaskPool, type TaskResult } from "./module-protocol.ts";
+import { type ExecutionPool, type ExecutionResult, type PoolMessage } from "./module-protocol.ts";
 
 /** Dependencies for `ModuleRunner`. */
 export interface RunnerDeps {
@@ -44,15 +44,15 @@ interface Attempt {
   /** Undefined once the attempt has finished. */
   done: ((result: AttemptResult) => void) | undefined;
   /** Undefined while the attempt is waiting for a thread. */
-  task: SentTask | undefined;
+  execution: PendingExecution | undefined;
   abortReason?: Error;
   isTerminated?: boolean;
   /** How many threads died before they could start this attempt. */
-  dropCount: number;
+  lostThreadCount: number;
 }
 
-/** A task that the pool hasn't reported a result for. */
-interface SentTask {
+/** An execution that the pool hasn't reported a result for. */
+interface PendingExecution {
   readonly id: number;
   readonly attempt: Attempt;
   readonly version: string;
@@ -65,20 +65,20 @@ export class ModuleRunner implements TargetRunner {
   /** The number of unfinished attempts. */
   activeCount = 0;
   readonly #deps: RunnerDeps;
-  readonly #pool: TaskPool;
+  readonly #pool: ExecutionPool;
   readonly #onIdle: (() => void) | undefined;
   readonly #files = new Map<string, ModuleFile>();
   readonly #fileByTarget = new WeakMap<ModuleTarget, ModuleFile>();
   /** Modules in round-robin order, each with its oldest attempt first. Bounded by the concurrency limit. */
   readonly #waiting = new Map<ModuleFile, Set<Attempt>>();
-  readonly #tasks = new Map<number, SentTask>();
-  /** The tasks that occupy a thread. A terminated thread is replaced immediately, so its task doesn't count. */
-  readonly #running = new Set<SentTask>();
+  readonly #executions = new Map<number, PendingExecution>();
+  /** The executions that occupy a thread. A terminated thread is replaced immediately, so its execution doesn't count. */
+  readonly #running = new Set<PendingExecution>();
   #lastId = 0;
   #isClosed = false;
 
   /** `onIdle` is called whenever the last active attempt finishes. */
-  constructor(deps: RunnerDeps, pool: TaskPool, onIdle?: () => void) {
+  constructor(deps: RunnerDeps, pool: ExecutionPool, onIdle?: () => void) {
     this.#deps = deps;
     this.#pool = pool;
     this.#onIdle = onIdle;
@@ -86,7 +86,7 @@ export class ModuleRunner implements TargetRunner {
 
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const file = this.#fileOf(spec.target as ModuleTarget);
-    const attempt: Attempt = { spec, file, done, task: undefined, dropCount: 0 };
+    const attempt: Attempt = { spec, file, done, execution: undefined, lostThreadCount: 0 };
     this.activeCount += 1;
     const earlyError = this.#isClosed ? attemptStopped() : file.cachedError(this.#deps.clock);
     if (earlyError !== undefined) this.#finish(attempt, { kind: "failed", error: earlyError });
@@ -111,9 +111,9 @@ export class ModuleRunner implements TargetRunner {
   /** Call when the pool is gone. Attempts being terminated fail and report `termination`. The rest are interrupted with `error`. */
   onPoolLost(error: Error, termination: Termination): void {
     this.#isClosed = true;
-    const sent = Array.from(this.#tasks.values(), ({ attempt }) => attempt);
+    const sent = Array.from(this.#executions.values(), ({ attempt }) => attempt);
     const attempts = [...sent, ...[...this.#waiting.values()].flatMap((waiting) => [...waiting])];
-    for (const all of [this.#tasks, this.#running, this.#waiting]) all.clear();
+    for (const collection of [this.#executions, this.#running, this.#waiting]) collection.clear();
     for (const attempt of attempts) this.#interrupt(attempt, error, termination);
   }
 
@@ -138,16 +138,16 @@ export class ModuleRunner implements TargetRunner {
     } else if (message.kind === "uncaught-error") {
       const fields = { runId: message.runId, error: fromLoggedError(message.error) };
       logger.warn(fields, "Replaced a thread after a finished attempt caused an uncaught error");
-    } else this.#onTaskMessage(message);
+    } else this.#onExecutionMessage(message);
   }
 
-  #onTaskMessage(message: Extract<PoolMessage, { id: number }>): void {
-    const task = this.#tasks.get(message.id);
-    if (task === undefined) return;
+  #onExecutionMessage(message: Extract<PoolMessage, { id: number }>): void {
+    const execution = this.#executions.get(message.id);
+    if (execution === undefined) return;
     const { output } = this.#deps;
-    const { spec } = task.attempt;
-    if (message.kind === "started") this.#onStarted(task, message.atMs);
-    else if (message.kind === "result") this.#onResult(task, message.result);
+    const { spec } = execution.attempt;
+    if (message.kind === "started") this.#onStarted(execution, message.atMs);
+    else if (message.kind === "result") this.#onResult(execution, message.result);
     else if (message.kind === "line") output.line(spec, message.level, message.text, message.fields, message.atMs);
     else output.progress(spec, message.fraction, message.note, message.atMs);
   }
@@ -182,9 +182,9 @@ export class ModuleRunner implements TargetRunner {
     }
     this.#lastId += 1;
     const id = this.#lastId;
-    attempt.task = { id, attempt, version, startedAtMs: undefined };
-    this.#tasks.set(id, attempt.task);
-    this.#running.add(attempt.task);
+    attempt.execution = { id, attempt, version, startedAtMs: undefined };
+    this.#executions.set(id, attempt.execution);
+    this.#running.add(attempt.execution);
     const { url, maxRuns, target } = file;
     this.#pool.send({
       kind: "task",
@@ -200,11 +200,11 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #abort(attempt: Attempt, reason: Error): void {
-    const { task, file } = attempt;
+    const { execution, file } = attempt;
     if (attempt.done === undefined || attempt.abortReason !== undefined) return;
     attempt.abortReason = reason;
-    if (task !== undefined) {
-      this.#pool.send({ kind: "abort", id: task.id, reason: toLoggedError(reason) });
+    if (execution !== undefined) {
+      this.#pool.send({ kind: "abort", id: execution.id, reason: toLoggedError(reason) });
       return;
     }
     this.#waiting.get(file)?.delete(attempt);
@@ -213,40 +213,43 @@ export class ModuleRunner implements TargetRunner {
 
   #terminate(attempt: Attempt): void {
     this.#abort(attempt, attemptStopped());
-    const { task } = attempt;
-    if (task === undefined || !this.#running.delete(task)) return;
+    const { execution } = attempt;
+    if (execution === undefined || !this.#running.delete(execution)) return;
     attempt.isTerminated = true;
-    this.#pool.send({ kind: "terminate", id: task.id });
+    this.#pool.send({ kind: "terminate", id: execution.id });
     this.#sendSoon();
   }
 
-  #executingMs({ task }: Attempt): number | undefined {
-    return task?.startedAtMs === undefined ? undefined : Math.max(0, this.#deps.clock.monotonicMs() - task.startedAtMs);
+  #executingMs({ execution }: Attempt): number | undefined {
+    return execution?.startedAtMs === undefined
+      ? undefined
+      : Math.max(0, this.#deps.clock.monotonicMs() - execution.startedAtMs);
   }
 
-  #onStarted(task: SentTask, atMs: number): void {
-    task.startedAtMs = atMs;
-    task.attempt.file.markLoaded(task.version);
+  #onStarted(execution: PendingExecution, atMs: number): void {
+    execution.startedAtMs = atMs;
+    execution.attempt.file.markLoaded(execution.version);
     this.#sendSoon();
   }
 
-  #onResult(task: SentTask, result: TaskResult): void {
-    const { attempt } = task;
-    this.#tasks.delete(task.id);
-    this.#running.delete(task);
-    attempt.task = undefined;
+  #onResult(execution: PendingExecution, result: ExecutionResult): void {
+    const { attempt } = execution;
+    this.#executions.delete(execution.id);
+    this.#running.delete(execution);
+    attempt.execution = undefined;
     if (result.kind === "succeeded") this.#finish(attempt, result);
     else if (result.kind === "failed") this.#finish(attempt, { kind: "failed", error: fromLoggedError(result.error) });
-    else if (result.kind === "unusable") this.#rejectModule(attempt, task.version, fromLoggedError(result.error));
+    else if (result.kind === "unusable") this.#rejectModule(attempt, execution.version, fromLoggedError(result.error));
     else if (result.kind === "declined") this.#requeue(attempt);
-    else this.#onThreadLost(task, fromLoggedError(result.error));
+    else this.#onThreadLost(execution, fromLoggedError(result.error));
     this.#sendSoon();
   }
 
   /** Every idle thread could be about to crash from a leftover error, so an attempt that never started gets one retry per thread. */
-  #onThreadLost({ attempt, startedAtMs }: SentTask, error: Error): void {
-    attempt.dropCount += 1;
-    const canRetry = startedAtMs === undefined && !attempt.isTerminated && attempt.dropCount <= this.#deps.threads;
+  #onThreadLost({ attempt, startedAtMs }: PendingExecution, error: Error): void {
+    attempt.lostThreadCount += 1;
+    const canRetry =
+      startedAtMs === undefined && !attempt.isTerminated && attempt.lostThreadCount <= this.#deps.threads;
     if (canRetry) this.#requeue(attempt);
     else this.#interrupt(attempt, error, "thread-terminated");
   }

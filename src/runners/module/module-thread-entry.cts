@@ -8,5 +8,5 @@
 type Main = typeof import("./module-thread.ts", { with: { "resolution-mode": "import" }});
 
 module.exports = {
-  run: async (task: Parameters<Main["run"]>[0]) => (await import("./module-thread.ts")).run(task),
+  run: async (assignment: Parameters<Main["run"]>[0]) => (await import("./module-thread.ts")).run(assignment),
 };

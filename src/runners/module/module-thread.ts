@@ -1,5 +1,5 @@
 /**
- * The code that runs in each `ModulePool` thread. piscina calls `run` with one task at a time.
+ * The code that runs in each `ModulePool` thread. piscina calls `run` with one execution at a time.
  *
  * Async context attributes each uncaught error to an attempt, even if it comes from a timer or promise that outlives the attempt. If that
  * attempt is still running, it fails. Otherwise the error is only logged. Either way, the thread is replaced.
@@ -21,27 +21,27 @@ import { pathOf } from "../../system/file-path.ts";
 import { systemClock, toDate, yieldToEventLoop } from "../../system/system.ts";
 import { isThenable } from "../../system/waiting.ts";
 import {
+  asRunContext,
   type Callback,
   CallbackContext,
   type ContextSpec,
   clonableFields,
-  forCallback,
   type LogLevel,
   type OutputSink,
 } from "../callback-context.ts";
 import {
   type Abort,
+  type Execution,
+  type ExecutionResult,
   loadFailure,
   type Output,
-  type Task,
-  type TaskResult,
   type ThreadMessage,
   unusableModuleError,
 } from "./module-protocol.ts";
 
-/** A task, and the port that carries its abort, output and result. */
+/** An execution, and the port that carries its abort, output and result. */
 interface Assignment {
-  readonly task: Task;
+  readonly execution: Execution;
   readonly port: MessagePort;
 }
 
@@ -70,44 +70,44 @@ process
   .on("unhandledRejection", (thrown) => onUncaughtError(thrown, undefined))
   .on("exit", onExit);
 
-/** Executes a task, and sends the result over its port. Never resolves if the thread must be replaced, so piscina can't reuse it. */
+/** Runs an execution, and sends the result over its port. Never resolves if the thread must be replaced, so piscina can't reuse it. */
 export async function run(next: Assignment): Promise<void> {
-  const { task, port } = next;
+  const { execution, port } = next;
   assignment = next;
   isAborted = false;
   port.on("message", onAbort);
   const result = await loadAndExecute(next);
-  const isReusable = canRun(task);
+  const isReusable = canRun(execution);
   // The pool terminates a thread that isn't reusable. If the thread exited on its own, Deno could lose the message.
   finish(result, isReusable);
   if (!isReusable) await new Promise(() => undefined);
 }
 
-function finish(result: TaskResult, isReusable: boolean): void {
+function finish(result: ExecutionResult, isReusable: boolean): void {
   post({ kind: "result", result, isReusable });
   assignment = undefined;
   current = undefined;
 }
 
-function canRun({ url, version, maxRuns }: Task): boolean {
+function canRun({ url, version, maxRuns }: Execution): boolean {
   return isHealthy && runCount < maxRuns && (versions.get(url) ?? version) === version;
 }
 
-async function loadAndExecute({ task, port }: Assignment): Promise<TaskResult> {
-  if (!canRun(task)) return { kind: "declined" };
+async function loadAndExecute({ execution, port }: Assignment): Promise<ExecutionResult> {
+  if (!canRun(execution)) return { kind: "declined" };
   let handler: Callback;
   try {
-    handler = await load(task);
+    handler = await load(execution);
   } catch (error) {
     isHealthy = false;
     return { kind: "unusable", error: toLoggedError(error) };
   }
   // Read the port directly, because an abort that arrived during a synchronous load hasn't been emitted yet.
-  if (isAborted || receiveMessageOnPort(port) !== undefined || !canRun(task)) return { kind: "declined" };
-  return execute(task, handler);
+  if (isAborted || receiveMessageOnPort(port) !== undefined || !canRun(execution)) return { kind: "declined" };
+  return execute(execution, handler);
 }
 
-async function load({ url, exportName, version }: Task): Promise<Callback> {
+async function load({ url, exportName, version }: Execution): Promise<Callback> {
   const key = `${url}\n${exportName}`;
   if (!functions.has(key)) post({ kind: "loading" });
   const handler = functions.get(key) ?? (await loadExport(url, exportName));
@@ -116,13 +116,13 @@ async function load({ url, exportName, version }: Task): Promise<Callback> {
   return handler;
 }
 
-async function execute(task: Task, handler: Callback): Promise<TaskResult> {
+async function execute(execution: Execution, handler: Callback): Promise<ExecutionResult> {
   post({ kind: "started", atMs: clock.monotonicMs() });
-  const attempt = new ThreadAttempt(task);
+  const attempt = new ThreadAttempt(execution);
   current = attempt;
   runCount += 1;
   try {
-    const value = runInRootContext(() => storage.run(attempt, handler, forCallback(attempt.context)));
+    const value = runInRootContext(() => storage.run(attempt, handler, asRunContext(attempt.context)));
     attempt.result = succeeded(isThenable(value) ? await value : value);
   } catch (error) {
     attempt.result = { kind: "failed", error: toLoggedError(error) };
@@ -134,12 +134,12 @@ async function execute(task: Task, handler: Callback): Promise<TaskResult> {
 }
 
 function onAbort({ id, reason }: Abort): void {
-  if (id !== assignment?.task.id) return;
+  if (id !== assignment?.execution.id) return;
   isAborted = true;
   current?.context.abort(fromLoggedError(reason));
 }
 
-function succeeded(value: unknown): TaskResult {
+function succeeded(value: unknown): ExecutionResult {
   const stored = toStoredResult(value);
   return stored !== undefined && "note" in stored
     ? { kind: "succeeded", result: undefined, note: stored.note }
@@ -152,11 +152,11 @@ class ThreadAttempt implements OutputSink {
   readonly toDate = toDate;
   writer: RunLogWriter | undefined;
   /** Set as soon as the function has returned or thrown. */
-  result: TaskResult | undefined;
+  result: ExecutionResult | undefined;
   readonly #id: number;
-  readonly #file: Task["outputFile"];
+  readonly #file: Execution["outputFile"];
 
-  constructor({ id, spec, outputFile }: Task) {
+  constructor({ id, spec, outputFile }: Execution) {
     this.context = new CallbackContext(spec, clock, this);
     this.#id = id;
     this.#file = outputFile;
@@ -193,7 +193,7 @@ function onExit(code: number): void {
   const error = toLoggedError(
     new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which stopped its thread`),
   );
-  if (current === undefined) finish(loadFailure(assignment.task, `stopped its thread by calling ${call}`), false);
+  if (current === undefined) finish(loadFailure(assignment.execution, `stopped its thread by calling ${call}`), false);
   else finish(current.result ?? { kind: "lost", error }, false);
 }
 
@@ -201,13 +201,13 @@ function onExit(code: number): void {
  * Fails the attempt or load that caused the error, unless it already has a `finalResult`. An error without an async context is blamed on
  * the current one.
  */
-function onUncaughtError(thrown: unknown, finalResult: TaskResult | undefined): void {
+function onUncaughtError(thrown: unknown, finalResult: ExecutionResult | undefined): void {
   const source = storage.getStore() ?? current;
   const error = toLoggedError(thrown);
   isHealthy = false;
   if (assignment === undefined || source !== current || finalResult !== undefined) {
     postOutput({ kind: "uncaught-error", runId: source?.context.runId, error });
-  } else if (source === undefined) finish(loadFailure(assignment.task, `caused an error: ${error[1]}`), false);
+  } else if (source === undefined) finish(loadFailure(assignment.execution, `caused an error: ${error[1]}`), false);
   else finish({ kind: "failed", error }, false);
   // An attempt that isn't to blame gets to finish.
   if (assignment === undefined) process.exit(1);

@@ -86,7 +86,7 @@ export class AppAttempts {
   readonly #results = new ChurnMap<number, Message>();
   /** Abandoned attempts that are still running. They count toward their tasks' limits. */
   readonly #abandoned = new Set<Attempt>();
-  /** What each handler that's in `finished()` is waiting for. A new engine has to be told again. */
+  /** The ID that each handler blocked in `finished()` is waiting for. Resent on every new connection. */
   readonly #awaitedIds = new Map<StoppableSpec, string>();
   /** For each earlier engine in this process, the function that closes its runners and the attempts that still need them. */
   readonly #retiredRunners = new Map<() => void, readonly Attempt[]>();

@@ -75,7 +75,7 @@ export class AppConnection implements AppCalls {
     this.#options = options;
   }
 
-  /** Connects, and tells the leader which attempts this process holds. Rejects like `IpcClient.connect`. */
+  /** Connects to the leader and reports which attempts this process holds. Rejects like `IpcClient.connect`. */
   static async open(options: AppConnectionOptions): Promise<AppConnection> {
     const { dataDir, dial, supervision, settings, handlers, attempts } = options;
     const { logger, keepAlive } = settings;

@@ -35,25 +35,25 @@ export function currentProcessNamespace(): string {
   return cachedNamespace;
 }
 
-/** Creates the process probe for the leader in `directory`. Without `hasNetwork`, every app must be on this machine. */
-export function createProcessProbe(directory: string, hasNetwork: boolean): ProcessProbe {
+/** Creates the process probe for the leader in `directory`. Without `allowsRemoteApps`, every app must be on this machine. */
+export function createProcessProbe(directory: string, allowsRemoteApps: boolean): ProcessProbe {
   return {
     realClock: systemClock(),
-    conditionOf: (id) => conditionOf(id, hasNetwork),
+    conditionOf: (id) => conditionOf(id, allowsRemoteApps),
     spooledMessagesOf: (id) => readSpooledResults(directory, id),
   };
 }
 
-function conditionOf(id: string, hasNetwork: boolean): ProcessCondition {
+function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
   const [namespace = "", pid, startTicks] = id.slice(appIdPrefix.length).split("/");
   if (namespace !== currentProcessNamespace())
-    return hasNetwork || namespace.startsWith(readBootId()) ? "unknown" : "gone";
+    return allowsRemoteApps || namespace.startsWith(readBootId()) ? "unknown" : "gone";
   if (!isAlive(Number(pid))) return "gone";
   let stat: string;
   try {
     stat = readFileSync(`/proc/${pid}/stat`, "latin1");
   } catch {
-    // Only Linux can tell us more.
+    // The process state is only available on Linux.
     return "sleeping";
   }
   // See proc_pid_stat(5). The program name may contain spaces, and ends at the last parenthesis.

@@ -6,7 +6,7 @@ import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import type { EventHub, EventName } from "../../engine/events/event-hub.ts";
 import {
-  countPositions,
+  createPositionCounter,
   type EventPosition,
   endOfEntry,
   firstEntryAfter,
@@ -243,7 +243,7 @@ export class RemoteEvents {
 
   /** Returns a function that emits a replayed event if it comes after `after`, and returns whether it did. */
   #createReplayEmitter(after: EventPosition): (index: number, name: EventName, event: unknown) => boolean {
-    const positionOfNext = countPositions();
+    const positionOfNext = createPositionCounter();
     return (index, name, event) => {
       const position = positionOfNext(index);
       if (!isAfter(position, after)) return false;

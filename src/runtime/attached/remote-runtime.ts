@@ -33,12 +33,12 @@ import { spoolResults } from "./app-processes.ts";
 import type { RemoteEvents } from "./remote-events.ts";
 
 /** The state that a follower carries over when it becomes the leader. */
-export interface Successor {
+export interface SuccessorState {
   readonly callbacks: ReadonlyMap<string, Callback>;
   /** The attempts that this process is running. */
   readonly attempts: AppAttempts;
   /** The previous leader's journal ID, in hex. */
-  readonly journal: string;
+  readonly journalId: string;
 }
 
 /** The dependencies that a remote runtime gets from its `Kron` instance. */
@@ -53,7 +53,7 @@ export interface RemoteRuntimeDeps {
    * Makes this process the leader and switches to the new runtime. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_LOCKED` while another
    * process holds the directory or store.
    */
-  readonly promote?: ((successor: Successor) => Promise<Runtime>) | undefined;
+  readonly promote?: ((successor: SuccessorState) => Promise<Runtime>) | undefined;
   /** Connects to a store's or cluster's leader. If set, `dataDir` is only a label for messages. */
   readonly dial?: (() => Promise<DialedSocket>) | undefined;
   /** This process's attempts, if they predate this runtime and may outlive it. */
@@ -123,7 +123,7 @@ export class RemoteRuntime implements Runtime {
   #lastLeader: { readonly mode: string; readonly uuid: string } | undefined;
   /** Resolves once the leader knows that this process has stopped accepting runs. */
   #drained: Promise<void> | undefined;
-  /** Whether a task or queue was defined while we couldn't tell the leader. */
+  /** Whether a task or queue was defined while starting or disconnected, and so hasn't been sent to the leader. */
   #hasUnsentTasks = false;
 
   private constructor(dataDir: string, deps: RemoteRuntimeDeps) {
@@ -366,7 +366,7 @@ export class RemoteRuntime implements Runtime {
     const connection = await AppConnection.open({ ...this.#deps, ...appOptions });
     const { server } = connection.client;
     if (this.#lastLeader !== undefined && this.#lastLeader.uuid !== server.uuid) {
-      // Carry on with the new journal's timers, since they're already running.
+      // Continue with the new journal's timers, since they're already running.
       this.#attempts.dropAll();
       const message = `The leader of ${this.#dataDir} is now using a different journal, which doesn't have the earlier timers`;
       const hint = "If that wasn't intended, stop all processes, then put the directory back or restore a backup";
@@ -455,7 +455,7 @@ export class RemoteRuntime implements Runtime {
     // A process that's shutting down starts no runs, so it only becomes the leader to record its final results.
     if (this.#phase === "closed" || (this.#phase === "closing" && attempts.isExecuting)) throw error;
     const callbacks = new Map(Array.from(this.#handlers.callbacks, ([id, { callback }]) => [id, callback]));
-    const promoted = promote({ callbacks, attempts, journal: lastLeader.uuid });
+    const promoted = promote({ callbacks, attempts, journalId: lastLeader.uuid });
     disconnected.promotion = promoted.then((calls) => this.#setTarget({ kind: "promoted", calls }));
     try {
       await disconnected.promotion;

@@ -17,7 +17,12 @@ import type { Callback } from "../../runners/callback-context.ts";
 import { randomId, systemClock } from "../../system/system.ts";
 import { sleep } from "../../system/waiting.ts";
 import { AppAttempts } from "../attached/app-attempts.ts";
-import { RemoteRuntime, type RemoteRuntimeDeps, type Successor, withRequestId } from "../attached/remote-runtime.ts";
+import {
+  RemoteRuntime,
+  type RemoteRuntimeDeps,
+  type SuccessorState,
+  withRequestId,
+} from "../attached/remote-runtime.ts";
 import { shutdownTimeoutError, stoppedEarlyError } from "../call-arguments.ts";
 import { LocalRuntime } from "../local/local-runtime.ts";
 import type { Runtime, TaskHandler } from "../runtime.ts";
@@ -263,7 +268,7 @@ export class ElectedRuntime implements Runtime {
     return election.retryWhileUnavailable?.(open, this.#closeSignal) ?? open();
   }
 
-  async #lead(successor?: Successor): Promise<LocalRuntime> {
+  async #lead(successor?: SuccessorState): Promise<LocalRuntime> {
     const election = this.#election;
     assert(election.lead !== undefined, "The election lets this thread lead");
     await election.whenEligible?.(this.#closeSignal);
@@ -274,7 +279,7 @@ export class ElectedRuntime implements Runtime {
   #attach(): Promise<RemoteRuntime> {
     const { settings, events } = this.#deps;
     const { location, remoteEvents, dial, lead } = this.#election;
-    const promote = async (successor: Successor): Promise<Runtime> => {
+    const promote = async (successor: SuccessorState): Promise<Runtime> => {
       const runtime = await this.#lead(successor);
       // A process that's shutting down only becomes the leader to record its final results.
       await (this.#isClosing ? runtime.stepDown() : this.#switchTo(runtime, successor.callbacks));

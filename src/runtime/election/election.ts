@@ -14,14 +14,14 @@ import type { KronError } from "../../primitives/errors.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
 import type { DialedSocket } from "../attached/app-connection.ts";
 import type { RemoteEvents } from "../attached/remote-events.ts";
-import type { Successor } from "../attached/remote-runtime.ts";
+import type { SuccessorState } from "../attached/remote-runtime.ts";
 import type { LocalRuntime } from "../local/local-runtime.ts";
 
 /** This process's state at the moment it tries to become the leader. */
 export interface Candidate {
   readonly attempts: AppAttempts;
   /** Set if it was attached to the previous leader. */
-  readonly successor: Successor | undefined;
+  readonly successor: SuccessorState | undefined;
 }
 
 /** One way of choosing a leader. */

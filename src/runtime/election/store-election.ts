@@ -84,13 +84,13 @@ export class StoreElection implements Election {
     this.#deps = deps;
     this.#standby = node.offerAsStandby(logger);
     this.#storeClock = clock instanceof StoreClock ? clock : undefined;
-    this.remoteEvents = RemoteEvents.withLog(deps.events, logger, node.log);
+    this.remoteEvents = RemoteEvents.withLog(deps.events, logger, node.logLocation);
     this.callTimeoutMs = node.table.leaseMs + stateLoadTimeoutMs;
     this.startTimeoutMs = this.callTimeoutMs;
   }
 
   get unreachable(): KronError {
-    return this.#node.unreachable;
+    return this.#node.unreachableError;
   }
 
   readonly dial = async (): Promise<DialedSocket> => {

@@ -40,6 +40,7 @@ import { createProcessProbe, removeSpooledResults } from "../attached/app-proces
 import { shutdownTimeoutError } from "../call-arguments.ts";
 import type { TaskHandler } from "../runtime.ts";
 import type { DirectoryEvent } from "../storage/guarded-directory.ts";
+import { lockLocalJournal } from "../storage/local-journal.ts";
 import {
   createCheckpointer,
   DirectoryOpener,
@@ -47,7 +48,6 @@ import {
   type OpenedDirectory,
 } from "../storage/open-directory.ts";
 import { directoryOrigin } from "../storage/origin-file.ts";
-import { lockLocalJournal } from "../storage/own-journal.ts";
 import type { OnApplied } from "../storage/read-directory.ts";
 import { createBusyCheck } from "./idle-detector.ts";
 import { createOutputRecorder } from "./output-recorder.ts";
@@ -78,7 +78,7 @@ export interface EngineHostDeps {
   /** Called with the snapshot's state. The function it returns is called for each later log entry. */
   readonly onReplay?: OnReplay | undefined;
   /** Whether apps on other machines can attach. */
-  readonly hasNetwork?: boolean;
+  readonly allowsRemoteApps?: boolean;
   /**
    * Whether shutdown waits for every attached app's runs, because none of them will become the leader. By default it only waits for apps
    * that are also shutting down, and the others keep getting runs until this process has finished its own.
@@ -89,7 +89,7 @@ export interface EngineHostDeps {
 }
 
 /** An open directory and the components that run its timers. */
-interface Opened extends OpenedDirectory<RuntimeJournal> {
+interface EngineComponents extends OpenedDirectory<RuntimeJournal> {
   readonly engine: Engine;
   readonly output: OutputSink;
   readonly callbacks: CallbackRunner;
@@ -113,7 +113,7 @@ export class EngineHost {
   readonly snapshots: Checkpointer;
   readonly history: HistorySource;
   readonly #directory: string;
-  readonly #opened: Opened;
+  readonly #opened: EngineComponents;
   readonly #clock: Clock;
   /** Logs a line tagged with the data directory or store. */
   readonly #log: Logger["info"];
@@ -128,7 +128,7 @@ export class EngineHost {
 
   private constructor(
     directory: string,
-    opened: Opened,
+    opened: EngineComponents,
     snapshots: Checkpointer,
     { settings, logLifecycle = settings.logger.info, waitsForApps = false }: EngineHostDeps,
   ) {
@@ -157,7 +157,7 @@ export class EngineHost {
     const listeners: DirectoryListeners = {};
     const directorySettings = createDirectorySettings(directory, deps, listeners);
     const opener = new DirectoryOpener<RuntimeJournal>(directory, directorySettings);
-    let opened: Opened;
+    let opened: EngineComponents;
     const isReplica = (): boolean => (opened.journal.cluster?.()?.view().nodes.length ?? 1) > 1;
     const hasOwnFiles = deps.isTemporary !== true && settings.disk === undefined;
     const origin = hasOwnFiles ? directoryOrigin(directory, isReplica) : undefined;
@@ -181,11 +181,11 @@ export class EngineHost {
     // 5. Start checkpointing.
     const snapshots = createCheckpointer(directory, opened, directorySettings, journal.members?.bind(journal));
     engine.onSettled(() => snapshots.onApplied());
-    listeners.lowSpace = () => snapshots.reclaimSpace();
+    listeners.onLowSpace = () => snapshots.reclaimSpace();
     // 6. Open the log for writing. The engine leads immediately or, in a cluster, once its node is elected.
     const lead = (): void => engine.step(deps.startsPaused === true ? "leadPaused" : "lead");
     try {
-      await journal.begin({
+      await journal.startEngine({
         engine,
         runner: opened.runners,
         snapshots,
@@ -205,7 +205,7 @@ export class EngineHost {
     removeSpooledResults(directory, engine.data);
     snapshots.pruneHistory();
     const host = new EngineHost(directory, opened, snapshots, deps);
-    listeners.recreated = () => host.#onRecreated();
+    listeners.onRecreated = () => host.#onRecreated();
     host.#log(
       { ...startupFields, durationMs: Math.round(realClock.monotonicMs() - startMs) },
       "The engine has started",
@@ -426,9 +426,9 @@ export class EngineHost {
 /** Callbacks for directory events. They're assigned later, once the components that handle them exist. */
 interface DirectoryListeners {
   /** The disk is full or nearly full. */
-  lowSpace?: () => void;
+  onLowSpace?: () => void;
   /** The directory was deleted and has been recreated with its journal and snapshot. */
-  recreated?: () => void;
+  onRecreated?: () => void;
 }
 
 function createDirectorySettings(
@@ -441,13 +441,13 @@ function createDirectorySettings(
     // No timer depends on temporary files, and a failed snapshot is reported separately.
     if (deps.isTemporary !== true) logDirectoryEvent(logger, directory, event);
     // Defer this, because we may be inside a journal call.
-    if (event.kind === "recreated") queueMicrotask(() => listeners.recreated?.());
+    if (event.kind === "recreated") queueMicrotask(() => listeners.onRecreated?.());
   };
   return {
     ...deps.settings,
     reportJournal: (notice) => {
       logger.warn({ ...notice }, noticeMessages[notice.kind]);
-      if (lowSpaceNotices.has(notice.kind)) listeners.lowSpace?.();
+      if (lowSpaceNotices.has(notice.kind)) listeners.onLowSpace?.();
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
     isTemporary: deps.isTemporary,
@@ -464,7 +464,7 @@ function replayInto({ logWriter, data }: Engine, onApplied: OnApplied | undefine
 }
 
 /** What startup found, for the startup log line. */
-function startupLogFields({ engine, journal, snapshot }: Opened): object {
+function startupLogFields({ engine, journal, snapshot }: EngineComponents): object {
   const { appliedIndex, isRunning, timers } = engine.data;
   const fields = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
   // In a cluster, the runs belong to the leader, which may still be alive.
@@ -486,7 +486,7 @@ function createEngine(
   history: () => HistorySource,
   origin: DataOrigin | undefined,
   deps: EngineHostDeps,
-): Omit<Opened, keyof OpenedDirectory> {
+): Omit<EngineComponents, keyof OpenedDirectory> {
   const { settings, events, recurrences } = deps;
   const output: OutputSink = createOutputRecorder(deps.output, () => engine);
   const { clock, logger, concurrency, isConcurrencyCeiling, orphanAfterMs, keepAlive } = settings;
@@ -500,7 +500,7 @@ function createEngine(
   const runners = new RunnerSet(callbacks, createTargetRunners(targetDeps, resources), targetOf, () =>
     resources.close(),
   );
-  const { attemptAdopter, hasNetwork = false } = deps;
+  const { attemptAdopter, allowsRemoteApps = false } = deps;
   let inherited: readonly Attempt[] = [];
   const engine = new Engine({
     history,
@@ -515,7 +515,7 @@ function createEngine(
     orphanAfterMs,
     keepAlive,
     process: formatProcess(processName()),
-    processProbe: createProcessProbe(dataDir, hasNetwork),
+    processProbe: createProcessProbe(dataDir, allowsRemoteApps),
     notify: settings.notify,
     origin,
     missingVariables: (text) => missingVariables(text, process.env),

@@ -20,7 +20,7 @@ import type { StoreNode } from "../../postgres/store-node.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
-import type { Successor } from "../attached/remote-runtime.ts";
+import type { SuccessorState } from "../attached/remote-runtime.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import { EngineHost, type OnReplay } from "./engine-host.ts";
 import { createLocalService, createOutputEmitter } from "./local-service.ts";
@@ -38,7 +38,7 @@ export interface LocalRuntimeDeps {
   readonly store?: StoreNode | undefined;
   readonly onReplay?: OnReplay | undefined;
   /** Set if this process was attached to the previous leader. */
-  readonly successor?: Successor | undefined;
+  readonly successor?: SuccessorState | undefined;
   /** With a store, the attempts that this process runs while another is the leader. */
   readonly attempts?: AppAttempts | undefined;
 }
@@ -74,7 +74,7 @@ export class LocalRuntime implements Runtime {
   static async open(dataDir: string, deps: LocalRuntimeDeps): Promise<LocalRuntime> {
     const { settings, recurrences, events, store, onReplay, successor, attempts } = deps;
     const output = createOutputEmitter(events, settings.logger);
-    if (successor !== undefined) await requireJournal(successor.journal, dataDir, deps);
+    if (successor !== undefined) await requireJournal(successor.journalId, dataDir, deps);
     const host = await EngineHost.open(dataDir, {
       settings,
       recurrences,
@@ -84,7 +84,7 @@ export class LocalRuntime implements Runtime {
       isTemporary: store !== undefined,
       startsPaused: true,
       onReplay,
-      hasNetwork: store !== undefined,
+      allowsRemoteApps: store !== undefined,
       attemptAdopter: attempts,
     });
     (attempts ?? successor?.attempts)?.connectLocally(host.engine.apps, host.output);

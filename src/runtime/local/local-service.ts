@@ -61,7 +61,7 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
       isOwn,
       onReady,
       onBlocked,
-      begin: (apps) => {
+      onServiceCreated: (apps) => {
         appService = apps;
         options.onServing?.(apps);
       },

@@ -51,7 +51,7 @@ const catchUpTimeoutMs = 5_000;
  */
 function forwardToLeader(cluster: ClusterControl, methods: Methods): Methods {
   const served = new Map(methods);
-  // The leader isn't told which client made the request.
+  // A forwarded request doesn't identify the original client.
   const peer = { id: 0, pid: undefined, close: () => undefined };
   for (const name of methodNames) {
     const method = methods.get(name);
@@ -88,7 +88,7 @@ export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): M
     if (methods === undefined) {
       const { attaching, engine, commands } = runtime;
       const apps = new AppService({ ...attaching, engine, commands, logger });
-      attaching.begin(apps);
+      attaching.onServiceCreated(apps);
       methods = new Map([...createServiceMethods(runtime), ...apps.methods()]);
     }
     return methods;

@@ -93,13 +93,13 @@ const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:
  * `KRON_ID_INVALID` for the node ID, or `KRON_DURATION_INVALID` for the lease.
  */
 export function parseNodeFlags(
-  given: NodeFlags,
+  rawFlags: NodeFlags,
   environment: Readonly<Record<string, string | undefined>>,
 ): NodeSettings {
-  const list = parsePeers(given);
-  const flags = list === undefined ? given : withPeerDefaults(given, list);
-  const { KRON_CLUSTER_TOKEN: variable = "", KRON_WORKER_LEASE_SECONDS: seconds = "" } = environment;
-  const token = tokenFromFlags(flags) ?? (variable === "" ? undefined : variable);
+  const list = parsePeers(rawFlags);
+  const flags = list === undefined ? rawFlags : withPeerDefaults(rawFlags, list);
+  const { KRON_CLUSTER_TOKEN: envToken = "", KRON_WORKER_LEASE_SECONDS: seconds = "" } = environment;
+  const token = tokenFromFlags(flags) ?? (envToken === "" ? undefined : envToken);
   const [lease, leaseName] =
     flags.lease === undefined && seconds !== ""
       ? [`${seconds}s`, "KRON_WORKER_LEASE_SECONDS"]
@@ -146,7 +146,7 @@ function parsePeers({ peers, nodeId, join, advertiseRaft }: NodeFlags): PeerList
   throw optionError("--peers", `Expected --peers to list each node once as id=host:port, got "${peers}"`, hint);
 }
 
-/** Fills in whatever the peer list says about this node, so that every node can run the same command. */
+/** Fills in this node's ID and addresses from the peer list, so that every node can run the same command. */
 function withPeerDefaults(flags: NodeFlags, { name, address }: PeerList): NodeFlags {
   const { http = "" } = flags;
   const advertiseHttp = wildcardPattern.test(http) && {
@@ -262,7 +262,7 @@ function readTokenFile(path: string): string {
  * Returns `explicitToken`, the stored token or a new one, in that order. Without `explicitToken`, there's no token once role-based tokens
  * exist, in the log (`hasTokens`) or in a file. The caller must hold the directory's lock. Throws `KRON_TOKEN_INVALID`.
  */
-export function clusterToken(
+export function resolveClusterToken(
   directory: string,
   explicitToken: string | undefined,
   hasTokens: boolean,

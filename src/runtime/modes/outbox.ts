@@ -84,7 +84,7 @@ export interface OutboxDeps {
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
   /** Whether this process should also pick up other processes' jobs. */
-  readonly isResponsible: () => boolean;
+  readonly isPrimaryPoller: () => boolean;
 }
 
 /** The polling interval, which doubles while the table is empty. */
@@ -194,11 +194,11 @@ export class Outbox {
   start(): void {
     this.#isOpen = true;
     this.#schedulePoll();
-    this.#detachClock ??= this.#deps.settings.clock.beforeAdvance?.(() => this.#fetchForClock());
+    this.#detachClock ??= this.#deps.settings.clock.beforeAdvance?.(() => this.#flushBeforeAdvance());
   }
 
   /** A virtual clock only advances once every committed job has been picked up. Resolves to whether there were any since the last call. */
-  async #fetchForClock(): Promise<boolean> {
+  async #flushBeforeAdvance(): Promise<boolean> {
     await this.flush();
     const hasDrainedJobs = this.#hasDrainedJobs;
     this.#hasDrainedJobs = false;
@@ -288,7 +288,7 @@ export class Outbox {
     this.#cancelWait = this.#clock.wakeAfter(this.#pollIntervalMs, () => void this.#pollNow(false), false);
   }
 
-  /** Polls now. Never rejects. With `isForced`, polls even if another process is responsible. */
+  /** Polls now. Never rejects. With `isForced`, polls even if this process isn't the primary poller. */
   #pollNow(isForced: boolean): Promise<void> {
     this.#cancelWait?.();
     this.#polling = this.#poll(isForced).finally(() => {
@@ -300,8 +300,8 @@ export class Outbox {
 
   /** Never rejects. */
   async #poll(isForced: boolean): Promise<void> {
-    const { outbox, settings, isResponsible } = this.#deps;
-    if (this.#pollIntervalMs === maxPollIntervalMs && !isForced && !this.#isUnavailable && !isResponsible()) return;
+    const { outbox, settings, isPrimaryPoller } = this.#deps;
+    if (this.#pollIntervalMs === maxPollIntervalMs && !isForced && !this.#isUnavailable && !isPrimaryPoller()) return;
     this.#pollIntervalMs = Math.min(this.#pollIntervalMs * 2, maxPollIntervalMs);
     this.#failure = undefined;
     try {

@@ -49,8 +49,8 @@ import type { EngineHost } from "../local/engine-host.ts";
 import { serveRuntimeMetrics } from "../local/metrics-server.ts";
 import { clusterKey } from "../node/cluster-key.ts";
 import { EngineNode } from "../node/engine-node.ts";
-import { httpFileName, reserve } from "../storage/service-files.ts";
-import { type ClusterToken, clusterToken, hasWeakToken, type NodeSettings } from "./node-options.ts";
+import { httpFileName, reserveDirectory } from "../storage/service-files.ts";
+import { type ClusterToken, hasWeakToken, type NodeSettings, resolveClusterToken } from "./node-options.ts";
 
 /** A server node's dependencies. */
 export interface ServerNodeDeps {
@@ -69,7 +69,7 @@ export interface ServerNodeDeps {
   readonly signal?: AbortSignal;
   /** A placeholder that responds at the node's address until the real server is listening. */
   readonly unavailable?: UnavailableServer | undefined;
-  /** Replays missed events from the journal. Without it, subscribers are told that events may be missing. */
+  /** Replays missed events from the journal. Without it, subscribers are warned that events may be missing. */
   readonly replay?: Replay;
 }
 
@@ -128,7 +128,7 @@ export class ServerNode {
       shutdown: (timeoutMs) => deps.onStopRequested(timeoutMs),
     });
     const { host } = engineNode;
-    reserve(dataDir, "kron server start");
+    reserveDirectory(dataDir, "kron server start");
     const node: ServerNode = new ServerNode(deps, host);
     host.onRecreated(() => events.emit("error", filesLostError(dataDir)));
     try {
@@ -259,7 +259,7 @@ export class ServerNode {
     const audit = new ThrottledAuditLog(new AuditWriter({ ...deps, ...location }), clock);
     this.#closers.push(() => audit.close());
     const { data: state } = service.engine;
-    this.#token = clusterToken(dataDir, node.clusterToken, state.tokens !== undefined, random);
+    this.#token = resolveClusterToken(dataDir, node.clusterToken, state.tokens !== undefined, random);
     const authenticator = new TokenAuthenticator({ ...deps, state, dataDir, random, clusterToken: this.#token.token });
     this.#closers.push(() => authenticator.close());
     void authenticator.importFile(createLocalCaller((name) => methods.get(name) as IpcMethod));

@@ -126,7 +126,7 @@ export class Supervisor {
         instance,
         random: runtime.random,
         clock: runtime.clock,
-        expect: () => reaper.expect("app"),
+        prepareSpawn: () => reaper.prepareSpawn("app"),
         output: (stream, readable) => this.#output.consume(instance, stream, readable),
         drain: (key) => this.#service?.drain(key) ?? Promise.resolve(),
         gone: (key) => this.#service?.onProcessExit(key),
@@ -139,7 +139,7 @@ export class Supervisor {
       policy: app.policy,
       clock: runtime.clock,
       report: (instance, report, pid) => this.#report(instance, report, pid),
-      awaited: (isAwaited) => host.engine.suspendOrphaning(isAwaited),
+      onAwaitedChange: (isAwaited) => host.engine.suspendOrphaning(isAwaited),
     });
     this.#watcher = new ReloadWatcher(this.#instances, { ...deps, reload: () => this.#autoReload() });
   }

@@ -55,7 +55,7 @@ export class EngineNode {
         events,
         output: createOutputEmitter(events, settings.logger),
         waitsForApps: true,
-        hasNetwork: cluster !== undefined,
+        allowsRemoteApps: cluster !== undefined,
         lockJournal,
       });
     const context = { ...settings, disk: settings.disk ?? nodeDisk, signal };

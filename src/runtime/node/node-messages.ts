@@ -28,9 +28,9 @@ export interface KnownLeader {
 
 /** A message from the app to its node. */
 export type ToNode =
-  /** Renews the app's lease whenever `ticks` stalls. Without `app`, stops doing that. */
+  /** Renews the app's lease whenever `ticks` stalls. Omit `app` to stop the heartbeat. */
   | { readonly kind: "heartbeat"; readonly app?: { readonly id: string; readonly ticks: Int32Array } }
-  /** Requests `caughtUp` once the local journal has everything that's committed. */
+  /** Requests a `caughtUp` message once the local journal has every committed entry. */
   | { readonly kind: "catchUp" }
   /** Requests a `metrics` message with the same `id`. */
   | { readonly kind: "metrics"; readonly id: number; readonly input: InputOf<"runtime.metrics"> }

@@ -1,4 +1,4 @@
-/** The entry point of the thread that `node-thread.ts` starts. It runs the node until it's told to stop or it fails. */
+/** The entry point of the thread that `node-thread.ts` starts. It runs the node until it fails or receives a `stop` message. */
 
 import { once } from "node:events";
 import { parentPort, workerData } from "node:worker_threads";

@@ -80,7 +80,7 @@ export class NodeThread {
     this.#worker.unref();
   }
 
-  /** Renews the app's lease whenever its event loop is blocked. Returns a function that stops doing that. */
+  /** Renews the app's lease whenever its event loop is blocked. Returns a function that stops the heartbeat. */
   startHeartbeat(appId: string): () => void {
     const { ticks, stop } = startTicking();
     this.#post({ kind: "heartbeat", app: { id: appId, ticks } });

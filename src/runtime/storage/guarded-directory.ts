@@ -2,7 +2,7 @@
  * Checks that a data directory is still the one we locked, meaning that the lock file's path still leads to the file we hold.
  *
  *   what's at the path                  what happens
- *   nothing, or only some files         the directory is recreated from its open files (open-files.ts)
+ *   nothing, or only some files         the directory is recreated from its open files (retained-files.ts)
  *   the same, but recreating fails      writes are rejected, as on a full disk, until it succeeds
  *   nothing: it's moved or unmounted    the same, until it's back or deleted, because two copies of a journal would both run its timers
  *   another process's lock or files     the journal fails without touching them, and our deleted files are saved next to the directory
@@ -25,7 +25,7 @@ import { overrideDisk } from "../../journal/reader.ts";
 import { runLogsPath } from "../../logs/run-log-paths.ts";
 import type { CancelWait, Clock, Disk } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
-import { isAt, RetainedFiles } from "./open-files.ts";
+import { isAt, RetainedFiles } from "./retained-files.ts";
 
 /** Something that happened to a directory. `lost` is permanent. */
 export type DirectoryEvent =
@@ -59,7 +59,7 @@ const maxUnchangedMs = 10_000;
 /** How long we keep accepting writes when the directory can't be recreated, since a deploy may be about to create its parent. */
 const rejectAfterMs = 2_000;
 
-interface Locked {
+interface HeldLock {
   readonly lock: DirectoryLock;
   readonly descriptor: number;
   readonly file: Stats;
@@ -85,7 +85,7 @@ export class GuardedDirectory {
   readonly #directory: string;
   readonly #lockPath: string;
   readonly #recreation: (RecreateOptions & { readonly files: RetainedFiles }) | undefined;
-  #locked: Locked | undefined;
+  #locked: HeldLock | undefined;
   #absence: Absence | undefined;
   #lostError: KronError | undefined;
   #cancelPoll: CancelWait | undefined;
@@ -187,7 +187,7 @@ export class GuardedDirectory {
     return this.#lostError;
   }
 
-  #hasLock({ file }: Locked): boolean {
+  #hasLock({ file }: HeldLock): boolean {
     try {
       return isAt(this.#lockPath, file);
     } catch {
@@ -296,7 +296,7 @@ export class GuardedDirectory {
   }
 
   /** Whether the directory still exists under a different path. */
-  #wasMoved({ descriptor, dir }: Locked): boolean {
+  #wasMoved({ descriptor, dir }: HeldLock): boolean {
     // A backup may hold a hard link to the lock file, but can't hold one to a directory.
     const isLinked = fstatSync(descriptor).nlink > 0;
     if (dir === undefined || !isLinked) return isLinked;

@@ -16,7 +16,7 @@ import { readJournalInfo } from "../../journal/inspect.ts";
 import { beginJournalProgress, type JournalReadResult, readJournal, withReadProgress } from "../../journal/reader.ts";
 import type { Clock, Disk, Progress } from "../../ports.ts";
 import { backendKinds } from "../../snapshot/backends/snapshot-files.ts";
-import { isUnusable } from "../../snapshot/choose-snapshot.ts";
+import { isSnapshotCorrupt } from "../../snapshot/choose-snapshot.ts";
 import {
   baseOf,
   type LoadedSnapshot,
@@ -32,7 +32,7 @@ export interface DirectoryReadResult {
   /** The snapshot that the replay started from. The caller must close its backend. */
   readonly snapshot: LoadedSnapshot;
   /** The part of the journal after the snapshot. */
-  readonly reading: JournalReadResult;
+  readonly journalResult: JournalReadResult;
 }
 
 /** Called after each entry is applied. */
@@ -41,7 +41,7 @@ export type OnApplied = (state: State, entry: Entry, applied: Applied) => void;
 /** Options for reading a directory. */
 export interface ReadDirectoryOptions {
   /** Called each time reading starts or restarts. Returns the function to call for each entry after the snapshot. */
-  readonly begin?: () => OnApplied;
+  readonly onReplayStart?: () => OnApplied;
   readonly progress?: Progress;
   /** Whether to retain the history rows that the entries produce, for `historyOfFiles`. */
   readonly withHistory?: boolean;
@@ -71,11 +71,11 @@ export async function readDirectory(
     const snapshot = await readSnapshot(context, journalInfo);
     const base = baseOf(snapshot);
     const result = await replayAfter(context, snapshot, base, options);
-    const { verdict } = result.reading;
+    const { verdict } = result.journalResult;
     if (verdict.kind !== "dropped") return result;
     // The journal already started there before we chose the snapshot, so this is a real gap and not a race.
     if (tries === 1 || verdict.firstIndex === journalInfo.firstIndex)
-      return { ...result, reading: withGap(result.reading, verdict.firstIndex, base) };
+      return { ...result, journalResult: withGap(result.journalResult, verdict.firstIndex, base) };
     await snapshot.file?.backend.close();
   }
 }
@@ -105,7 +105,7 @@ export async function readFromOlderSnapshot(
   if (snapshot === undefined && journalInfo.firstIndex > 1) return undefined;
   snapshot ??= { state: new State(), file: undefined, cause: undefined };
   const result = await replayAfter(context, snapshot, baseOf(snapshot) ?? emptyBase(journalInfo), options);
-  const { kind } = result.reading.verdict;
+  const { kind } = result.journalResult.verdict;
   // The latest snapshot may already cover the damaged entries.
   if (kind !== "dropped" && kind !== "corrupt") return result;
   await snapshot.file?.backend.close();
@@ -119,12 +119,12 @@ export function historyOfFiles(directory: string, disk: Disk, deps: Omit<History
 }
 
 function ignoreUnusable(error: unknown): undefined {
-  if (!isUnusable(error)) throw error;
+  if (!isSnapshotCorrupt(error)) throw error;
   return undefined;
 }
 
 /** Returns the entry that the next start will replay from, or undefined for the start of the journal. Rejects like `readSnapshot`. */
-export async function readBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
+export async function readReplayBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
   const snapshot = await readSnapshot({ directory, disk, clock }, readJournalInfo(directory, disk));
   await snapshot.file?.backend.close();
   return baseOf(snapshot);
@@ -135,22 +135,31 @@ async function replayAfter(
   { directory, disk }: Pick<ReadSnapshotOptions, "directory" | "disk">,
   snapshot: LoadedSnapshot,
   base: Base | undefined,
-  { begin = () => () => undefined, progress, withUncommitted = false, withHistory = false }: ReadDirectoryOptions,
+  {
+    onReplayStart = () => () => undefined,
+    progress,
+    withUncommitted = false,
+    withHistory = false,
+  }: ReadDirectoryOptions,
 ): Promise<DirectoryReadResult> {
   const { state } = snapshot;
   if (withHistory) RecentBlocks.of(state);
   let firstIndexAfterGap: number | undefined;
   try {
     beginJournalProgress(progress, directory, disk, base);
-    const onApplied = begin();
+    const onApplied = onReplayStart();
     const replay = (index: number, term: number, entry: Entry): void => {
       // Without a snapshot, this is the only sign that the start of the journal was deleted in the meantime.
       if (index !== state.appliedIndex + 1) firstIndexAfterGap ??= index;
       else onApplied(state, entry, apply(state, index, term, checkEntry(entry, `index ${index}`)));
     };
-    const reading = readJournal(directory, disk, replay, { base, withUncommitted });
-    if (firstIndexAfterGap === undefined) return { state, snapshot, reading };
-    return { state, snapshot, reading: { ...reading, verdict: { kind: "dropped", firstIndex: firstIndexAfterGap } } };
+    const journalResult = readJournal(directory, disk, replay, { base, withUncommitted });
+    if (firstIndexAfterGap === undefined) return { state, snapshot, journalResult };
+    return {
+      state,
+      snapshot,
+      journalResult: { ...journalResult, verdict: { kind: "dropped", firstIndex: firstIndexAfterGap } },
+    };
   } catch (error) {
     await snapshot.file?.backend.close();
     throw error;
@@ -158,9 +167,9 @@ async function replayAfter(
 }
 
 /** Reports a gap between the snapshot and the journal as corruption. */
-function withGap(reading: JournalReadResult, journalFirst: number, base: Base | undefined): JournalReadResult {
+function withGap(journalResult: JournalReadResult, journalFirst: number, base: Base | undefined): JournalReadResult {
   const firstIndex = (base?.index ?? 0) + 1;
   const fault = `the journal starts at entry ${journalFirst}, but its snapshot ends at ${firstIndex - 1}`;
   const damage = { segment: syncMarkerName, offset: 0, firstIndex, lastIndex: journalFirst - 1, fault };
-  return { ...reading, verdict: { kind: "corrupt", ...damage } };
+  return { ...journalResult, verdict: { kind: "corrupt", ...damage } };
 }

@@ -10,7 +10,7 @@ import { setPriority } from "node:os";
 import { createInterface } from "node:readline";
 import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
 import { typeOfEvent } from "../../engine/events/event-hub.ts";
-import { countPositions, type EventPosition, isAfter } from "../../engine/events/event-position.ts";
+import { createPositionCounter, type EventPosition, isAfter } from "../../engine/events/event-position.ts";
 import type { EventType } from "../../engine/events/event-types.ts";
 import { type EventSink, emitEntry } from "../../engine/events/events.ts";
 import { ignoreErrors } from "../../journal/fs/files.ts";
@@ -38,28 +38,28 @@ export interface ReplayedEvent {
   readonly index: number;
 }
 
-/** What a replay learned besides the events. */
-export interface ReplayResult<Reading> {
+/** A replay's result, apart from the events themselves. */
+export interface ReplayResult<ReadResult> {
   /** The caller must close its snapshot. */
-  readonly reading: Reading;
+  readonly readResult: ReadResult;
   /** Entries that might have had matching events, but are no longer in the journal. */
   readonly pruned: Readonly<Record<"firstIndex" | "lastIndex" | "prunedUntilMs", number>> | undefined;
 }
 
 /** Reports each matching event once, oldest first. `read` replays a directory or store with the options it's given. */
-export async function replayEvents<Reading extends DirectoryReadResult>(
-  read: (options: ReadDirectoryOptions) => Promise<Reading>,
+export async function replayEvents<ReadResult extends DirectoryReadResult>(
+  read: (options: ReadDirectoryOptions) => Promise<ReadResult>,
   { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,
   onEvent: (event: ReplayedEvent) => void,
-): Promise<ReplayResult<Reading>> {
+): Promise<ReplayResult<ReadResult>> {
   let reportedUntil = after;
   let latest: ReplayedEvent[] = [];
   let firstIndex: number | undefined;
   // Reading starts over if the runtime prunes a segment in the meantime.
-  const begin = (): OnApplied => {
+  const onReplayStart = (): OnApplied => {
     latest = [];
     firstIndex = undefined;
-    const nextPosition = countPositions();
+    const nextPosition = createPositionCounter();
     let index = 0;
     const sink: EventSink = {
       has: () => true,
@@ -82,14 +82,14 @@ export async function replayEvents<Reading extends DirectoryReadResult>(
     };
   };
   // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't say so yet.
-  const reading = await read({ begin, withUncommitted: Number.isFinite(untilIndex) });
+  const readResult = await read({ onReplayStart, withUncommitted: Number.isFinite(untilIndex) });
   for (const event of latest.slice(-(limit ?? 0))) onEvent(event);
 
-  const lastIndex = Math.min(firstIndex === undefined ? reading.state.appliedIndex : firstIndex - 1, untilIndex);
-  const prunedUntilMs = reading.snapshot.file?.meta.atMs ?? 0;
+  const lastIndex = Math.min(firstIndex === undefined ? readResult.state.appliedIndex : firstIndex - 1, untilIndex);
+  const prunedUntilMs = readResult.snapshot.file?.meta.atMs ?? 0;
   const isPruned =
     lastIndex > after.index && prunedUntilMs >= sinceMs && (limit === undefined || latest.length < limit);
-  return { reading, pruned: isPruned ? { firstIndex: after.index + 1, lastIndex, prunedUntilMs } : undefined };
+  return { readResult, pruned: isPruned ? { firstIndex: after.index + 1, lastIndex, prunedUntilMs } : undefined };
 }
 
 /** A log in a data directory, or in a schema of the database at `url`. */

@@ -21,7 +21,7 @@ export const reservationName = "kron.service";
 /**
  * Reserves `directory` for the service `command`, or clears the reservation if it's undefined. The caller must hold the directory's lock.
  */
-export function reserve(directory: string, command: string | undefined): void {
+export function reserveDirectory(directory: string, command: string | undefined): void {
   const path = join(directory, reservationName);
   // The service must start even if the disk is full.
   ignoreErrors(() => (command === undefined ? rmSync(path) : writeFileSync(path, `${command}\n`, { mode: 0o600 })));

@@ -226,20 +226,20 @@ export const auditFileName = "kron.audit.jsonl";
 /** The name of the marker that says the log is missing its newest records. It's empty, so it can usually be created even on a full disk. */
 export const behindFileName = "kron.audit.behind";
 
-const sealedPattern = /^kron\.audit\.(\d{16})\.jsonl$/;
+const rotatedPattern = /^kron\.audit\.(\d{16})\.jsonl$/;
 const chunkBytes = 64 * 1024;
 const newline = 0x0a;
 
 /** Returns the name of the rotated file that starts at record `firstSeq`. */
-export function sealedAuditName(firstSeq: number): string {
+export function rotatedAuditName(firstSeq: number): string {
   return `kron.audit.${String(firstSeq).padStart(16, "0")}.jsonl`;
 }
 
 /** Returns the paths of the log's files, oldest first. */
 export function auditPaths(disk: Disk, directory: string): string[] {
   const names = disk.list(directory);
-  const sealed = names.filter((name) => sealedPattern.test(name)).sort();
-  return [...sealed, ...names.filter((name) => name === auditFileName)].map((name) => join(directory, name));
+  const rotated = names.filter((name) => rotatedPattern.test(name)).sort();
+  return [...rotated, ...names.filter((name) => name === auditFileName)].map((name) => join(directory, name));
 }
 
 /** Returns the total size of the log's files. */

@@ -21,7 +21,7 @@ import {
   type ChainEnd,
   formatAuditLine,
   nextRecord,
-  sealedAuditName,
+  rotatedAuditName,
 } from "./audit-record.ts";
 import {
   type ExpiredFiles,
@@ -364,7 +364,7 @@ class AuditFile {
       onChanged();
     }
     if (this.#file !== undefined && this.#bytes >= maxBytes) {
-      disk.rename(this.#path, join(directory, sealedAuditName(this.#firstSeq)));
+      disk.rename(this.#path, join(directory, rotatedAuditName(this.#firstSeq)));
       this.close();
       onRotated();
     }

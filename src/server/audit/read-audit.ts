@@ -157,9 +157,9 @@ export interface RecoveredAudit {
 /** Finds the end of the log in `directory` and repairs a torn write. Throws `KRON_AUDIT_TAMPERED` or an I/O error. */
 export function recoverAudit(disk: Disk, directory: string, nowMs: number): RecoveredAudit {
   const path = join(directory, auditFileName);
-  const sealed = auditPaths(disk, directory).filter((candidate) => candidate !== path);
-  const newest = sealed.at(-1);
-  const before = newest === undefined ? undefined : endOfSealed(disk, newest);
+  const rotated = auditPaths(disk, directory).filter((candidate) => candidate !== path);
+  const newest = rotated.at(-1);
+  const before = newest === undefined ? undefined : lastRecordOf(disk, newest);
   const bytes = disk.stat(path)?.bytes ?? 0;
   const { end = before ?? emptyChain, validBytes } =
     bytes === 0 ? { validBytes: 0 } : verifyTail(disk, path, bytes, before);
@@ -192,7 +192,7 @@ function verifyTail(
 }
 
 /** Returns the last record of a rotated file. Throws `KRON_AUDIT_TAMPERED`. */
-function endOfSealed(disk: Disk, path: string): ChainEnd {
+function lastRecordOf(disk: Disk, path: string): ChainEnd {
   const record = recordAt(disk, path, findLastLines(disk, path, 1).offset);
   if (record === undefined) throw tamperedError("the last line isn't a valid record", path);
   return { seq: record.seq, hash: record.hash };
@@ -253,7 +253,7 @@ export function findExpired(disk: Disk, directory: string, maxBytes: number): Ex
     excess -= bytes;
   }
   const last = paths.at(-1);
-  return last === undefined ? undefined : { paths, end: endOfSealed(disk, last) };
+  return last === undefined ? undefined : { paths, end: lastRecordOf(disk, last) };
 }
 
 /** Deletes the files. Any that can't be deleted are picked up by the next pruning. */

@@ -40,11 +40,11 @@ export class TokenAuthenticator implements Authenticator {
   constructor(options: TokenAuthenticatorOptions) {
     const { dataDir, clusterToken, disk, random } = options;
     this.#options = options;
-    const unlimited = { tenant: null, notBeforeMs: null, expiresAtMs: null };
+    const unrestricted = { tenant: null, notBeforeMs: null, expiresAtMs: null };
     const adminTokens: Token[] =
       clusterToken === undefined
         ? []
-        : [{ name: clusterActor, digest: hashToken(clusterToken), role: "admin", ...unlimited }];
+        : [{ name: clusterActor, digest: hashToken(clusterToken), role: "admin", ...unrestricted }];
     this.#index = new TokenIndex(readTokenFile(disk, dataDir) ?? adminTokens, random);
   }
 

@@ -79,7 +79,7 @@ function getTokenList(file: unknown): unknown[] {
 }
 
 /** The fields that restrict a token, and their likely misspellings. Ignoring a misspelled one would leave the token unrestricted. */
-const limitFields = [
+const restrictionFields = [
   ["tenant_id", /^tenants?[-_]?(id)?$/i],
   ["expires_at", /^(expires?|expiry|expiration|(valid[-_]?)?until|not[-_]?after)[-_]?(at)?$/i],
   ["not_before", /^not[-_]?before$/i],
@@ -92,7 +92,7 @@ function parseEntry(entry: unknown, index: number): TokenEntry {
   if (nameError !== undefined) throw new TokenFileError(`invalid token file: name of entry ${index + 1}: ${nameError}`);
   const label = `token entry '${name}'`;
   if (!isRole(role)) throw new TokenFileError(`${label} has an invalid role; expected one of ${roles.join(", ")}`);
-  for (const [field, pattern] of limitFields) {
+  for (const [field, pattern] of restrictionFields) {
     const similar = Object.keys(entry).find((key) => key !== field && pattern.test(key));
     if (similar !== undefined)
       throw new TokenFileError(`${label} has an unknown field ${quote(similar)}; expected ${field}`);

@@ -238,7 +238,7 @@ const retryAfterSeconds = 1;
  * meanwhile.
  */
 const drainIterations = 5;
-const pauseMs = 5;
+const drainStepMs = 5;
 /** The grace period for open requests at close. */
 const closeGraceMs = 200;
 const unavailableBody = JSON.stringify({
@@ -274,7 +274,7 @@ export class UnavailableServer {
 
   /** Serves any queued requests, then releases the port. */
   async close(): Promise<void> {
-    for (let turn = 0; turn < drainIterations; turn += 1) await sleep(this.#clock, pauseMs);
+    for (let turn = 0; turn < drainIterations; turn += 1) await sleep(this.#clock, drainStepMs);
     const closed = once(this.#server, "close");
     this.#server.close();
     const cancel = this.#clock.wakeAfter(closeGraceMs, () => this.#server.closeAllConnections());

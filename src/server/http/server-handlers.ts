@@ -214,7 +214,7 @@ function errorResponseObject(description: string): JsonSchema {
 }
 
 // Server-sent events (WHATWG HTML, section 9.2). The stream pulls from the feed only as fast as the client reads. A slow client misses
-// events and is told how many, without holding up anyone else.
+// events and gets a count of them, without holding up anyone else.
 
 /** The heartbeat interval, which shows proxies and clients that the connection is alive. */
 const heartbeatMs = 15_000;

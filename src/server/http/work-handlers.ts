@@ -42,9 +42,9 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
         tasks,
         leaseMs,
         process: process && formatProcess(process),
-        queues: queues.map(({ name, tasks: own = [name], ...limits }) => [
+        queues: queues.map(({ name, tasks: queueTasks = [name], ...limits }) => [
           parseQueueName(name),
-          own.map((task) => parseTaskName(task, "task")),
+          queueTasks.map((task) => parseTaskName(task, "task")),
           ...parseQueueLimits(limits),
         ]),
         tags: tags.map((entry) => [parseTaskName(entry.task, "task"), ...parseTags(entry.tags)]),

@@ -19,7 +19,7 @@ try {
   report({ kind: failure, reason: messageOf(error) });
 }
 
-/** Synchronous, because the next call into LMDB may be our last. */
+/** Synchronous, because the next call into LMDB may crash the process. */
 function report(message: VerifierReport): void {
   writeSync(1, `\n${JSON.stringify(message)}\n`);
 }

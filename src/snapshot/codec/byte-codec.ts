@@ -82,7 +82,7 @@ export class ByteWriter {
   }
 
   /** Writes a length-prefixed block, whose bytes `fill` writes in place. */
-  filled(length: number, fill: (target: DataView, at: number) => void): void {
+  blockInPlace(length: number, fill: (target: DataView, at: number) => void): void {
     this.number(length);
     this.#reserve(length);
     fill(this.#view, this.#length);

@@ -2,7 +2,7 @@
  * A snapshot's key space. Keys sort by kind, then by big-endian number.
  *
  *     01                        metadata
- *     02                        workers, handled requests, and other state besides timers and runs
+ *     02                        auxiliary state: workers, handled requests, pauses, and so on
  *     10 number:6               a definition
  *     20 page:4                 a page of 32 timers
  *     30 timer index:4          a payload too large for its page
@@ -18,7 +18,7 @@ import { KronError } from "../../primitives/errors.ts";
 
 const kind = {
   meta: 0x01,
-  work: 0x02,
+  auxiliary: 0x02,
   definition: 0x10,
   page: 0x20,
   payload: 0x30,
@@ -28,16 +28,16 @@ const kind = {
   tombstoneGroup: 0x61,
 } as const;
 /** The kinds that have a range of keys rather than just one. */
-export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "tombstoneHeader" | "dropped">;
+export type KeyKind = Exclude<keyof typeof kind, "meta" | "auxiliary" | "tombstoneHeader" | "dropped">;
 
 /** The key for `SnapshotMeta`. */
 export const metaKey: Uint8Array = Uint8Array.of(kind.meta);
 
-/** The key for workers, handled requests, and other state besides timers and runs. */
-export const workKey: Uint8Array = Uint8Array.of(kind.work);
+/** The key for the auxiliary state. See `auxiliary-codec.ts`. */
+export const auxiliaryStateKey: Uint8Array = Uint8Array.of(kind.auxiliary);
 
 /** The key for a backup's record of pruned history. */
-export const droppedKey: Uint8Array = Uint8Array.of(kind.dropped);
+export const pruneRecordKey: Uint8Array = Uint8Array.of(kind.dropped);
 
 /** Whether a key is part of a backup's history. */
 export function isHistoryKey(key: Uint8Array): boolean {

@@ -30,7 +30,7 @@ export interface SnapshotMeta {
   readonly serial: number;
   /** Wall-clock time of the checkpoint. */
   readonly writtenAtMs: number;
-  /** The number of workers and of handled requests stored under `workKey`. */
+  /** The number of workers and of handled requests stored under `auxiliaryStateKey`. */
   readonly workerCount: number;
   readonly requestCount: number;
   /** In a cluster, the membership as of `appliedIndex`, encoded by `encodeMembers`. */

@@ -104,7 +104,9 @@ export class PageEncoder {
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(flags);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
-    writer.filled(timers.ids.byteLengthOf(timerIndex), (target, at) => timers.ids.copyInto(timerIndex, target, at));
+    writer.blockInPlace(timers.ids.byteLengthOf(timerIndex), (target, at) =>
+      timers.ids.copyInto(timerIndex, target, at),
+    );
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
     if (evictableSince !== undefined) writer.number(evictableSince);
     if (hasLabels) this.#encodeLabels(timerIndex);
@@ -126,7 +128,7 @@ export class PageEncoder {
     if (timers.tags.has(timerIndex)) this.#block(timers.ownTags(timerIndex));
     else this.#writer.number(0);
     const group = timers.groups.get(timerIndex) ?? "";
-    this.#writer.filled(utf8Length(group), (target, at) => writeUtf8(group, target, at));
+    this.#writer.blockInPlace(utf8Length(group), (target, at) => writeUtf8(group, target, at));
   }
 
   /**
@@ -135,7 +137,7 @@ export class PageEncoder {
    */
   #encodePayloadOnly(timerIndex: number): void {
     const size = this.#state.timers.payloads.copyInto(timerIndex, payloadView);
-    this.#writer.filled(size + 2, (target, at) => {
+    this.#writer.blockInPlace(size + 2, (target, at) => {
       target.setUint8(at, msgpack.twoItems);
       copyBytes(payloadView, 0, target, at + 1, size);
       target.setUint8(at + 1 + size, msgpack.none);

@@ -64,9 +64,9 @@ export class ChildDriver {
   /** Replaced processes that haven't exited, each with the timeout that will kill it. */
   readonly #replaced = new Map<ChildProcessHandle, CancelWait>();
   #cancelTimer: CancelWait | undefined;
-  #cancelFinish: CancelWait | undefined;
+  #cancelDrainTimeout: CancelWait | undefined;
   /** Callers waiting for a new process to become ready. */
-  #reloads: Waiter[] = [];
+  #reloadWaiters: Waiter[] = [];
   #finishWaiters: (() => void)[] = [];
 
   constructor(options: ChildDriverOptions) {
@@ -135,7 +135,7 @@ export class ChildDriver {
 
   #replace(event: ChildEvent): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#reloads.push({ resolve, reject });
+      this.#reloadWaiters.push({ resolve, reject });
       this.#step(event);
     });
   }
@@ -157,7 +157,7 @@ export class ChildDriver {
         this.#current?.signal(action.signal);
         break;
       case "finish":
-        if (this.#current !== undefined) void this.#finish(this.#current);
+        if (this.#current !== undefined) void this.#drainCurrent(this.#current);
         break;
       case "promote":
         if (this.#current !== undefined) void this.#drainAndStop(this.#current);
@@ -203,7 +203,7 @@ export class ChildDriver {
   #onExit(process: ChildProcessHandle, exit: ExitInfo): void {
     if (process === this.#current) {
       this.#current = undefined;
-      this.#cancelFinish?.();
+      this.#cancelDrainTimeout?.();
       this.#step({ kind: "exited", exit });
     } else if (process === this.#next) {
       this.#next = undefined;
@@ -215,13 +215,13 @@ export class ChildDriver {
     }
   }
 
-  async #finish(process: ChildProcessHandle): Promise<void> {
+  async #drainCurrent(process: ChildProcessHandle): Promise<void> {
     const { clock, policy, processes } = this.#options;
     await new Promise<void>((resolve) => {
-      this.#cancelFinish = clock.wakeAfter(policy.stopTimeoutMs, resolve);
+      this.#cancelDrainTimeout = clock.wakeAfter(policy.stopTimeoutMs, resolve);
       void processes.drain(process).then(resolve);
     });
-    this.#cancelFinish?.();
+    this.#cancelDrainTimeout?.();
     if (process === this.#current) process.signal("term");
   }
 
@@ -258,7 +258,7 @@ export class ChildDriver {
     switch (report.kind) {
       case "ready":
       case "reloaded":
-        for (const { resolve } of this.#reloads.splice(0)) resolve();
+        for (const { resolve } of this.#reloadWaiters.splice(0)) resolve();
         break;
       case "reload-failed":
       case "not-ready":
@@ -272,7 +272,7 @@ export class ChildDriver {
   }
 
   #rejectReloads(report: ChildReport): void {
-    if (this.#reloads.length === 0) return;
+    if (this.#reloadWaiters.length === 0) return;
     const reason = report.kind === "reload-failed" ? report.reason : undefined;
     const isBlocked = reason?.kind === "exited" && reason.exit.isBlocked === true;
     const suggestion = isBlocked
@@ -284,7 +284,7 @@ export class ChildDriver {
       hint: `See its output in logs/app.log${suggestion}`,
       details: { isBlocked },
     });
-    for (const { reject } of this.#reloads.splice(0)) reject(error);
+    for (const { reject } of this.#reloadWaiters.splice(0)) reject(error);
   }
 
   #checkFinished(): void {

@@ -66,7 +66,7 @@ const becomeReady = ({ child, nowMs }: StepContext): ChildStep => ({
   actions: [disarm, report({ kind: "ready" })],
 });
 const stopThenStart = (context: StepContext): ChildStep => stopping(context, "start", [term]);
-const finishAndReplace = (context: StepContext): ChildStep => stopping(context, "start", [finish]);
+const drainThenStart = (context: StepContext): ChildStep => stopping(context, "start", [finish]);
 const onExited = (context: StepContext, { exit }: Exited): ChildStep => applyRestartPolicy(context, exit);
 
 /** None of these events can happen when there's no process or timer. */
@@ -117,7 +117,7 @@ const ready: Row = {
   stopRequested: requestStop,
   forceRequested: force,
   reloadRequested: (context) => reloading(context, []),
-  restartRequested: finishAndReplace,
+  restartRequested: drainThenStart,
   memoryHigh: (context, { bytes }: Extract<ChildEvent, { kind: "memoryHigh" }>) =>
     reloading(context, [report({ kind: "memory-high", bytes })]),
   ready: ignore,

@@ -29,7 +29,7 @@ const subscriptions = [
   [channel("http.server.response.finish"), (message: unknown) => onFinish(message as RequestMessage)],
 ] as const;
 
-/** Starts tracking, and returns a function to call once when you're done. A server that's already listening is found at its next request. */
+/** Starts tracking, and returns a function to call once to stop. A server that's already listening is detected on its next request. */
 export function trackHttpActivity(): () => void {
   trackerCount += 1;
   if (trackerCount === 1) for (const [source, listener] of subscriptions) source.subscribe(listener);

@@ -13,10 +13,10 @@ const loaders = new Set<() => Promise<unknown>>([async () => loadCronParser()]);
 /** The application's directory. The path may go through a symlink to the latest release. */
 let appDirectory: string | undefined;
 
-/** Resolves `name` relative to the module at `here()`. Returns undefined if a bundler left the file out, or it has been deleted. */
-export function packageFile(name: string, here: () => string): string | undefined {
+/** Resolves `name` relative to the module at `moduleUrl()`. Returns undefined if a bundler left the file out, or it has been deleted. */
+export function packageFile(name: string, moduleUrl: () => string): string | undefined {
   try {
-    const path = fileURLToPath(new URL(name, here()));
+    const path = fileURLToPath(new URL(name, moduleUrl()));
     return [path, appDirectory && join(appDirectory, installedPath, name)].find(
       (candidate) => candidate !== undefined && existsSync(candidate),
     );
@@ -47,7 +47,7 @@ export async function preloadPackageFiles(directory: string): Promise<void> {
   for (const loader of loaders) await loader().catch(() => undefined);
 }
 
-/** A thread can't start in a deleted working directory. If `preloadPackageFiles` was called, this moves the process to the latest release. */
+/** A thread can't start in a deleted working directory. After `preloadPackageFiles`, this moves the process to the latest release. */
 export function leaveDeletedDirectory(): void {
   if (appDirectory === undefined) return;
   try {

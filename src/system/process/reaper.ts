@@ -1,7 +1,7 @@
 /**
  * Kills all child processes when this process exits, even if it's killed with SIGKILL.
  *
- * A shell in its own session is told each child's process group through a pipe. When the pipe closes, it sends SIGTERM to the remaining
+ * A shell in its own session reads each child's process group from a pipe. When the pipe closes, it sends SIGTERM to the remaining
  * groups, waits out the grace period, sends SIGKILL, and exits. It starts with the first child, and is restarted if it dies. Windows has no
  * process groups, so there the reaper does nothing, and logs that once.
  */
@@ -73,7 +73,7 @@ export class Reaper {
    * Announces a process before it's spawned, so that it can be found even if this process is killed before reporting its group. For an app,
    * the reaper also kills descendants that have left the group.
    */
-  expect(kind: ChildKind = "target"): PendingChild {
+  prepareSpawn(kind: ChildKind = "target"): PendingChild {
     const mark = `${markPrefix(process.pid, kind)}${randomId(this.#random)}`;
     const drop = (): void => {
       this.#marks.delete(mark);
@@ -294,16 +294,16 @@ export function liveGroups(pgid: number, mark: string): number[] {
 /**
  * `spawn` options for a child that leads its own process group. Windows has no groups, so it gets a hidden console that Ctrl-C can't reach.
  */
-export const ownGroup = { detached: process.platform !== "win32", windowsHide: true } as const;
+export const ownProcessGroup = { detached: process.platform !== "win32", windowsHide: true } as const;
 
 /**
- * Signals an `ownGroup` child and its descendants. Windows has no signals, so there they're all killed immediately. Throws like
+ * Signals an `ownProcessGroup` child and its descendants. Windows has no signals, so there they're all killed immediately. Throws like
  * `process.kill`.
  */
 export function signalTree(child: ChildProcess, signal: NodeJS.Signals): void {
   const { pid, exitCode, signalCode } = child;
   if (pid === undefined) return;
-  if (ownGroup.detached) {
+  if (ownProcessGroup.detached) {
     process.kill(-pid, signal);
   } else if (exitCode === null && signalCode === null) {
     // Only while the child is running, because Windows reuses PIDs quickly.
@@ -316,7 +316,7 @@ export function signalTree(child: ChildProcess, signal: NodeJS.Signals): void {
 /** Signals a process group. Returns false if it doesn't exist. */
 export function signalGroup(pgid: number, signal: NodeJS.Signals | 0): boolean {
   try {
-    return ownGroup.detached && pgid > 1 && process.kill(-pgid, signal);
+    return ownProcessGroup.detached && pgid > 1 && process.kill(-pgid, signal);
   } catch {
     // The group has exited.
     return false;

@@ -3,9 +3,9 @@
 import { writeSync } from "node:fs";
 
 /** The file descriptor of stdout or stderr. */
-export type StandardFile = 1 | 2;
+export type StdioFd = 1 | 2;
 
-type Write = (file: StandardFile, bytes: Uint8Array) => void;
+type Write = (file: StdioFd, bytes: Uint8Array) => void;
 
 const fullPipePauseMs = 5;
 
@@ -15,12 +15,12 @@ let write: Write = writeAndWait;
  * Writes all of `bytes` before returning, because buffered output would be lost if the process exited right afterward. Throws system
  * errors.
  */
-export function writeStandard(file: StandardFile, bytes: Uint8Array): void {
+export function writeStdio(file: StdioFd, bytes: Uint8Array): void {
   write(file, bytes);
 }
 
-/** Redirects `writeStandard` to `replacement`, for a process that must not block on whoever reads its output. */
-export function redirectStandard(replacement: Write): void {
+/** Redirects `writeStdio` to `replacement`, for a process that must not block on whoever reads its output. */
+export function redirectStdio(replacement: Write): void {
   write = replacement;
 }
 
@@ -30,7 +30,7 @@ export function waitForReader(): void {
 }
 
 /** Writes as much as the file accepts right now, and returns the byte count. That's 0 for a full non-blocking pipe. */
-export function writeSome(file: StandardFile, bytes: Uint8Array): number {
+export function writeSome(file: StdioFd, bytes: Uint8Array): number {
   try {
     return writeSync(file, bytes);
   } catch (error) {
@@ -39,7 +39,7 @@ export function writeSome(file: StandardFile, bytes: Uint8Array): number {
   }
 }
 
-function writeAndWait(file: StandardFile, bytes: Uint8Array): void {
+function writeAndWait(file: StdioFd, bytes: Uint8Array): void {
   // A Windows console would interpret the bytes in its own code page. Node's stream converts them, and is also synchronous.
   const stream = process.platform === "win32" ? process[file === 1 ? "stdout" : "stderr"] : undefined;
   if (stream?.isTTY === true) {

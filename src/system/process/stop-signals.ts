@@ -70,7 +70,7 @@ const heldListeners = new Map<StopSignal, NodeJS.SignalsListener>();
  * call them once every runtime has shut down. We recognize them by a debug message in their source (next/dist/server/lib/start-server.js),
  * because a standalone server doesn't set `NEXT_RUNTIME`.
  */
-function holdNextListeners(): void {
+function holdNextJsListeners(): void {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     const listener = process
       .listeners(signal)
@@ -81,7 +81,7 @@ function holdNextListeners(): void {
   }
 }
 
-function restoreNextListeners(): void {
+function restoreNextJsListeners(): void {
   for (const [signal, listener] of heldListeners) process.on(signal, listener);
   heldListeners.clear();
 }
@@ -148,12 +148,12 @@ export function shutDownOnSignals(
       logger.error({ err: error }, "Failed to shut down cleanly");
       process.exitCode = 1;
     }
-    const exitNext = heldListeners.get(signal);
+    const nextJsListener = heldListeners.get(signal);
     detach();
     // The last listener may have only just finished, in which case its re-sent signal would arrive after we've stopped listening.
     checkRemovals(signal);
     if (listeningRuntimeCount > 0) return;
-    if (exitNext !== undefined) exitNext(signal);
+    if (nextJsListener !== undefined) nextJsListener(signal);
     // Re-sending the signal wouldn't terminate PID 1 in a container.
     else if (!appControlsExit) process.exit();
   };
@@ -182,9 +182,9 @@ export function shutDownOnSignals(
     stopWatchingRemovals();
     removeListeners();
     listeningRuntimeCount -= 1;
-    if (listeningRuntimeCount === 0) restoreNextListeners();
+    if (listeningRuntimeCount === 0) restoreNextJsListeners();
   };
-  holdNextListeners();
+  holdNextJsListeners();
   listeningRuntimeCount += 1;
   // If startup fails, restore the default signal behavior.
   started.then(() => {

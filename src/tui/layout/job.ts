@@ -37,7 +37,7 @@ export function jobLines(model: Model, columns: number): Row[] {
       [value, isBlocking ? "warn" : "plain"],
     );
   });
-  const factRows = data.facts.flatMap(([name, value]) =>
+  const fieldRows = data.fields.flatMap(([name, value]) =>
     wrapText(value, columns - labelWidth - 2, true).map((part, at) =>
       row([`  ${cell(at === 0 ? name : "", labelWidth)}`, "dim"], part),
     ),
@@ -51,7 +51,7 @@ export function jobLines(model: Model, columns: number): Row[] {
       "Error",
       errorLines.flatMap((line, at) => wrapRows(line, columns, at === 0 ? "bad" : "dim")),
     ),
-    ...section("Details", factRows),
+    ...section("Details", fieldRows),
     ...section("Failed attempts", attemptRows(model, data)),
     ...section("Log", logRows(model, data, columns)),
   ];

@@ -3,7 +3,7 @@
 import type { JobRow, JobState, QueueDetails } from "../../api/contract/job-views.ts";
 import type { QueueView } from "../../api/contract/queue-schemas.ts";
 import { describeJobRow, describePause, jobStateText } from "../../api/dashboard/job-text.ts";
-import { drainsIn, formatLimits, queueStatus, type Verdict } from "../../api/dashboard/queue-text.ts";
+import { drainsIn, formatLimits, queueStatus, type StatusLabel } from "../../api/dashboard/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";
 import { displayWidth, formatCount } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
@@ -15,7 +15,7 @@ import { cell, formatRate, heading, type Row, row, type Span, sideBySide, span, 
 import { type Column, table, type Viewport } from "./table.ts";
 
 /** Red means critical, and amber means warning. */
-export function severityTone(severity: Verdict["severity"]): Tone {
+export function severityTone(severity: StatusLabel["severity"]): Tone {
   return severity === undefined ? "plain" : severity === "critical" ? "bad" : "warn";
 }
 
@@ -91,7 +91,7 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
   return table(columns, queues, viewport);
 }
 
-function statusSpan({ label, severity }: Verdict): Span {
+function statusSpan({ label, severity }: StatusLabel): Span {
   return [label, severity === undefined ? (label === "Healthy" ? "good" : "dim") : severityTone(severity)];
 }
 

@@ -22,7 +22,7 @@ function enqueue({ rig, context }: Shop, task: string, count: number, tenant?: s
   return rig.settle(executeOperation(context, "job.enqueue", { jobs, tenant }));
 }
 
-test("reconstructs the backlog that the queue's counts showed at the time, even after a restart", async () => {
+test("reconstructs the queue's historical backlog, even after a restart", async () => {
   const shop = new Shop();
   const { rig } = shop;
   rig.task("resize", () => undefined, { rate: "2/1m" });

@@ -187,12 +187,12 @@ test("one tenant can't monopolize scans or evict another tenant's cache", async 
 
 test("only the first request stops waiting for a slow scan", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
-  const walk = new EventEmitter();
-  const scanning = once(walk, "end");
+  const scan = new EventEmitter();
+  const scanning = once(scan, "end");
   const query = () => withFirstRequestDeadline(engine, null, [], scanning, new Deadline(-1_000));
   const [first, second] = [query(), query()];
   assert.is(await first, undefined);
-  walk.emit("end", 1);
+  scan.emit("end", 1);
   assert.equal(await second, [1]);
 });
 
@@ -202,7 +202,7 @@ test("a request stops waiting for a scan at its deadline", async () => {
   assert.is(await new Deadline(2_000).race(Promise.resolve(1), 0), 1);
 });
 
-test("blames a restart only for a new error that appears soon after it in previously healthy work", async () => {
+test("attributes an error to a restart only if it's new, appears soon afterward, and the task used to succeed", async () => {
   const causeAfter = async (before: readonly (string | undefined)[], waitMs: number): Promise<number | undefined> => {
     const shop = new Shop();
     for (const message of before) await shop.mail(message);
@@ -218,7 +218,7 @@ test("blames a restart only for a new error that appears soon after it in previo
   assert.is(await causeAfter([], minute), undefined);
 });
 
-test("shows downtime along with the occurrences it missed", async () => {
+test("shows downtime along with the occurrences missed during it", async () => {
   const shop = new Shop();
   await shop.add("feed", { cron: "0 * * * *", misfire: "skip" });
   await shop.rig.clock.advance("90m");
@@ -364,21 +364,21 @@ test("the timer table loads recent runs incrementally when it runs out of time",
   );
 });
 
-test("cached groups don't mistake a new timer for the previous holder of its index", async () => {
+test("cached groups handle a timer index that's reused by a new timer", async () => {
   const { rig, context } = new Shop();
   await rig.add("first", { task: "mail", cron: "0 1 * * *" });
   const timerGroups = await TimerGrouping.of(context, null);
   const { timers } = rig.engine.data;
-  const walk = async (): Promise<number> => {
+  const countTimers = async (): Promise<number> => {
     let count = 0;
     await timerGroups.forEachTimer(context, () => count++);
     return count;
   };
   await rig.add("later", { task: "mail", cron: "0 1 * * *" });
-  assert.is(await walk(), 2);
+  assert.is(await countTimers(), 2);
   const timerIndex = timers.indexOf("first") as number;
   timers.remove([timerIndex]);
-  assert.equal([timers.insert("acme\u241fother"), await walk()], [timerIndex, 1]);
+  assert.equal([timers.insert("acme\u241fother"), await countTimers()], [timerIndex, 1]);
 });
 
 test("unnamed processes get a default name based on their kind", async () => {

@@ -27,7 +27,7 @@ test("a stopped queue has no drain time, whatever its recent rate", () => {
   const recent = { drainsInMs: 600_000, isGrowing: false };
   equal(
     [{}, { waiting: 0 }, { isPaused: true }, { processCount: 0 }].map(
-      (more) => drainsIn({ ...queue, ...more }, recent).label,
+      (overrides) => drainsIn({ ...queue, ...overrides }, recent).label,
     ),
     ["~10 min", "", "Paused", "Stalled"],
   );
@@ -45,7 +45,7 @@ test("one bulk enqueue doesn't count as the arrival rate", () => {
   is(arrivalsPerMinute({ buckets: buckets.map(() => null), recent: { isGrowing: false } }), undefined);
 });
 
-test("the preview of new limits follows the strictest one", () => {
+test("previewLimits() applies the strictest limit", () => {
   const groups = [{ group: "acme", waitingCount: 100, retryingCount: 0, runningCount: 6 }];
   const details = { queue, groups, maxGroupRunningCount: 6, errors: [], hasAllErrors: true, tasks: [], processes: [] };
   match(previewLimits(details, { concurrency: 8, groupConcurrency: 10 }), /\b4 more/);

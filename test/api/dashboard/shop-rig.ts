@@ -21,7 +21,7 @@ export class Shop {
   }
 
   get context(): DashboardContext {
-    const { engine, commands, source: history } = this.rig;
+    const { engine, commands, runHistory: history } = this.rig;
     return { ...this.#service.runtime, engine, commands, history };
   }
 

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { EventFeed, EventsQuery, MissingOnNodes } from "../../../src/api/contract/results.ts";
+import type { EventFeed, EventsQuery, PrerequisiteReport } from "../../../src/api/contract/results.ts";
 import { openApi, type ServerApi } from "../../../src/api/handlers/engine-api.ts";
 import { type JournalEvent, type Replay, reconnectWindowMs } from "../../../src/api/telemetry/event-feeds.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
@@ -286,7 +286,7 @@ test("events() replays missed events after reconnecting to another process, or r
   const reader = first.events({}, () => undefined);
   const position = reader.position();
   await rig.settle(schedule(first, "a", mail));
-  assert.is(reader.position(), undefined, "there are unread events");
+  assert.is(reader.position(), undefined, "no position is reported while events are unread");
   const [seen] = reader.take().events;
   first.close();
 
@@ -328,7 +328,7 @@ test("cluster.missing lists the programs that a node lacks for its timers", asyn
     await service.rig.settle(schedule(api, `backup ${n}`, { every: "1h", command: ["/no/such/program"] }));
   }
   await service.rig.settle(schedule(api, "mail", mail));
-  const [node] = ((await service.call("cluster.missing")) as MissingOnNodes).nodes;
+  const [node] = ((await service.call("cluster.missing")) as PrerequisiteReport).nodes;
   assert.ok(node !== undefined);
   const { count, timers } = node;
   assert.equal([count, timers.length], [12, 10]);

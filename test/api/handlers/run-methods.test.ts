@@ -149,7 +149,7 @@ test("run.wait aborts when the caller disconnects", async () => {
   const { runId } = await service.rig.settle(service.rig.commands.trigger("endless", undefined, 0));
   const controller = new AbortController();
   const waiting = service.call("run.wait", { id: "endless", runId }, controller.signal);
-  controller.abort(new KronError("KRON_CANCELLED", "Not wanted any more"));
+  controller.abort(new KronError("KRON_CANCELLED", "The caller disconnected"));
   await assertRejects(waiting, "KRON_CANCELLED");
   is(service.runtime.events.has("run"), false, "the listener is removed");
 });

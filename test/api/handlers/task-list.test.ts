@@ -14,7 +14,7 @@ test("task.list shows each task's processes and its waiting, running, retrying a
   equal(await service.call("task.list"), []);
   rig.task("mail", ({ payload }) => {
     if (payload === "hang") return new Promise(() => undefined);
-    if (payload === "never") throw new NonRetriableError("No such box");
+    if (payload === "never") throw new NonRetriableError("No such mailbox");
     if (payload === "later") throw new Error("Busy");
     return payload;
   });

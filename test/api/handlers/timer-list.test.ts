@@ -116,7 +116,7 @@ test("rejects invalid parameters and suggests corrections", async () => {
   }
 });
 
-test("adding or removing timers during a scan doesn't affect the others", async () => {
+test("adding or cancelling timers during a scan doesn't affect the others", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
   while (stream.items.length < 1) await nextTick();

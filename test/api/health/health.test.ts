@@ -57,7 +57,7 @@ test("a failed timer is an issue until it succeeds, even while its next run caus
     await expect();
   }));
 
-test("without expect or timeout, a job is hung at twice its task's longest success", () =>
+test("without expect or timeout, a job counts as hung at twice its task's longest successful run", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task<number>("render", ({ payload }) => new Promise<void>((done) => clock.wakeAfter(payload * 60_000, done)));
     await kron.enqueue("render", 5);
@@ -74,7 +74,7 @@ test("without expect or timeout, a job is hung at twice its task's longest succe
     await expect();
   }));
 
-test("occurrences that a pause caused to be missed aren't an issue", () =>
+test("occurrences missed during a pause aren't an issue", () =>
   withLab(async ({ kron, clock, expect }) => {
     await kron.schedule("report", { cron: "0 * * * *" }, () => undefined);
     await kron.pause("report");
@@ -85,7 +85,7 @@ test("occurrences that a pause caused to be missed aren't an issue", () =>
     await expect();
   }));
 
-test("a fault in hundreds of timers takes eleven rows", () =>
+test("hundreds of failing timers collapse into ten issues and a summary", () =>
   withLab(async ({ kron, clock }) => {
     kron.task("renew", { maxAttempts: 1 }, brokenHandler("Declined").handler);
     await Promise.all(
@@ -97,7 +97,7 @@ test("a fault in hundreds of timers takes eleven rows", () =>
     assertHas(issues[10] as HealthIssue, { kind: "more-timers", count: 240 });
   }));
 
-test("a tenant sees only its own issues, and its own share of a shared pause", () =>
+test("a tenant sees only its own issues, and a shared pause counts only its own jobs", () =>
   withLab(async ({ kron, clock }) => {
     const [acme, globex] = [kron.tenant("acme"), kron.tenant("globex")];
     kron.task("mail", { maxAttempts: 1 }, brokenHandler("Bounced").handler);
@@ -117,7 +117,7 @@ test("a tenant sees only its own issues, and its own share of a shared pause", (
     assert.equal([(await acme.health()).resolved.length, (await globex.health()).resolved.length], [1, 0]);
   }));
 
-test("issues survive a restart, and nothing unmeasured passes while Kron is stopped", async () => {
+test("issues survive a restart, and checks that need a runtime stay pending while Kron is stopped", async () => {
   const [dataDir, clock] = [freshDirectory(), new VirtualClock()];
   const open = (): Lab => {
     const lab = openLab({ dataDir }, clock);

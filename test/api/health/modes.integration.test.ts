@@ -42,7 +42,7 @@ for (const mode of modes) {
   }
 }
 
-test("HTTP returns the same issues as the socket, and a tenant only its own", async () => {
+test("HTTP returns the same issues as the socket, and a tenant sees only its own", async () => {
   const rig = new ServerRig();
   await rig.start();
   const kron = createKron({ dataDir: `${rig.directory}/data` });

@@ -6,7 +6,7 @@ import type { Health, HealthIssue } from "../../../src/core/health/health.ts";
 import type { Kron, KronOptions } from "../../../src/index.ts";
 import type { VirtualClock } from "../../../src/testing.ts";
 
-/** A started instance. */
+/** A running Kron instance and its virtual clock. */
 export interface Lab {
   readonly kron: Kron;
   readonly clock: VirtualClock;
@@ -55,7 +55,7 @@ const [minute, hour] = [60_000, 3_600_000];
 /** The four outages come first, and between them cover the first four checks. */
 export const scenarios: readonly Scenario[] = [
   {
-    name: "failure rate: every job of a task has died for eight days",
+    name: "failure rate: a task's jobs have all died for eight days",
     async play({ kron, clock, expect }) {
       const backup = brokenHandler("Access denied");
       kron.task("backup", { maxAttempts: 1 }, backup.handler);
@@ -94,7 +94,7 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "retry storms: every attempt of 200 jobs has failed for an hour",
+    name: "retry storms: 200 jobs have been failing for an hour",
     async play({ kron, clock, expect }) {
       const charge = brokenHandler("503 from the bank");
       kron.task("charge", { retry: { maxAttempts: 10, base: "10m" } }, charge.handler);

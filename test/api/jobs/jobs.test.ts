@@ -34,7 +34,7 @@ class Shop {
   }
 
   start<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    const { engine, commands, source: history } = this.rig;
+    const { engine, commands, runHistory: history } = this.rig;
     const events = new EventHub({ has: () => false, emit: () => undefined });
     return executeOperation({ engine, commands, history, events }, name, input);
   }
@@ -130,7 +130,7 @@ test("lists each state in order, with totals that agree with counts(), whether o
     missed: [],
   };
   const deadRows = (await shop.list("dead")).rows;
-  for (const _ of ["in the state", "evicted"]) {
+  for (const _ of ["resident", "evicted"]) {
     const { totals, partialStates, rows } = await shop.list("dead");
     for (const [state, ids] of Object.entries(expected)) {
       equal([await shop.ids(state as JobState, { limit: 1 }), totals[state as JobState]], [ids, ids.length], state);
@@ -151,7 +151,7 @@ test("lists each state in order, with totals that agree with counts(), whether o
   is(await codeOf(() => shop.list("dead", { queue: "nope" })), "KRON_QUEUE_NOT_FOUND");
 });
 
-test("job.get has every start condition, and the key that the handler gets", async () => {
+test("job.get returns every start condition and the handler's idempotency key", async () => {
   const shop = await busyShop();
   await shop.call("queue.pause", { queue: "mail" });
   const { conditions, idempotencyKey } = await shop.call("job.get", { id: "second" });
@@ -178,7 +178,7 @@ test("job.get has every start condition, and the key that the handler gets", asy
   is(await codeOf(() => shop.call("job.get", { id: "nope" })), "KRON_TIMER_NOT_FOUND");
 });
 
-test("queue.details has groups, processes, and errors whose queries list their jobs", async () => {
+test("queue.details returns groups, processes, and errors, with a query that finds each error's jobs", async () => {
   const shop = await busyShop();
   await shop.evict();
   const { groups, errors, tasks, processes } = await shop.call("queue.details", { queue: "mail", tenant: "" });
@@ -200,7 +200,7 @@ test("queue.details has groups, processes, and errors whose queries list their j
   );
 });
 
-test("a bulk retry covers evicted jobs and several batches, keeps their keys, and never repeats", async () => {
+test("a bulk retry covers evicted jobs and several batches, preserves idempotency keys, and runs only once", async () => {
   const shop = new Shop();
   await shop.enqueue(names("old", 600), { payload: "Down" });
   await shop.evict();
@@ -249,7 +249,7 @@ test("bulk changes recheck each job, and leave recurring timers alone", async ()
   assertLogVerifies(shop.rig.store.entries());
 });
 
-test("a selection leaves out a job that was enqueued again after asOf", async () => {
+test("a selection excludes a job that was re-enqueued after asOf", async () => {
   const shop = new Shop();
   await shop.enqueue("again");
   await shop.enqueue("old", { after: "1h" });
@@ -299,13 +299,13 @@ test("dismissing a recurring timer lasts until its next result", async () => {
   assertLogVerifies(shop.rig.store.entries());
 });
 
-test("counts the dead jobs that the history limits drop, unless they were dismissed", async () => {
+test("counts dead jobs dropped by the history limits, unless they were dismissed", async () => {
   const shop = new Shop();
   const { data, logWriter } = shop.rig.engine;
   await shop.enqueue(["evicted", "dismissed"], { payload: "Down" });
   await shop.call("timer.dismiss", { id: "dismissed" });
   await shop.evict();
-  await shop.enqueue("in the state", { payload: "Down" });
+  await shop.enqueue("resident", { payload: "Down" });
   await shop.rig.settle(logWriter.submit([Kind.IDS_DROPPED, data.historyCount, data.historyCount]));
   equal(data.droppedDeadJobs, { count: 1, lastAtMs: shop.rig.clock.nowMs() });
   await shop.evict();
@@ -326,7 +326,7 @@ test("job.copy enqueues one copy of an evicted job, in its tenant and with its o
   equal([shop.started.length, new Set(shop.started.map(({ key }) => key)).size], [2, 2]);
 });
 
-test("dead counts follow the evicted jobs, even if their total stays the same", async () => {
+test("per-tenant dead counts track evicted jobs, even if the total stays the same", async () => {
   const shop = new Shop();
   const deadCounts = async () => [
     (await shop.call("queue.get", { queue: "mail", tenant: "acme" })).dead,
@@ -341,7 +341,7 @@ test("dead counts follow the evicted jobs, even if their total stays the same", 
   equal(await deadCounts(), [0, 1]);
 });
 
-test("a retried job has been waiting since the retry, and is listed in its place in line", async () => {
+test("a retried job's wait time starts at the retry, and it's listed in execution order", async () => {
   const shop = new Shop({ concurrency: 1 });
   await shop.enqueue("dead", { payload: "Down" });
   await shop.rig.clock.advance(72 * hour);
@@ -359,7 +359,7 @@ test("a retried job has been waiting since the retry, and is listed in its place
   );
 });
 
-test("a repeated selection leaves out a timer or job that has finished a run since asOf", async () => {
+test("a repeated selection excludes a timer or job that has finished a run since asOf", async () => {
   const shop = new Shop();
   await shop.call("timer.schedule", {
     id: "cron",
@@ -395,7 +395,7 @@ test("a tenant doesn't see who paused or updated a shared queue", async () => {
   }
 });
 
-test("a selection leaves out a job that was cancelled after asOf, without ever running", async () => {
+test("a selection excludes a job that was cancelled after asOf, without ever running", async () => {
   const shop = new Shop();
   await shop.enqueue(["before", "after"], { after: "1h" });
   await shop.call("timer.cancel", { id: "before" });
@@ -406,7 +406,7 @@ test("a selection leaves out a job that was cancelled after asOf, without ever r
   equal(await shop.ids("cancelled"), ["after"]);
 });
 
-test("a selection leaves out a job that was dismissed after asOf", async () => {
+test("a selection excludes a job that was dismissed after asOf", async () => {
   const shop = new Shop();
   await shop.enqueue(["before", "after"], { payload: "Down" });
   await shop.call("timer.dismiss", { id: "before" });

@@ -50,12 +50,12 @@ test("each cursor reads or drops every matching event exactly once, in order", (
 });
 
 test("a stalled cursor retains a bounded number of events and bytes without affecting other cursors", () => {
-  for (const [message, count, maxHeld] of [
+  for (const [message, count, maxRetained] of [
     ["small", maxRingEvents + 10, maxRingEvents],
     ["x".repeat(1024 * 1024), 40, 16],
   ] as const) {
     const { runtime } = new ServiceRig();
-    const [dropped, held, readByOther]: [number[], number[], number[]] = [[], [], []];
+    const [dropped, retained, readByOther]: [number[], number[], number[]] = [[], [], []];
     const stalled = openCursor(runtime, { names: ["log"], onDrop: (event) => dropped.push(numberOf(event)) });
     const other: EventCursor = openCursor(runtime, {
       names: ["log"],
@@ -65,9 +65,9 @@ test("a stalled cursor retains a bounded number of events and bytes without affe
     const all = Array.from({ length: count }, (_, atMs) => atMs);
     const line = { timerId: "a", runId: "run_0", attempt: 1, level: "info", message } as const;
     for (const atMs of all) runtime.events.emit("log", { ...line, atMs });
-    read(stalled, held);
-    ok(held.length <= maxHeld && held.length >= maxHeld - 1, String(held.length));
-    equal([...dropped, ...held], all);
+    read(stalled, retained);
+    ok(retained.length <= maxRetained && retained.length >= maxRetained - 1, String(retained.length));
+    equal([...dropped, ...retained], all);
     equal(readByOther, all);
   }
 });

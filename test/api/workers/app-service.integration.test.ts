@@ -48,7 +48,7 @@ test("connections that arrive while the service is loading share one instance", 
   let services = 0;
   const runtime = {
     engine: { signals: {}, readerFormats: [] },
-    attaching: { begin: () => services++ },
+    attaching: { onServiceCreated: () => services++ },
   } as unknown as Required<ServedRuntime>;
   const attach = lazyMethods(runtime, quiet).get("app.attach");
   assert.ok(attach?.kind === "link");
@@ -100,9 +100,11 @@ test("validates an attached app's registration like a local one", async () => {
 test("app.register accepts active timers and returns the IDs it doesn't recognize", async () => {
   const client = await attach();
   await leader.schedule("here", { every: "1h" }, () => "here");
-  await leader.schedule("over", { every: "1h" }, () => "here");
-  await leader.cancel("over");
-  assert.equal(await client.call("app.register", { ids: ["here", "over", "none"] }), { unknown: ["over", "none"] });
+  await leader.schedule("cancelled", { every: "1h" }, () => "here");
+  await leader.cancel("cancelled");
+  assert.equal(await client.call("app.register", { ids: ["here", "cancelled", "none"] }), {
+    unknown: ["cancelled", "none"],
+  });
   for (const ids of [undefined, "here", [5], Array(maxIdsPerRequest + 1).fill("here")]) {
     assert.is(await codeOf(() => client.call("app.register", { ids: ids ?? null })), "KRON_IPC_PROTOCOL");
   }

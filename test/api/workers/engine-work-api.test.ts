@@ -57,16 +57,16 @@ test("an expired lease retries the run immediately and invalidates the old fenci
   const work = new WorkerRig(rig);
   await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 1, maxInterruptions: 1 } });
   await rig.clock.advance("1s");
-  const lost = await work.claimOne("frozen");
+  const lost = await work.claimOne("stalled");
   await rig.clock.advance("29s");
   assert.is(rig.view("t").state, "running");
   await rig.clock.advance("2s");
   assert.is(rig.view("t").state, "retrying");
-  assert.equal(await work.succeed("frozen", lost), ["not-active"]);
+  assert.equal(await work.succeed("stalled", lost), ["not-active"]);
   const claim = await work.claimOne("w");
   assert.equal([claim.runId, claim.attempt, claim.idempotencyKey], [lost.runId, 2, lost.idempotencyKey]);
   assert.ok(claim.fencingToken > lost.fencingToken);
-  assert.equal(await work.report("frozen", { ...attemptRefOf(lost), outcome: "succeeded" }), ["not-lease-holder"]);
+  assert.equal(await work.report("stalled", { ...attemptRefOf(lost), outcome: "succeeded" }), ["not-lease-holder"]);
   assert.equal(await work.report("w", { ...attemptRefOf(lost), outcome: "succeeded" }), ["stale-token"]);
   assert.equal(await work.fail("w", claim), ["ok"]);
   const [row] = rig.history("t");
@@ -83,7 +83,7 @@ test("an expired lease retries the run immediately and invalidates the old fenci
       .eventsOf("worker")
       .map(({ type, workerId }) => `${type} ${workerId}`)
       .slice(0, 2),
-    ["WORKER_REGISTERED frozen", "WORKER_LOST frozen"],
+    ["WORKER_REGISTERED stalled", "WORKER_LOST stalled"],
   );
   assert.equal(checkState(rig.engine.data), []);
 });
@@ -92,7 +92,7 @@ test("accepts a result that arrived on time but was read after an event loop sta
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   const { clock } = rig;
-  for (const id of ["ends", "hangs"]) await rig.add(id, { after: 0, task: "mail", timeout: "5s" });
+  for (const id of ["finishes", "hangs"]) await rig.add(id, { after: 0, task: "mail", timeout: "5s" });
   await rig.add("other", { every: "100ms" }, () => undefined);
   const [first, second] = [await work.claimOne("w"), await work.claimOne("w")];
   const monotonicMs = clock.monotonicMs.bind(clock);
@@ -108,11 +108,11 @@ test("a worker with an expired lease gets no runs from its pending poll", async 
   const work = new WorkerRig(rig);
   await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 2, backoff: "fixed", base: "1s" } });
   await rig.clock.advance("1s");
-  await work.claimOne("frozen");
-  const suspendedPoll = work.requestWork("frozen", { waitMs: 60_000 });
+  await work.claimOne("stalled");
+  const stalledPoll = work.requestWork("stalled", { waitMs: 60_000 });
   const healthyPoll = work.requestWork("alive", { waitMs: 60_000 });
   await rig.clock.advance("40s");
-  assert.is((await suspendedPoll).length, 0);
+  assert.is((await stalledPoll).length, 0);
   assert.is((await healthyPoll)[0]?.attempt, 2);
 });
 
@@ -309,7 +309,7 @@ test("a worker is told to stop a cancelled or timed-out run, and gets its grace 
   assert.is(rig.history("u")[0]?.outcome, "CANCELLED");
 });
 
-test("an attempt that a worker's shutdown interrupts is reassigned immediately, and doesn't count", async () => {
+test("an attempt interrupted by a worker's shutdown is reassigned immediately and doesn't count toward maxAttempts", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail", maxAttempts: 2 });
@@ -324,7 +324,7 @@ test("a cancelled run isn't reassigned when it's released", async () => {
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
   const claim = await work.claimOne("w");
-  const { state } = await new RunCommands(rig.engine, rig.commands, rig.source).cancel(claim.runId);
+  const { state } = await new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(claim.runId);
   assert.is(state, "stopping");
   assert.equal(await work.report("w", { ...attemptRefOf(claim), outcome: "released" }), ["ok"]);
   assert.equal(await work.claim("other"), []);
@@ -355,16 +355,18 @@ test("heartbeat() drops progress of more than 4 KiB, but renews the lease", asyn
   await rig.add("t", { after: 0, task: "mail" });
   const claim = await work.claimOne("w");
   const sendProgress = (value: string): Promise<unknown> =>
-    rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(claim), progress: value }]).then(() => "kept", codeOf));
+    rig.settle(
+      work.api.heartbeat("w", null, [{ ...attemptRefOf(claim), progress: value }]).then(() => "accepted", codeOf),
+    );
   for (let n = 0; n < 3; n++) {
     await rig.clock.advance("15s");
     assert.is(await sendProgress("x".repeat(4_094)), "KRON_PAYLOAD_INVALID");
   }
   assert.is(rig.view("t").state, "running");
-  assert.is(await sendProgress("x".repeat(4_093)), "kept");
+  assert.is(await sendProgress("x".repeat(4_093)), "accepted");
 });
 
-test("a worker's timer waits indefinitely and applies its misfire policy to missed occurrences", async () => {
+test("a task timer waits indefinitely for a worker, then applies its misfire policy", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("often", { every: "1m", task: "mail", overlap: "skip" });

@@ -129,13 +129,13 @@ test("strips carriage returns and reports their lines", () => {
   assert.equal(carriageReturnLines, [1, 2, 3]);
 });
 
-test("classifies each line of arbitrary input at most once", () => {
+test("classifies each line of arbitrary input exactly once", () => {
   fc.assert(
     fc.property(fc.string({ maxLength: 60, unit: "binary-ascii" }), (text) => {
       const { entries, variables, problems } = parseCrontab(text, false);
       const lines = text.split("\n");
       const meaningful = lines.filter((line) => /[^ \t\r]/.test(line) && !/^[ \t]*#/.test(line));
-      assert.ok(entries.length + variables.length + problems.length >= meaningful.filter((l) => l.trim()).length - 1);
+      assert.ok(entries.length + variables.length + problems.length >= meaningful.filter((l) => l.trim()).length);
       const numbers = [...entries, ...variables, ...problems].map(({ line }) => line);
       assert.is(new Set(numbers).size, numbers.length, "a line was classified twice");
       for (const { line, column } of problems) assert.ok(column >= 1 && column <= (lines[line - 1] ?? "").length + 1);

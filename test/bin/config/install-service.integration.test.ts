@@ -76,7 +76,7 @@ test("doesn't overwrite an existing unit without --force", () => {
   assert.match(readFileSync(path, "utf8"), /^ExecStart=/m);
 });
 
-test("rejects invalid options before writing anything", () => {
+test("rejects invalid options", () => {
   const { directory, file } = createSpecialCharDirectory();
   for (const [args, output] of [
     [["--name", "a/b"], /--name to contain only letters/],

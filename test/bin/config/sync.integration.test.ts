@@ -71,105 +71,105 @@ test("config print reports every error, as text or JSON", () => {
 
 test("timer add reschedules a one-time timer, but sync doesn't", () => {
   const once = { after: "1h", http: "https://example.org/" };
-  const at = createFixture({ timers: { once } });
+  const fixture = createFixture({ timers: { once } });
   const dueMs = (): number =>
-    (kronJson(["timer", "list", "--data-dir", at.dataDir]).timers as [{ nextRunAtMs: number }])[0].nextRunAtMs;
-  sync(at);
+    (kronJson(["timer", "list", "--data-dir", fixture.dataDir]).timers as [{ nextRunAtMs: number }])[0].nextRunAtMs;
+  sync(fixture);
   const declaredMs = dueMs();
-  writeFileSync(at.file, JSON.stringify({ timers: { once: { ...once, retry: false } } }));
-  assert.match(sync(at).stdout, /done: 1 .*update/);
+  writeFileSync(fixture.file, JSON.stringify({ timers: { once: { ...once, retry: false } } }));
+  assert.match(sync(fixture).stdout, /done: 1 .*update/);
   assert.is(dueMs(), declaredMs);
-  const add = ["timer", "add", "once", "--after", "1h", "--http", once.http, "--data-dir", at.dataDir];
+  const add = ["timer", "add", "once", "--after", "1h", "--http", once.http, "--data-dir", fixture.dataDir];
   for (let call = 0; call < 2; call++) assert.is(kronJson(add).action, "updated");
   assert.ok(dueMs() > declaredMs);
 });
 
 test("creates, updates, and prunes timers", () => {
-  const at = createFixture({ timers: { backup, poll: { every: "5m", http: "https://example.org/" } } });
-  const dry = sync(at, "--dry-run");
+  const fixture = createFixture({ timers: { backup, poll: { every: "5m", http: "https://example.org/" } } });
+  const dry = sync(fixture, "--dry-run");
   assert.is(dry.exitCode, 0, dry.stderr);
   assert.match(dry.stdout, /create\s+backup\s+0 3 \* \* \* Europe\/Riga/);
   assert.match(dry.stdout, /nothing was changed: 2 to create/);
-  assert.throws(() => readFileSync(join(at.dataDir, "kron.lock")), /ENOENT/);
+  assert.throws(() => readFileSync(join(fixture.dataDir, "kron.lock")), /ENOENT/);
 
-  assert.match(sync(at).stdout, /done: 2 created/);
-  assert.match(sync(at).stdout, /done: 2 unchanged/);
+  assert.match(sync(fixture).stdout, /done: 2 created/);
+  assert.match(sync(fixture).stdout, /done: 2 unchanged/);
   const changed = { ...backup, cron: "0 4 * * *", env: { PGPASSWORD: "sesame" } };
-  writeFileSync(at.file, JSON.stringify({ timers: { backup: changed } }));
-  const update = sync(at);
+  writeFileSync(fixture.file, JSON.stringify({ timers: { backup: changed } }));
+  const update = sync(fixture);
   assert.match(update.stdout, /update\s+backup\s+cron: "0 3 \* \* \*" → "0 4 \* \* \*"; env\.PGPASSWORD: /);
   assert.match(update.stdout, /keep\s+poll\s+no longer declared; use --prune/);
   assert.not.match(update.stdout, /hunter2|sesame/);
-  const json = kronJson(["sync", "--config", at.file, "--data-dir", at.dataDir, "--prune"]);
+  const json = kronJson(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir, "--prune"]);
   assert.equal(json.steps, [
     { kind: "unchanged", id: "backup", adopts: false, isUncertain: false },
     { kind: "prune", id: "poll" },
   ]);
-  assert.equal(states(at), ["backup scheduled", "poll cancelled"]);
-  assert.is(kron(["doctor", "--data-dir", at.dataDir]).exitCode, 0);
+  assert.equal(states(fixture), ["backup scheduled", "poll cancelled"]);
+  assert.is(kron(["doctor", "--data-dir", fixture.dataDir]).exitCode, 0);
 });
 
 test("an empty config prunes only with --allow-empty", () => {
-  const at = createFixture({ timers: { backup } });
-  sync(at);
-  writeFileSync(at.file, "{}");
-  const rejected = sync(at, "--prune");
+  const fixture = createFixture({ timers: { backup } });
+  sync(fixture);
+  writeFileSync(fixture.file, "{}");
+  const rejected = sync(fixture, "--prune");
   assert.is(rejected.exitCode, 2);
   assert.match(rejected.stderr, /--allow-empty/);
-  writeFileSync(at.file, "{");
-  assert.is(sync(at, "--prune", "--allow-empty").exitCode, 2, "an invalid config prunes nothing");
-  assert.equal(states(at), ["backup scheduled"]);
-  writeFileSync(at.file, "{}");
-  assert.is(sync(at, "--prune", "--allow-empty").exitCode, 0);
-  assert.equal(states(at), ["backup cancelled"]);
+  writeFileSync(fixture.file, "{");
+  assert.is(sync(fixture, "--prune", "--allow-empty").exitCode, 2, "an invalid config prunes nothing");
+  assert.equal(states(fixture), ["backup scheduled"]);
+  writeFileSync(fixture.file, "{}");
+  assert.is(sync(fixture, "--prune", "--allow-empty").exitCode, 0);
+  assert.equal(states(fixture), ["backup cancelled"]);
 });
 
 test("never changes an app's timers, or a directory whose runtime is unreachable", async () => {
-  const at = createFixture({ timers: { mine: backup } });
-  const runtime = new Kron({ dataDir: at.dataDir, logger: quiet, ipc: false });
+  const fixture = createFixture({ timers: { mine: backup } });
+  const runtime = new Kron({ dataDir: fixture.dataDir, logger: quiet, ipc: false });
   await runtime.schedule("code", { every: "1h" }, () => undefined);
   await runtime.start();
-  const locked = sync(at);
+  const locked = sync(fixture);
   assert.is(locked.exitCode, 5, locked.stderr);
   await runtime.pause("code");
   await runtime.shutdown();
-  assert.is(sync(at, "--prune").exitCode, 0);
-  writeFileSync(at.file, JSON.stringify({ timers: { code: backup } }));
-  const rejected = sync(at, "--prune");
+  assert.is(sync(fixture, "--prune").exitCode, 0);
+  writeFileSync(fixture.file, JSON.stringify({ timers: { code: backup } }));
+  const rejected = sync(fixture, "--prune");
   assert.is(rejected.exitCode, 1);
   assert.match(rejected.stdout, /reject\s+code\s+an app already uses this ID/);
-  assert.equal(states(at), ["code paused", "mine scheduled"]);
+  assert.equal(states(fixture), ["code paused", "mine scheduled"]);
 });
 
 test("leaves paused timers paused and accounts for a pruned timer's due occurrences", async () => {
-  const at = createFixture({ timers: { a: { every: "10ms", overlap: "skip", command: ["true"] }, b: backup } });
-  sync(at);
-  const runtime = new Kron({ dataDir: at.dataDir, logger: quiet });
+  const fixture = createFixture({ timers: { a: { every: "10ms", overlap: "skip", command: ["true"] }, b: backup } });
+  sync(fixture);
+  const runtime = new Kron({ dataDir: fixture.dataDir, logger: quiet });
   await runtime.start();
   await runtime.pause("a");
   await runtime.pause("b");
   await runtime.shutdown();
-  writeFileSync(at.file, JSON.stringify({ timers: { b: { ...backup, cron: "0 5 * * *" } } }));
-  assert.is(sync(at, "--prune").exitCode, 0);
-  assert.equal(states(at), ["a cancelled", "b paused"]);
-  const doctor = kron(["doctor", "--data-dir", at.dataDir]);
+  writeFileSync(fixture.file, JSON.stringify({ timers: { b: { ...backup, cron: "0 5 * * *" } } }));
+  assert.is(sync(fixture, "--prune").exitCode, 0);
+  assert.equal(states(fixture), ["a cancelled", "b paused"]);
+  const doctor = kron(["doctor", "--data-dir", fixture.dataDir]);
   assert.is(doctor.exitCode, 0, doctor.stdout);
 });
 
 test("applies changes through a live runtime", async () => {
-  const at = createFixture({ timers: { backup, poll: { every: "1h", command: ["true"], payload: { n: 1 } } } });
-  const runtime = new Kron({ dataDir: at.dataDir, logger: quiet });
+  const fixture = createFixture({ timers: { backup, poll: { every: "1h", command: ["true"], payload: { n: 1 } } } });
+  const runtime = new Kron({ dataDir: fixture.dataDir, logger: quiet });
   await runtime.start();
   try {
     const syncLive = async (...extraArgs: string[]): Promise<Result> =>
-      await kronAsync(["sync", "--config", at.file, "--data-dir", at.dataDir, ...extraArgs]);
+      await kronAsync(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir, ...extraArgs]);
     assert.match((await syncLive("--dry-run")).stdout, /nothing was changed: 2 to create/);
     assert.is((await runtime.list()).length, 0);
     assert.is((await syncLive("--offline")).exitCode, 5, "--offline can't bypass the runtime");
     const created = await syncLive();
     assert.match(created.stdout, /done: 2 created/, created.stderr);
     assert.match((await syncLive()).stdout, /done: 2 unchanged/);
-    writeFileSync(at.file, JSON.stringify({ timers: { backup: { ...backup, cron: "0 9 * * *" } } }));
+    writeFileSync(fixture.file, JSON.stringify({ timers: { backup: { ...backup, cron: "0 9 * * *" } } }));
     assert.match((await syncLive("--prune")).stdout, /update\s+backup\s+cron: .*\n.*prune\s+poll/);
     const states = (await runtime.list()).map(({ id, state }) => `${id} ${state}`);
     assert.equal(states, ["backup scheduled", "poll cancelled"]);
@@ -187,9 +187,15 @@ test("looks for the config in the working directory", () => {
 });
 
 test("names the invalid flag or environment variable", () => {
-  const at = ["config", "print", "--data-dir", scratchDirectory()];
-  assert.match(kron([...at, "--drain", "soon"]).stderr, /^kron: Expected --drain to be a duration such as "30s"/);
-  assert.match(kron(at, { KRON_TZ: "Europe/Rigga" }).stderr, /^kron: Expected KRON_TZ to be an IANA time zone, got/);
+  const printArgs = ["config", "print", "--data-dir", scratchDirectory()];
+  assert.match(
+    kron([...printArgs, "--drain", "soon"]).stderr,
+    /^kron: Expected --drain to be a duration such as "30s"/,
+  );
+  assert.match(
+    kron(printArgs, { KRON_TZ: "Europe/Rigga" }).stderr,
+    /^kron: Expected KRON_TZ to be an IANA time zone, got/,
+  );
 });
 
 test.run();

@@ -86,7 +86,7 @@ test("a restored directory has the same timers and history, and passes doctor", 
 
 test("restore warns about timers whose working directory is missing", () => {
   const source = fresh();
-  for (const [id, cwd] of Object.entries({ here: "/", gone: "/no/such/folder" }))
+  for (const [id, cwd] of Object.entries({ here: "/", gone: "/no/such/directory" }))
     assert.is(
       kron(["timer", "add", id, "--every", "1h", "--cwd", cwd, "--data-dir", source, "--", "true"]).exitCode,
       0,
@@ -94,7 +94,7 @@ test("restore warns about timers whose working directory is missing", () => {
   const { stderr } = kron(["restore", backUp(source), "--data-dir", fresh()]);
   assert.match(
     stderr,
-    /again\nnote: gone: directory \/no\/such\/folder not found; the timer will fail until that's fixed\n$/,
+    /again\nnote: gone: directory \/no\/such\/directory not found; the timer will fail until that's fixed\n$/,
   );
 });
 
@@ -294,8 +294,8 @@ test("restore rejects truncated or corrupt backups and leaves no files behind", 
   const corruptBackups: [string, Buffer][] = [
     ["empty", Buffer.alloc(0)],
     ["text", Buffer.from("hello ".repeat(1_000))],
-    ["cut short", intact.subarray(0, -1)],
-    ["longer", Buffer.concat([intact, Buffer.alloc(1)])],
+    ["truncated", intact.subarray(0, -1)],
+    ["extra byte", Buffer.concat([intact, Buffer.alloc(1)])],
     ["half", intact.subarray(0, intact.length / 2)],
   ];
   for (let at = 0; at < intact.length; at += 401) {

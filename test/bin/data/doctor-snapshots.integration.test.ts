@@ -118,7 +118,7 @@ test("reports a damaged older snapshot, which doesn't prevent startup", () => {
   }
 });
 
-test("reports missing entries and an impossible startup when both snapshots are damaged", () => {
+test("reports missing entries and that Kron can't start when both snapshots are damaged", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) damageFile(join(copy, name));
@@ -161,8 +161,8 @@ test("reports leftover files, quarantined files, and a second backend's snapshot
   for (const name of ["kron.snapshot.next", "kron.snapshot-lock", "kron.snapshot.damaged-17"]) {
     writeFileSync(join(copy, name), "x", { mode: 0o600 });
   }
-  const byCode = noteCodes(runDoctor(copy, [])).sort();
-  assert.equal(byCode, ["leftover", "leftover", "quarantined"]);
+  const sortedCodes = noteCodes(runDoctor(copy, [])).sort();
+  assert.equal(sortedCodes, ["leftover", "leftover", "quarantined"]);
   const both = copyOf(lmdb);
   const older = await openLmdbBackend(join(both, "kron.snapshot.1"), { disk: nodeDisk, readOnly: true });
   const plain = await openFileBackend(join(both, "kron.snapshot.pages"), { disk: nodeDisk, clock: systemClock() });

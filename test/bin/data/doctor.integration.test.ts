@@ -138,14 +138,14 @@ test("names the task that a job is waiting for while Kron is stopped", async () 
 });
 
 test("explains why each unfinished occurrence has no outcome yet", async () => {
-  const at = encodeDefinition(onceOf());
+  const oneTime = encodeDefinition(onceOf());
   const directory = await directoryWithEntries(
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "due", everyMinute, 0, minuteMs, null]],
-    [0, [Kind.TIMER_CREATED, "running", at, 5, 5, null], [Kind.TIMER_CREATED, "retrying", at, 5, 5, null]],
-    [0, [Kind.TIMER_CREATED, "waiting", at, 5, 5, null]],
+    [0, [Kind.TIMER_CREATED, "running", oneTime, 5, 5, null], [Kind.TIMER_CREATED, "retrying", oneTime, 5, 5, null]],
+    [0, [Kind.TIMER_CREATED, "waiting", oneTime, 5, 5, null]],
     [5, [Kind.RUN_DUE, 1, 5, 0, 0, 1], [Kind.RUN_DUE, 2, 5, 0, 0, 1], [Kind.RUN_DUE, 3, 5, 0, 0, 0]],
     [6, [Kind.RUN_FAILED, 7, 7, 1, minuteMs, 0, boom]],
-    [6, [Kind.TIMER_CREATED, "interrupted", at, 5, 5, null]],
+    [6, [Kind.TIMER_CREATED, "interrupted", oneTime, 5, 5, null]],
     [7, [Kind.RUN_DUE, 4, 5, 0, 0, 1]],
     [8, [Kind.RUN_LOST, 11, 11, 1, minuteMs, 0, boom, null, 1]],
   );
@@ -204,12 +204,15 @@ test("notes timers that can't run on this machine", async () => {
   const directory = await directoryWithEntries(
     [0, [Kind.RUNTIME_STARTED, "a"]],
     [0, [Kind.TIMER_CREATED, "here", encodeDefinition(timer("/")), 0, 1_000, null]],
-    [0, [Kind.TIMER_CREATED, "there", encodeDefinition(timer("/no/such/folder")), 0, 1_000, null]],
+    [0, [Kind.TIMER_CREATED, "there", encodeDefinition(timer("/no/such/directory")), 0, 1_000, null]],
     [0, [Kind.TIMER_CREATED, "mail", encodeDefinition(mail), 0, 1_000, null]],
   );
   const { exitCode, stdout } = kron(doctorArgs(directory, 1));
   assert.is(exitCode, 0);
-  assert.match(stdout, /missing: Timer "there" cannot run on this machine: directory \/no\/such\/folder not found\n/);
+  assert.match(
+    stdout,
+    /missing: Timer "there" cannot run on this machine: directory \/no\/such\/directory not found\n/,
+  );
   assert.match(stdout, /missing: Timer "mail" cannot run on this machine: module \/no\/such\/mail\.js not found\n/);
   assert.not.match(stdout, /Timer "here"/);
 });

@@ -137,7 +137,7 @@ if (hasTmux()) {
     writeSync(file, `${timerLine("a")}\n`);
     await terminal.shows(/reading lines {2}1\d\d bytes/);
     closeSync(file);
-    const screen = await terminal.shows(/ended with 2/);
+    const screen = await terminal.shows(/exited with 2/);
     assert.not.match(screen, /reading lines/);
     assert.match(screen, /^before\n(kron: |line 1: )/);
     terminal.close();

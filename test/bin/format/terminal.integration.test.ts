@@ -66,13 +66,13 @@ test("OutputQueue loses only the output whose write failed", () => {
 
 /** An app that prints 2 MB, followed by its PID and `FORCE_COLOR`. */
 const noisyApp = `for (let i = 0; i < 2_000; i++) console.log("x".repeat(1_000));
-console.log("app", process.pid, "colours", process.env.FORCE_COLOR);
+console.log("app", process.pid, "colors", process.env.FORCE_COLOR);
 setInterval(() => {}, 1_000);`;
 
 const waitForLastLine = (directory: string): Promise<RegExpExecArray> => {
   const log = join(directory, ".kron", "logs", "app.log");
   const findLastLine = () =>
-    existsSync(log) ? (/app (\d+) colours (\w+)/.exec(readFileSync(log, "utf8")) ?? undefined) : undefined;
+    existsSync(log) ? (/app (\d+) colors (\w+)/.exec(readFileSync(log, "utf8")) ?? undefined) : undefined;
   return until(findLastLine, "the app's last line is in the log");
 };
 
@@ -137,7 +137,12 @@ function inStoppedTerminal(args: readonly string[], cwd: string) {
     printed += text;
   });
   const number = async (line: number): Promise<number> =>
-    Number(await until(() => printed.split("\n").slice(0, -1)[line], `line ${line} about ${args}`));
+    Number(
+      await until(
+        () => printed.split("\n").slice(0, -1)[line],
+        `output line ${line} from the terminal running ${args}`,
+      ),
+    );
   return { pid: () => number(0), exitCode: () => number(1), close };
 }
 

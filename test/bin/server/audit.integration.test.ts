@@ -67,13 +67,13 @@ test("a missing or empty log is an error", async () => {
 
 test("verify lists the gaps that the server recorded", async () => {
   const directory = logDirectory();
-  const event = { ...eventOf("7 records had no room"), action: "audit.lost" };
+  const event = { ...eventOf("7 records were dropped"), action: "audit.lost" };
   const lost = nextRecord(JSON.parse(lines[3] ?? ""), event, "n1", Date.UTC(2026, 5, 11));
   appendFileSync(join(directory, "kron.audit.jsonl"), `${formatAuditLine(lost)}\n`);
   writeFileSync(join(directory, "kron.audit.behind"), "");
   const { stdout } = await batch.run(["audit", "verify", "--data-dir", directory]);
   assert.equal(stdout.trimEnd().split("\n").slice(1), [
-    "gap: record 5 at 2026-06-11T00:00:00Z: 7 records had no room",
+    "gap: record 5 at 2026-06-11T00:00:00Z: 7 records were dropped",
     "gap: the records after 5 couldn't be written to disk",
   ]);
 });

@@ -60,12 +60,12 @@ test("responds to an admin's HTTP shutdown request, and doesn't print a custom t
   const path = join(scratchDirectory(), "cluster.token");
   writeFileSync(path, `${token}\n`, { mode: 0o600 });
   const { run, port } = await serve("--cluster-token-file", path);
-  assert.not.match(run.stdout, /token:/);
   const waiting = send(port, "POST", "/v1/workers/poll", { token, body: { worker_id: "w", tasks: ["x"] } });
   const { status, json } = await send(port, "POST", "/v1/runtime/shutdown", { token });
   assert.equal([status, json], [200, { shutdown: "requested" }]);
   assert.is((await waiting).text, "null");
   assert.is((await run.exited()).exitCode, 0);
+  assert.not.match(run.stdout, /token:/);
 });
 
 test("a signal during shutdown doesn't shorten the drain timeout", async () => {

@@ -13,7 +13,7 @@ import { type LiveProcess, spawnKronAndWait, startRuntime } from "../live-proces
 
 const test = suite("timer and job commands");
 const dataDir = join(scratchDirectory(), "data");
-const at = ["--data-dir", dataDir];
+const commonArgs = ["--data-dir", dataDir];
 let runtime: LiveProcess;
 
 test.before(async () => {
@@ -25,7 +25,7 @@ test.after(async () => {
 });
 
 function json(...args: readonly string[]): Record<string, unknown> {
-  return kronJson([...args, ...at]);
+  return kronJson([...args, ...commonArgs]);
 }
 
 function timer(id: string): Record<string, unknown> {
@@ -39,7 +39,7 @@ test("pause and resume are durable and idempotent", () => {
   const { state, pid, via } = runtimeInfo as Record<string, unknown>;
   assert.equal([state, pid, via], ["running", runtime.child.pid, "socket"]);
   assert.is(timer("quick").state, "paused");
-  const again = kron(["timer", "pause", "quick", ...at]);
+  const again = kron(["timer", "pause", "quick", ...commonArgs]);
   assert.equal([again.exitCode, again.stdout, again.stderr], [0, "quick: was already paused\n", ""]);
   assert.is(json("timer", "resume", "quick").changed, true);
   assert.is(json("timer", "resume", "quick").changed, false);
@@ -53,7 +53,7 @@ test("trigger starts a run, and --wait prints its result", () => {
   const { finishedRun } = json("timer", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
   const { outcome, result, isManual } = finishedRun as Record<string, unknown>;
   assert.equal([outcome, result, isManual], ["SUCCEEDED", { payload: { n: "5" } }, true]);
-  const printed = kron(["timer", "trigger", "quick", "--wait", ...at]);
+  const printed = kron(["timer", "trigger", "quick", "--wait", ...commonArgs]);
   assert.match(printed.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
 });
 
@@ -64,14 +64,14 @@ test("trigger rejects invalid options and unknown timers", () => {
     [["quick", "--wait", "--wait-timeout", "soon"], 2],
     [["quikc"], 3],
   ] as const) {
-    const result = kron(["timer", "trigger", ...args, ...at]);
+    const result = kron(["timer", "trigger", ...args, ...commonArgs]);
     assert.equal([result.exitCode, result.stdout], [exitCode, ""], args.join(" "));
   }
-  assert.match(kron(["timer", "trigger", "quikc", ...at]).stderr, /Did you mean "quick"\?/);
+  assert.match(kron(["timer", "trigger", "quikc", ...commonArgs]).stderr, /Did you mean "quick"\?/);
 });
 
 test("--wait-timeout stops waiting without cancelling the run", () => {
-  const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--wait-timeout", "50ms", ...at]);
+  const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--wait-timeout", "50ms", ...commonArgs]);
   assert.is(exitCode, 1);
   assert.match(stderr, /run_\w+ didn't finish within 50ms\nhint: It hasn't been cancelled/);
   assert.is(timer("endless").state, "running");
@@ -92,8 +92,8 @@ test("--wait survives a runtime crash and restart", async () => {
 
 test("--wait reports each failed attempt once", async () => {
   const add = ["timer", "add", "failing", "--every", "1h", "--max-attempts", "3", "--retry-base", "1h"];
-  assert.is(kron([...add, ...at, "--", "false"]).exitCode, 0);
-  const waiting = new KronProcess(["timer", "trigger", "failing", "--wait", ...at]);
+  assert.is(kron([...add, ...commonArgs, "--", "false"]).exitCode, 0);
+  const waiting = new KronProcess(["timer", "trigger", "failing", "--wait", ...commonArgs]);
   for (const attempt of [1, 2]) {
     await until(
       () => waiting.stderr.includes(`failing: attempt ${attempt} failed, retrying in `),
@@ -111,13 +111,13 @@ test("enqueue deduplicates by ID, and --wait prints the result", () => {
   assert.match(String(timerId), /^double:/);
   const { outcome, result } = finishedRun as Record<string, unknown>;
   assert.equal([action, via, outcome, result], ["created", "socket", "SUCCEEDED", 42]);
-  const once = ["enqueue", "double", "4", "--id", "four", ...at];
+  const once = ["enqueue", "double", "4", "--id", "four", ...commonArgs];
   assert.equal([kron(once).stdout, kron(once).stdout], ["four: created\n", "four: unchanged\n"]);
   assert.match(kron([...once, "--wait"]).stdout, /^four: SUCCEEDED in .*: 8\n$/);
-  const failed = kron(["enqueue", "fail", "--wait", ...at]);
+  const failed = kron(["enqueue", "fail", "--wait", ...commonArgs]);
   assert.is(failed.exitCode, 1);
   assert.match(failed.stdout, /^fail:\S+: DEAD in .*: NonRetriableError: boom\n$/);
-  const rejected = kron(["enqueue", "double", "{to:1}", ...at]);
+  const rejected = kron(["enqueue", "double", "{to:1}", ...commonArgs]);
   assert.equal([rejected.exitCode, rejected.stdout], [2, ""]);
   assert.match(rejected.stderr, /Expected the payload to be JSON, got "{to:1}".*\nhint: Quote it for the shell: '/);
 });
@@ -131,7 +131,7 @@ test("enqueue stores only the given job options and leaves the rest to the task"
 });
 
 test("task list shows each task's processes, and enqueue warns if there are none", async () => {
-  const enqueued = kron(["enqueue", "duoble", "4", ...at]);
+  const enqueued = kron(["enqueue", "duoble", "4", ...commonArgs]);
   assert.is(enqueued.exitCode, 0);
   const delayReason = 'no process handles task "duoble"';
   assert.is(enqueued.stderr, `note: the run can't start yet: ${delayReason}. Did you mean "double"?\n`);
@@ -152,24 +152,24 @@ test("task list shows each task's processes, and enqueue warns if there are none
       ["fail", [runtime.child.pid]],
     ],
   );
-  const { stdout } = kron(["task", "list", ...at]);
+  const { stdout } = kron(["task", "list", ...commonArgs]);
   assert.match(stdout, /^TASK +PROCESSES +WAITING +RUNNING +RETRYING +DEAD\n/);
   assert.match(stdout, new RegExp(`^fail +pid ${runtime.child.pid} +0 +0 +0 +\\d+$`, "m"));
   assert.match(stdout, /^duoble +none +2 +0 +0 +0$/m);
-  kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
+  kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...commonArgs]);
   // For a few seconds after startup, Kron gives processes time to register the task.
-  const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
+  const status = (): string => kron(["timer", "status", "later", ...commonArgs]).stdout;
   await until(
     () => /^state: +orphaned \(no running process has registered its task\)$/m.test(status()),
     "the timer is orphaned",
   );
   assert.match(
-    kron(["timer", "trigger", "later", ...at]).stderr,
+    kron(["timer", "trigger", "later", ...commonArgs]).stderr,
     `note: the run can't start yet: ${delayReason}. Did you`,
   );
   assert.is(json("timer", "trigger", "later").delayedBy, delayReason);
-  assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${delayReason}$`, "m"));
-  kron(["timer", "cancel", "later", ...at]);
+  assert.match(kron(["doctor", ...commonArgs]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${delayReason}$`, "m"));
+  kron(["timer", "cancel", "later", ...commonArgs]);
 });
 
 test("trigger and enqueue succeed if the runtime stops right after committing", async () => {
@@ -215,10 +215,10 @@ test("run list shows unfinished runs, and run cancel cancels them", async () => 
   );
   const runId = String(runs[0]?.runId);
   assert.match(
-    kron(["run", "list", ...at]).stdout,
+    kron(["run", "list", ...commonArgs]).stdout,
     new RegExp(`^RUN .*\n(.*\n)*${runId}  endless  running +1/3 +manual`),
   );
-  const short = kron(["run", "cancel", runId.replace(/run_0*/, ""), ...at]);
+  const short = kron(["run", "cancel", runId.replace(/run_0*/, ""), ...commonArgs]);
   assert.is(short.exitCode, 3);
   assert.match(short.stderr, new RegExp(`hint: Did you mean ${runId}\\?`));
   const { state } = json("run", "cancel", runId);
@@ -230,13 +230,13 @@ test("run list shows unfinished runs, and run cancel cancels them", async () => 
     reason,
   } = (await until(newest, "the run has stopped")) as Record<string, unknown>;
   assert.equal([finishedRunId, outcome, reason], [runId, "CANCELLED", "requested"]);
-  const { exitCode, stderr } = kron(["run", "cancel", runId, ...at]);
+  const { exitCode, stderr } = kron(["run", "cancel", runId, ...commonArgs]);
   assert.is(exitCode, 3);
   assert.match(stderr, /doesn't exist or has already finished\nhint: /);
 });
 
 test("retry starts a failed run's next attempt immediately", async () => {
-  const failed = kron(["timer", "trigger", "flaky", "--wait", "--wait-timeout", "300ms", ...at]);
+  const failed = kron(["timer", "trigger", "flaky", "--wait", "--wait-timeout", "300ms", ...commonArgs]);
   assert.is(failed.exitCode, 1, "the second attempt is an hour away");
   assert.is(timer("flaky").state, "retrying");
   const { runId, isNewRun } = json("timer", "retry", "flaky");
@@ -248,28 +248,39 @@ test("retry starts a failed run's next attempt immediately", async () => {
     attempts,
   } = (await until(newest, "the run has finished")) as Record<string, unknown>;
   assert.equal([finishedRunId, outcome, attempts], [runId, "SUCCEEDED", 2]);
-  assert.is(kron(["timer", "retry", "flaky", ...at]).exitCode, 1);
+  assert.is(kron(["timer", "retry", "flaky", ...commonArgs]).exitCode, 1);
 });
 
-test("add creates or updates a command timer idempotently, and rm cancels it", () => {
+test("add creates or updates a command timer idempotently, and the timer can be cancelled", () => {
   const add = (...words: string[]) => json("timer", "add", "shell", ...words);
   const script = ["--", process.execPath, "-e", "process.stdout.write('hello')"];
-  const created = kron(["timer", "add", "shell", "--every", "1h", "--max-attempts", "1", ...at, "--json", ...script]);
+  const created = kron([
+    "timer",
+    "add",
+    "shell",
+    "--every",
+    "1h",
+    "--max-attempts",
+    "1",
+    ...commonArgs,
+    "--json",
+    ...script,
+  ]);
   const { action, via, nextRunAtMs } = JSON.parse(created.stdout) as Record<string, unknown>;
   assert.equal([action, via, typeof nextRunAtMs], ["created", "socket", "number"]);
   const retry = ["--max-attempts", "1"];
-  const again = kron(["timer", "add", "shell", "--every", "1h", ...retry, ...at, ...script]);
+  const again = kron(["timer", "add", "shell", "--every", "1h", ...retry, ...commonArgs, ...script]);
   assert.match(again.stdout, /^shell: unchanged, due /);
   const { finishedRun } = json("timer", "trigger", "shell", "--wait");
   assert.is((finishedRun as { outcome: string }).outcome, "SUCCEEDED");
   assert.is(add("--every", "2h", "--http", "http://127.0.0.1:9/").action, "updated");
-  const cancelled = kron(["timer", "cancel", "shell", ...at]);
+  const cancelled = kron(["timer", "cancel", "shell", ...commonArgs]);
   assert.is(cancelled.stdout, "shell: cancelled\n");
   assert.is(timer("shell").state, "cancelled");
 });
 
 test("update changes only the given options, online or offline", () => {
-  for (const dataDirArgs of [at, ["--data-dir", join(scratchDirectory(), "data")]]) {
+  for (const dataDirArgs of [commonArgs, ["--data-dir", join(scratchDirectory(), "data")]]) {
     const run = (...words: string[]) => kron(["timer", ...words.slice(0, 2), ...dataDirArgs, ...words.slice(2)]);
     const limits = ["--timeout", "1m", "--history-count", "7", "--misfire", "all", "--misfire-max", "3"];
     run("add", "kept", "--cron", "0 2 * * *", "--tz", "Europe/Riga", ...limits, "--env", "TOKEN=secret", "--", "true");
@@ -296,12 +307,12 @@ test("update changes only the given options, online or offline", () => {
     assert.match(run("update", "kept", "--retry-base", "much").stderr, /\nhint: .*--retry-base/);
     assert.equal([run("update", "kept").exitCode, run("update", "nobody", "--timeout", "1s").exitCode], [2, 3]);
   }
-  kron(["timer", "cancel", "kept", ...at]);
+  kron(["timer", "cancel", "kept", ...commonArgs]);
 });
 
 test("add reports a schedule that's entirely in the past, online or offline", () => {
   const once = ["timer", "add", "late", "--at", "2020-01-01T00:00:00Z", "--misfire", "skip"];
-  for (const where of [at, ["--data-dir", scratchDirectory()]]) {
+  for (const where of [commonArgs, ["--data-dir", scratchDirectory()]]) {
     const { stdout, stderr } = kron([...once, ...where, "--", process.execPath]);
     assert.equal(
       [stdout, stderr.includes("the timer won't run until")],
@@ -320,7 +331,7 @@ test("add accounts for --misfire skip when the due time has just passed", () => 
     hourAgo,
     "--misfire",
     "skip",
-    ...at,
+    ...commonArgs,
     "--",
     process.execPath,
   ]);
@@ -341,7 +352,7 @@ test("add names the invalid option", () => {
     [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /--cwd requires a command/],
     [[" ", "--every", "1h", "--", "true"], /timer ID/],
   ] as const) {
-    const { exitCode, stderr } = kron(["timer", "add", ...at, ...args]);
+    const { exitCode, stderr } = kron(["timer", "add", ...commonArgs, ...args]);
     assert.is(exitCode, 2, `${args.join(" ")}: ${stderr}`);
     assert.match(stderr, message);
   }

@@ -95,10 +95,10 @@ test("omits the context.log hint for a command with no output", async () => {
 
 test("still shows a removed timer's output", async () => {
   const dataDir = await exampleDirectory();
-  const path = runLogPath(dataDir, "forgotten", "run_0000000001");
+  const path = runLogPath(dataDir, "removed", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, "kept\n");
-  assert.is(kron(["run", "logs", "forgotten", "--data-dir", dataDir]).stdout, "kept\n");
+  assert.is(kron(["run", "logs", "removed", "--data-dir", dataDir]).stdout, "kept\n");
   rmSync(join(dataDir, "logs"), { recursive: true });
 });
 

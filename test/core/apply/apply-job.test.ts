@@ -1,4 +1,4 @@
-/** The races that `apply` decides for a job. Each record here may have been planned before the one that precedes it was applied. */
+/** How `apply` resolves races on a job. Each record here may have been planned before the previous record was applied. */
 
 import * as assert from "uvu/assert";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
@@ -112,7 +112,7 @@ test("a move keeps a retrying or snoozed run, and a request replaces it", () => 
   }
 });
 
-test("a cancellation that lands after the start makes any ending but success a cancellation", () => {
+test("a job that's cancelled after it starts ends up cancelled, unless the attempt succeeds", () => {
   for (const ending of [...unsuccessfulEndings, undefined]) {
     const lab = new JobLab();
     const run = lab.start();
@@ -126,7 +126,7 @@ test("a cancellation that lands after the start makes any ending but success a c
   }
 });
 
-test("a cancellation rejects a later start, and outlasts reuse of the ID", () => {
+test("a cancelled job can't start, and a cancelled run stays cancelled when its ID is reused", () => {
   const pending = new JobLab();
   pending.do([Kind.TIMER_CANCELLED, pending.timer]);
   pending.rejected([Kind.RUN_DUE, pending.timer, 9_000, 0, 0, 1], "KRON_TIMER_STATE");

@@ -177,13 +177,12 @@ class Model {
     this.#consumed.set(timerIndex, Math.max(latest, lastMs));
   }
 
-  /** Whether the current entry has exactly one record. */
   get #isSingleRecordEntry(): boolean {
     return this.log.at(-1)?.length === 2;
   }
 
-  #expect(condition: boolean, what: string): void {
-    if (!condition) assert.unreachable(`${what}; the log is ${inspect(this.log, { depth: 9, breakLength: 160 })}`);
+  #expect(condition: boolean, message: string): void {
+    if (!condition) assert.unreachable(`${message}; the log is ${inspect(this.log, { depth: 9, breakLength: 160 })}`);
   }
 
   #liveRuns(): number[] {

@@ -43,7 +43,7 @@ test("RUN_DUE creates a running or waiting run and advances the timer", () => {
 test("RUN_DUE is rejected for any occurrence but the next", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const exhausted = lab.create("ended", cronOf("0 0 1 1 * 2020"), 0);
+  const exhausted = lab.create("exhausted", cronOf("0 0 1 1 * 2020"), 0);
   for (const [scheduledAtMs, nextAtMs] of [
     [10_999, 12_000],
     [11_001, 12_000],
@@ -95,7 +95,7 @@ test("limits running attempts only by concurrency when overlap is allowed", () =
   lab.succeed(first);
   lab.run([Kind.RUN_STARTED, third.id, 1]);
   assert.is(fourth.state, "waiting");
-  const unlimited = lab.create("free", definitionOf({ overlap: "allow" }), 11_000);
+  const unlimited = lab.create("unlimited", definitionOf({ overlap: "allow" }), 11_000);
   for (let i = 11; i < 20; i++) lab.due(unlimited, i * 1_000, (i + 1) * 1_000);
   assert.is(lab.state.runningCount, 11);
 });

@@ -19,7 +19,7 @@ function write(state: State, atMs: number, record: LogRecord): string | undefine
 
 const expiries = ({ tokens }: State) => tokens?.map(({ digest, expiresAtMs }) => [Number(digest[0]), expiresAtMs]);
 
-test("a name can be reused only by rotating it or once it has expired, and a repeated request has no effect", () => {
+test("a name can be reused only by rotating its token or after the token expires, and a repeated request has no effect", () => {
   const state = new State();
   assert.is(write(state, 0, [Kind.TOKEN_CREATED, token("ci", 1)]), "accepted");
   assert.is(write(state, 0, [Kind.TOKEN_CREATED, token("ci", 1)]), "accepted");
@@ -34,7 +34,7 @@ test("a name can be reused only by rotating it or once it has expired, and a rep
       [2, 520],
       [3, 900],
     ],
-    "a rotation never extends a token",
+    "a rotation never extends a token's lifetime",
   );
   assert.is(write(state, 900, [Kind.TOKEN_CREATED, token("ci", 4)]), "accepted");
   assert.equal(expiries(state), [[4, null]]);

@@ -22,7 +22,7 @@ interface Fixture {
   readonly waiting: Run;
 }
 
-function scene(): Fixture {
+function createFixture(): Fixture {
   const lab = new StateLab({ maxEvictable: 1 });
   const timer = lab.create("a", definitionOf({ overlap: "allow", concurrency: 2 }), 11_000);
   for (const id of ["gone", "done"]) lab.do([Kind.TIMER_CANCELLED, lab.create(id, onceOf(), 11_000)]);
@@ -36,8 +36,8 @@ function scene(): Fixture {
 }
 
 /** Corrupts a valid state and asserts that `checkState` reports a problem matching `message`. */
-function assertDetects(message: RegExp, corrupt: (scene: Fixture) => unknown): void {
-  const fixture = scene();
+function assertDetects(message: RegExp, corrupt: (fixture: Fixture) => unknown): void {
+  const fixture = createFixture();
   assert.equal(checkState(fixture.state), []);
   corrupt(fixture);
   const problems = checkState(fixture.state);
@@ -107,7 +107,7 @@ test("detects runs whose state contradicts their attempts", () => {
 });
 
 test("detects attempts beyond the retry limit, unless an earlier policy allowed them", () => {
-  const fixture = scene();
+  const fixture = createFixture();
   const { timers, timerIndex, state } = fixture;
   const number = state.definitions.retain(definitionOf({ overlap: "allow", retry: noRetry }));
   state.definitions.release(timers.definition.get(timerIndex));
@@ -178,8 +178,8 @@ test("detects impossible statuses and due times", () => {
     timers.nextAtMs.set(timerIndex, 14_000),
   );
   assertDetects(/neither a due time nor a run/, ({ lab }) => {
-    lab.create("still", definitionOf(), 11_000);
-    lab.state.timers.nextAtMs.set(lab.timerIndex("still"), 0);
+    lab.create("stuck", definitionOf(), 11_000);
+    lab.state.timers.nextAtMs.set(lab.timerIndex("stuck"), 0);
   });
   assertDetects(/is due at 11000, which is not after 11000/, ({ lab }) => {
     lab.create("once", onceOf(), 11_000);

@@ -359,7 +359,7 @@ test("reports timers that will never be due again", () => {
   const lab = new StateLab();
   lab.create("once", onceOf(), 7);
   lab.create("cron", everyMinute, 0);
-  lab.create("spent", cronOf("0 0 1 1 * 1970"), 0);
+  lab.create("exhausted", cronOf("0 0 0 1 1 * 1970"), 0);
   lab.create("delay", fixedDelay, 7);
   for (const id of ["once", "delay"]) lab.state.timers.nextAtMs.set(lab.timerIndex(id), 0);
   const findings = new Findings();

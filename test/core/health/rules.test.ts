@@ -1,7 +1,7 @@
-/** The health rules' thresholds, hysteresis, and merging, on hand-made facts. */
+/** The health rules' thresholds, hysteresis, and merging, tested with handwritten facts. */
 
 import * as assert from "uvu/assert";
-import { assessHealth, emptyHealthMemory, updateHealthMemory } from "../../../src/core/health/assess.ts";
+import { assessHealth, noTrackedIssues, updateTrackedIssues } from "../../../src/core/health/assess.ts";
 import type { HealthFacts, RecentRuns, RuntimeFacts, Workload } from "../../../src/core/health/facts.ts";
 import { summarize } from "../../api/health/scenarios.ts";
 import { suite } from "../../support/suite.ts";
@@ -37,21 +37,21 @@ function recentRuns(count: number, deadCount = 0): RecentRuns {
 }
 
 function waitingFor(minutes: number): Partial<Workload> {
-  const waiting = { count: 1, sinceMs: nowMs - minutes * minute, joinedCount: 0, leftCount: 1 };
+  const waiting = { count: 1, sinceMs: nowMs - minutes * minute, arrivedCount: 0, drainedCount: 1 };
   return { waiting, recent: recentRuns(0) };
 }
 
 /** Assesses each set of facts in turn, and returns how many issues were open and resolved after each. */
 function play(...steps: readonly HealthFacts[]): string[] {
-  let memory = emptyHealthMemory;
+  let tracked = noTrackedIssues;
   return steps.map((facts) => {
-    memory = updateHealthMemory(facts, memory);
-    const { issueCount, resolved } = assessHealth(facts, memory);
+    tracked = updateTrackedIssues(facts, tracked);
+    const { issueCount, resolved } = assessHealth(facts, tracked);
     return `${issueCount}/${resolved.length}`;
   });
 }
 
-test("a failure rate raises at 10% of at least 3 jobs, and clears below 5%", () => {
+test("a failure-rate issue opens at 10% of at least 3 jobs, and clears below 5%", () => {
   const dying = (count: number, deadCount: number) =>
     factsOf({ lastDeathMs: nowMs, recent: recentRuns(count, deadCount) });
   assert.equal(play(dying(2, 2), dying(100, 9), dying(100, 10), dying(100, 5), dying(100, 4)), [
@@ -59,7 +59,7 @@ test("a failure rate raises at 10% of at least 3 jobs, and clears below 5%", () 
   ]);
 });
 
-test("a retry storm raises at 25% of attempts and 10 jobs, and clears below 10%", () => {
+test("a retry-storm issue opens at 25% of attempts and 10 jobs, and clears below 10%", () => {
   const retrying = (count: number, successCount: number) => {
     const failedAtMs = Array.from({ length: count }, () => nowMs);
     const facts = { count, unfinishedCount: count, sinceMs: nowMs, stuckSinceMs: 0, failedAtMs };
@@ -70,38 +70,38 @@ test("a retry storm raises at 25% of attempts and 10 jobs, and clears below 10%"
   ]);
 });
 
-test("a backlog raises at 15 minutes, and clears below half of that", () => {
+test("a backlog issue opens at 15 minutes, and clears below half of that", () => {
   assert.equal(play(...[14, 15, 8, 7].map((age) => factsOf(waitingFor(age)))), ["0/0", "1/0", "1/0", "0/1"]);
 });
 
-test("an issue that's excused or can't be measured isn't resolved", () => {
+test("an issue isn't reported as resolved just because its task is paused or can't be measured", () => {
   const behind = factsOf(waitingFor(20));
   const paused = factsOf({ ...waitingFor(20), isPaused: true });
   const unscanned = { ...behind, workloads: undefined };
   assert.equal(play(behind, paused, unscanned, factsOf({})), ["1/0", "0/0", "0/0", "0/1"]);
-  assert.is(assessHealth(unscanned, emptyHealthMemory).status, "unknown");
+  assert.is(assessHealth(unscanned, noTrackedIssues).status, "unknown");
 });
 
 test("a check is pending until the history that it needs has been read", () => {
-  const { status, checks } = assessHealth(factsOf({ lastDeathMs: nowMs }), emptyHealthMemory);
+  const { status, checks } = assessHealth(factsOf({ lastDeathMs: nowMs }), noTrackedIssues);
   assert.equal([status, checks[1]], ["unknown", { name: "failure-rate", status: "pending" }]);
 });
 
-test("a task without a process absorbs its backlog and its unresponsive worker, but not during a deploy", () => {
+test("a no-process issue replaces the task's backlog and unresponsive-worker issues, and isn't raised during a deploy", () => {
   const unresponsive = [{ tenant: null, name: "worker-3", tasks: ["mail"], sinceMs: nowMs - 5 * minute }];
   const stranded = { ...waitingFor(20), hasProcess: false };
-  const issuesOf = (facts: HealthFacts) => summarize(assessHealth(facts, emptyHealthMemory));
+  const issuesOf = (facts: HealthFacts) => summarize(assessHealth(facts, noTrackedIssues));
   assert.equal(issuesOf(factsOf(stranded, { unresponsive })), ["critical no-process mail"]);
   assert.equal(issuesOf(factsOf({}, { unresponsive })), ["warning process-unresponsive"]);
   assert.equal(issuesOf(factsOf({ ...stranded, lastActiveMs: nowMs - 5_000 })), []);
 });
 
-test("a node without a leader passes no check, and a tenant sees only that Kron is down", () => {
+test("no checks pass on a node without a leader, and a tenant sees only that Kron is down", () => {
   const facts = factsOf({}, { role: "no-leader", lowFreeBytes: 1, droppedDeadJobs: { count: 2, lastAtMs: nowMs } });
-  const health = assessHealth(facts, emptyHealthMemory);
+  const health = assessHealth(facts, noTrackedIssues);
   assert.equal(summarize(health), ["critical no-leader", "warning disk-low", "warning dead-jobs-dropped"]);
   assert.not(health.checks.some(({ status }) => status === "passed"));
-  assert.equal(summarize(assessHealth(facts, emptyHealthMemory, "acme")), ["critical no-leader"]);
+  assert.equal(summarize(assessHealth(facts, noTrackedIssues, "acme")), ["critical no-leader"]);
 });
 
 test.run();

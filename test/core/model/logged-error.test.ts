@@ -39,7 +39,7 @@ test("a logged error round-trips unchanged", () => {
 });
 
 test("appends the cause to the message if it's an Error", () => {
-  assert.is(toLoggedError(new Error("top", { cause: new Error("below") }))[1], "top (cause: below)");
+  assert.is(toLoggedError(new Error("top", { cause: new Error("inner") }))[1], "top (cause: inner)");
   assert.is(toLoggedError(new Error("top", { cause: "text" }))[1], "top");
 });
 

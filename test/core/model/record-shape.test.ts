@@ -88,7 +88,7 @@ function assertRejects(
   );
 }
 
-test("every record kind has a schema that accepts a valid record", () => {
+test("has a schema for every record kind, and accepts valid records", () => {
   for (const kind of Object.values(Kind)) assert.ok(recordFields(kind) !== undefined, String(kind));
   assert.is(recordFields(99), undefined);
   const entry = [5, ...validRecords];
@@ -96,7 +96,7 @@ test("every record kind has a schema that accepts a valid record", () => {
   assert.equal(checkEntry([0], "here"), [0]);
 });
 
-test("rejects too few or too many fields for every kind", () => {
+test("rejects a record with too few or too many fields", () => {
   for (const record of validRecords) {
     const fields = recordFields(record[0] as number) ?? [];
     const requiredCount = fields.filter(([, , isOptional]) => isOptional !== true).length;

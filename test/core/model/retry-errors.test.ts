@@ -7,7 +7,7 @@ const test = suite("retry errors");
 
 test("recognizes NonRetriableError and RetryAfterError in their logged form", () => {
   const cause = new Error("stolen");
-  assert.ok(isNonRetriable(toLoggedError(new NonRetriableError("The card is stolen", { cause }))));
+  assert.ok(isNonRetriable(toLoggedError(new NonRetriableError("Card reported stolen", { cause }))));
   assert.not.ok(isNonRetriable(toLoggedError(cause)));
   const retryAfterError = toLoggedError(new RetryAfterError("Busy", "90s", { cause }));
   assert.is(retryAfterError[0], "RetryAfterError");

@@ -5,9 +5,9 @@ import {
   formatProcess,
   isStoredLine,
   parseProcess,
+  toLogLine,
   toStoredLine,
   toStoredProgress,
-  viewLine,
 } from "../../../src/core/model/run-details.ts";
 import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -16,7 +16,7 @@ const test = suite("run logs and progress");
 
 const storedLine = (message: unknown, fields?: unknown) =>
   toStoredLine({ atMs: 5, attempt: 1, level: "info", message: message as string, fields });
-const fieldsOf = (fields: unknown) => viewLine(storedLine("", fields)).fields;
+const fieldsOf = (fields: unknown) => toLogLine(storedLine("", fields)).fields;
 
 test("redacts secrets in a log line's message and fields", () => {
   assert.is(
@@ -44,7 +44,7 @@ test("accepts any value as a message or fields, and enforces size limits", () =>
   assert.equal(fieldsOf(JSON.parse('{"__proto__":1}')), { text: '{"__proto__":1}' });
   const circular: Record<string, unknown> = {};
   circular.self = [circular];
-  assert.equal(storedLine("round", circular).slice(3), ["round", '{"text":"fields that cannot be read"}']);
+  assert.equal(storedLine("circular", circular).slice(3), ["circular", '{"text":"[unreadable fields]"}']);
   assert.is(storedLine(Object.create(null))[3], "");
   assert.equal([toStoredProgress(1, undefined), toStoredProgress(0, 5)], [{ fraction: 1 }, { fraction: 0, note: "5" }]);
 });
@@ -66,7 +66,7 @@ test("rejects malformed stored lines, and ignores fields that aren't a JSON obje
     [5, 1, "info", "m", 1],
   ];
   assert.equal([isStoredLine(storedLine("m", {})), malformed.some(isStoredLine)], [true, false]);
-  for (const json of ["[1]", "{"]) assert.is(viewLine([5, 1, "info", "m", json]).fields, undefined);
+  for (const json of ["[1]", "{"]) assert.is(toLogLine([5, 1, "info", "m", json]).fields, undefined);
 });
 
 test("a process label round-trips", () => {

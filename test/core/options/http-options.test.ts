@@ -38,7 +38,8 @@ test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
     "http://bücher.example/",
   ])
     assert.is(parseHttp(good).url, good);
-  for (const bad of ["", 5, null, undefined, {}]) assertRejects({ url: bad }, "http.url", /to be a string/);
+  assertRejects({ url: "" }, "http.url", /to be a non-empty string/);
+  for (const bad of [5, null, undefined, {}]) assertRejects({ url: bad }, "http.url", /to be a string/);
   for (const bad of [
     "example.com",
     "ftp://a",

@@ -1,5 +1,5 @@
 import { equal, is, match, throws } from "uvu/assert";
-import { hasNoIds, parseJob, parseJobs, parseTaskOptions } from "../../../src/core/options/job-options.ts";
+import { hasOnlyGeneratedIds, parseJob, parseJobs, parseTaskOptions } from "../../../src/core/options/job-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -27,13 +27,20 @@ test("generates a missing ID, prefixed with the task name if that's at most 40 c
   match(String(idOf("x".repeat(41))), /^job:/);
 });
 
-test("hasNoIds() is true only if no job has a caller-supplied ID", () => {
+test("hasOnlyGeneratedIds() is true only if no job has a caller-supplied ID", () => {
   const [withId, withoutId] = [{ task: "mail", id: "a" }, { task: "mail" }];
   equal(
-    [hasNoIds("mail", undefined), hasNoIds("mail", {}), hasNoIds([withoutId, withoutId], undefined)],
+    [
+      hasOnlyGeneratedIds("mail", undefined),
+      hasOnlyGeneratedIds("mail", {}),
+      hasOnlyGeneratedIds([withoutId, withoutId], undefined),
+    ],
     [true, true, true],
   );
-  equal([hasNoIds("mail", { id: "a" }), hasNoIds([withoutId, withId], undefined)], [false, false]);
+  equal(
+    [hasOnlyGeneratedIds("mail", { id: "a" }), hasOnlyGeneratedIds([withoutId, withId], undefined)],
+    [false, false],
+  );
 });
 
 test("rejects unsupported options and malformed jobs instead of ignoring them", () => {

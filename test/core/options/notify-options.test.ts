@@ -58,7 +58,7 @@ test("isNotifyRule() accepts only rules with a notification definition", () => {
 });
 
 test("expect, heartbeat, and onDead round-trip as part of a definition", () => {
-  const options = { expect: { within: "2h" }, heartbeat: http, onDead: "tell" };
+  const options = { expect: { within: "2h" }, heartbeat: http, onDead: "alert" };
   const definitions = [{}, options, ...Object.entries(options).map(([name, value]) => ({ [name]: value }))].map(parse);
   assert.is(new Set(definitions.map(definitionKey)).size, 5);
   for (const definition of [...definitions, parse({ ...options, task: "a" })]) {

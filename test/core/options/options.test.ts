@@ -178,7 +178,7 @@ const invalidOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [{ after: "1s", dst: "skip" }, "KRON_OPTION_INVALID", /^dst requires cron, .* with after$/],
   [{ at: 1, dayMatch: "or" }, "KRON_OPTION_INVALID", /^dayMatch requires cron, .* with at$/],
   [{ cron: 5 }, "KRON_OPTION_INVALID", /^Expected cron to be a string, got 5$/],
-  [{ cron: "" }, "KRON_OPTION_INVALID", /^Expected cron to be a string, got an empty string$/],
+  [{ cron: "" }, "KRON_OPTION_INVALID", /^Expected cron to be a non-empty string, got an empty string$/],
   [{ cron: "  " }, "KRON_OPTION_INVALID", /empty/],
   [{ cron: "*".repeat(1_001) }, "KRON_OPTION_INVALID", /^Expected cron to have at most 1000 characters, got 1001$/],
   [{ cron: "* * * * *", timezone: 1 }, "KRON_OPTION_INVALID", /^Expected timezone to be a string, got 1$/],

@@ -59,7 +59,7 @@ test("findPending() lists live runs and respects its limit", () => {
 test("findPending() counts one occurrence if the schedule can't be evaluated", () => {
   const lab = new StateLab();
   lab.create("a", cronOf("* * * * *"), minuteMs);
-  lab.create("removed", onceOf(), 11 * minuteMs);
+  lab.create("later", onceOf(), 11 * minuteMs);
   const { due } = findPending(
     lab.state,
     9 * minuteMs,

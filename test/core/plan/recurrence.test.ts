@@ -132,7 +132,7 @@ test("fixed-delay and one-time timers have only their pending occurrence", () =>
   }
 });
 
-test("restartMs() is one period from now for a fixed delay, and 0 for any other schedule", () => {
+test("fixedDelayDueMs() is one period from now for a fixed delay, and 0 for any other schedule", () => {
   assert.is(fixedDelayDueMs(every(1_000, 0, { overlap: "delay" }).definition, 5_000), 6_000);
   assert.is(fixedDelayDueMs(every(1_000, 0).definition, 5_000), 0);
   assert.is(fixedDelayDueMs(onceOf(), 5_000), 0);

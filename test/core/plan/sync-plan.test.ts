@@ -33,7 +33,7 @@ function markOf(timer: StoredTimer | DeclaredTimer): Mark {
   return { settled: fingerprint(timer.definition, "anchorMs" in timer ? timer.anchorMs : timer.atMs) };
 }
 
-function plan(input: Partial<SyncInput> & { readonly there?: readonly StoredTimer[] }): SyncStep[] {
+function plan(input: Partial<SyncInput> & { readonly existing?: readonly StoredTimer[] }): SyncStep[] {
   return planSync({
     declared: [],
     marks: new Map(),
@@ -41,7 +41,7 @@ function plan(input: Partial<SyncInput> & { readonly there?: readonly StoredTime
     prune: false,
     adopt: false,
     ...input,
-    recorded: new Map((input.there ?? []).map((timer) => [timer.id, timer])),
+    recorded: new Map((input.existing ?? []).map((timer) => [timer.id, timer])),
   });
 }
 
@@ -51,7 +51,7 @@ test("creates missing timers and leaves matching ones unchanged, in ID order", (
   const declared = [declare("b", every), declare("a", every), declare("c", every)];
   const steps = plan({
     declared,
-    there: [recorded("a", every)],
+    existing: [recorded("a", every)],
     marks: new Map([["a", markOf(recorded("a", every))]]),
   });
   assert.equal(
@@ -68,7 +68,7 @@ test("creates missing timers and leaves matching ones unchanged, in ID order", (
 test("an update doesn't reveal a changed heartbeat URL", () => {
   const [step] = plan({
     declared: [declare("a", { ...every, heartbeat: "https://a/sesame" })],
-    there: [recorded("a", { ...every, heartbeat: "https://a/hunter2" })],
+    existing: [recorded("a", { ...every, heartbeat: "https://a/hunter2" })],
   });
   const hidden = "https://[redacted]";
   assert.equal(step?.kind === "update" && step.changes, [{ option: "heartbeat", before: hidden, after: hidden }]);
@@ -77,7 +77,7 @@ test("an update doesn't reveal a changed heartbeat URL", () => {
 test("an update lists the changed options", () => {
   const before = { every: "1h", env: { A: "1" }, payload: { n: 1 }, retry: { maxAttempts: 5 } };
   const after = { cron: "@daily", env: { A: "2" }, payload: { n: 2 }, timeout: "5s" };
-  const [step] = plan({ declared: [declare("a", after)], there: [recorded("a", before)] });
+  const [step] = plan({ declared: [declare("a", after)], existing: [recorded("a", before)] });
   assert.is(step?.kind, "update");
   assert.equal(step?.kind === "update" && step.adopts, true);
   assert.equal(step?.kind === "update" && step.changes.map(({ option, before: was, after: is }) => [option, was, is]), [
@@ -97,7 +97,7 @@ test("detects changes to at and payload, and treats an HTTP body as a single opt
   const at = (text: string): ScheduleOptions => ({ at: text });
   const [moved] = plan({
     declared: [declare("a", at("2026-01-02T00:00:00Z"))],
-    there: [recorded("a", at("2026-01-01T00:00:00Z"))],
+    existing: [recorded("a", at("2026-01-01T00:00:00Z"))],
   });
   assert.equal(moved?.kind === "update" && moved.changes.map(({ option }) => option), ["at"]);
   const http = (body: unknown): ScheduleOptions => ({
@@ -105,7 +105,7 @@ test("detects changes to at and payload, and treats an HTTP body as a single opt
     command: undefined,
     http: { url: "http://x", body },
   });
-  const [body] = plan({ declared: [declare("a", http({ n: 1 }))], there: [recorded("a", http({ n: 2 }))] });
+  const [body] = plan({ declared: [declare("a", http({ n: 1 }))], existing: [recorded("a", http({ n: 2 }))] });
   assert.equal(body?.kind === "update" && body.changes.map(({ option }) => option), ["http.body"]);
   assert.equal(optionChanges(recorded("a", { ...every, payload: 1 }), declare("a", every)), [
     { option: "payload", before: 1, after: undefined },
@@ -116,18 +116,18 @@ test("prunes an undeclared timer only on request, and only if sync owns it and i
   const owned = recorded("a", every);
   const other = recorded("a", { every: "2h" });
   const marks = new Map([["a", markOf(owned)]]);
-  assert.equal(plan({ there: [owned], marks }), [{ kind: "keep", id: "a", reason: "prune-disabled" }]);
-  assert.equal(plan({ there: [owned], marks, prune: true }), [{ kind: "prune", id: "a" }]);
-  assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", reason: "changed-since" }]);
-  assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "untrack", id: "a" }]);
-  assert.equal(plan({ there: [owned], prune: true }), [], "the timer has no mark");
+  assert.equal(plan({ existing: [owned], marks }), [{ kind: "keep", id: "a", reason: "prune-disabled" }]);
+  assert.equal(plan({ existing: [owned], marks, prune: true }), [{ kind: "prune", id: "a" }]);
+  assert.equal(plan({ existing: [other], marks, prune: true }), [{ kind: "keep", id: "a", reason: "changed-since" }]);
+  assert.equal(plan({ existing: [], marks, prune: true }), [{ kind: "untrack", id: "a" }]);
+  assert.equal(plan({ existing: [owned], prune: true }), [], "the timer has no mark");
   const pending = new Map([["a", { pending: markOf(owned).settled ?? "" }]]);
-  assert.equal(plan({ there: [owned], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
+  assert.equal(plan({ existing: [owned], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
 });
 
 test("rejects a timer that has a callback or belongs to another config file", () => {
   const callbackTimer = recorded("a", { every: "1h", command: undefined });
-  assert.equal(plan({ declared: [declare("a", every)], there: [callbackTimer] }), [
+  assert.equal(plan({ declared: [declare("a", every)], existing: [callbackTimer] }), [
     { kind: "reject", id: "a", reason: "callback", source: "" },
   ]);
   const otherMarks = new Map([["a", "/etc/other"]]);
@@ -155,10 +155,10 @@ test("doesn't recreate a one-time timer that finished and was evicted", () => {
 test("compares the other options when secrets are redacted, and flags the result as uncertain", () => {
   const options = { ...every, env: { TOKEN: "old", A: "1" } };
   const { definition } = recorded("a", options);
-  const there = { ...recorded("a", options), definition: redactDefinition(definition), hidesSecrets: true };
+  const existing = { ...recorded("a", options), definition: redactDefinition(definition), hasRedactedSecrets: true };
   const marks = new Map([["a", markOf(recorded("a", options))]]);
   const stepFor = (env: Record<string, string>): SyncStep | undefined =>
-    plan({ declared: [declare("a", { ...every, env })], there: [there], marks })[0];
+    plan({ declared: [declare("a", { ...every, env })], existing: [existing], marks })[0];
   const uncertain = stepFor({ TOKEN: "new", A: "1" });
   assert.equal([uncertain?.kind, uncertain?.kind === "unchanged" && uncertain.isUncertain], ["unchanged", true]);
   const changed = stepFor({ TOKEN: "new", A: "1", B: "2" });
@@ -166,8 +166,8 @@ test("compares the other options when secrets are redacted, and flags the result
     { option: "env.B", before: undefined, after: "[redacted]" },
   ]);
   assert.is(changed?.kind === "update" && changed.adopts, false, "fingerprints ignore secrets");
-  const withoutSecrets = { ...recorded("b", every), hidesSecrets: true };
-  const [certain] = plan({ declared: [declare("b", every)], there: [withoutSecrets] });
+  const withoutSecrets = { ...recorded("b", every), hasRedactedSecrets: true };
+  const [certain] = plan({ declared: [declare("b", every)], existing: [withoutSecrets] });
   assert.is(certain?.kind === "unchanged" && certain.isUncertain, false);
 });
 
@@ -184,7 +184,7 @@ const ids: readonly string[] = ["a", "b", "c", "d"];
 const choices: readonly ScheduleOptions[] = [every, { every: "2h" }, { cron: "@daily" }, { ...every, payload: [1] }];
 const scenarios = fc.record({
   wanted: fc.subarray([...ids]),
-  there: fc.subarray([...ids]),
+  existing: fc.subarray([...ids]),
   markedIds: fc.subarray([...ids]),
   options: fc.array(fc.constantFrom(...choices), { minLength: 12, maxLength: 12 }),
   prune: fc.boolean(),
@@ -192,12 +192,12 @@ const scenarios = fc.record({
 
 test("applying a plan creates the declared timers, and a second plan changes nothing", () => {
   fc.assert(
-    fc.property(scenarios, ({ wanted, there, markedIds, options, prune }) => {
+    fc.property(scenarios, ({ wanted, existing, markedIds, options, prune }) => {
       const option = (at: number): ScheduleOptions => options[at] ?? every;
       const declared = wanted.map((id) => declare(id, option(ids.indexOf(id))));
-      const before = there.map((id) => recorded(id, option(4 + ids.indexOf(id))));
+      const before = existing.map((id) => recorded(id, option(4 + ids.indexOf(id))));
       const marks = new Map(markedIds.map((id) => [id, markOf(recorded(id, option(8 + ids.indexOf(id))))]));
-      const input = { declared, there: before, marks, prune };
+      const input = { declared, existing: before, marks, prune };
       const steps = plan(input);
       const state = new Map(before.map((timer) => [timer.id, timer]));
       const after = new Map<string, Mark>();
@@ -214,7 +214,7 @@ test("applying a plan creates the declared timers, and a second plan changes not
       }
       for (const timer of declared) assert.equal(state.get(timer.id)?.definition, timer.definition);
       for (const { id } of before) if (!marks.has(id)) assert.ok(state.has(id), "unmarked timers are never removed");
-      const again = plan({ declared, there: [...state.values()], marks: after, prune });
+      const again = plan({ declared, existing: [...state.values()], marks: after, prune });
       for (const step of again) assert.ok(["unchanged", "keep"].includes(step.kind), step.kind);
     }),
     { numRuns: 1_000 },
@@ -224,7 +224,10 @@ test("applying a plan creates the declared timers, and a second plan changes not
 test("detects changed tags", () => {
   const [before, after] = [recorded("a", every), { ...declare("a", every), tags: ["mail"] }];
   assert.equal(optionChanges(before, after), [{ option: "tags", before: undefined, after: ["mail"] }]);
-  assert.is(plan({ declared: [after], there: [before], marks: new Map([["a", markOf(before)]]) })[0]?.kind, "update");
+  assert.is(
+    plan({ declared: [after], existing: [before], marks: new Map([["a", markOf(before)]]) })[0]?.kind,
+    "update",
+  );
 });
 
 test.run();

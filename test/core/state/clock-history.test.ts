@@ -33,8 +33,8 @@ test("an empty history treats all earlier time as elapsed", () => {
   assert.equal(history.spans, [{ fromMs: 0, toMs: 5 * dayMs }]);
 });
 
-test("hasReturned is true only when a backward step undoes an earlier forward step", () => {
-  const hasReturned = (...steps: (readonly [beforeMs: number, atMs: number])[]): boolean => {
+test("isStepUndone is true only when a backward step undoes an earlier forward step", () => {
+  const isStepUndone = (...steps: (readonly [beforeMs: number, atMs: number])[]): boolean => {
     const baseMs = Date.parse("2026-01-01T00:00:00Z");
     const history = new ClockHistory();
     history.recordStep(0, baseMs);
@@ -42,19 +42,19 @@ test("hasReturned is true only when a backward step undoes an earlier forward st
     return history.isStepUndone;
   };
   const ahead = [hourMs, 9 * dayMs] as const;
-  assert.is(hasReturned(ahead, [9 * dayMs + hourMs, 2 * hourMs]), true);
+  assert.is(isStepUndone(ahead, [9 * dayMs + hourMs, 2 * hourMs]), true);
   assert.is(
-    hasReturned(ahead, [9 * dayMs + hourMs, hourMs + 5 * minuteMs]),
+    isStepUndone(ahead, [9 * dayMs + hourMs, hourMs + 5 * minuteMs]),
     false,
     "doesn't account for the elapsed hour",
   );
-  assert.is(hasReturned(ahead, [12 * dayMs, 10 * dayMs]), false, "still within the current span");
+  assert.is(isStepUndone(ahead, [12 * dayMs, 10 * dayMs]), false, "still within the current span");
   assert.is(
-    hasReturned([hourMs, -9 * dayMs], [-9 * dayMs, dayMs], [dayMs, -5 * dayMs]),
+    isStepUndone([hourMs, -9 * dayMs], [-9 * dayMs, dayMs], [dayMs, -5 * dayMs]),
     false,
     "earlier than the start of the log",
   );
-  assert.equal([hasReturned(), new ClockHistory().isStepUndone], [false, false]);
+  assert.equal([isStepUndone(), new ClockHistory().isStepUndone], [false, false]);
 });
 
 test("a forward step of a day or more isn't trusted until it has lasted a minute", () => {

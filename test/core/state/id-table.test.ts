@@ -26,12 +26,12 @@ test("maps IDs to indexes and back until they're removed", () => {
   assert.is(table.size, 0);
 });
 
-test("partBefore() returns the prefix before a separator", () => {
+test("prefixBefore() returns the prefix before a separator", () => {
   const table = new IdTable();
   const separator = encoder.encode("␟");
   for (const [timerIndex, id] of ["acme␟report", "report", "žurnāls␟a␟b", "x␞␟", "␞"].entries())
     table.insert(timerIndex, id);
-  const parts = [0, 1, 2, 3, 4, 5].map((timerIndex) => table.partBefore(timerIndex, viewOf(separator)));
+  const parts = [0, 1, 2, 3, 4, 5].map((timerIndex) => table.prefixBefore(timerIndex, viewOf(separator)));
   assert.equal(parts, ["acme", undefined, "žurnāls", "x␞", undefined, undefined]);
 });
 
@@ -60,14 +60,17 @@ test("reads and writes IDs as bytes", () => {
   const copy = new Uint8Array(bytes.length);
   assert.is(table.copyInto(2, viewOf(copy), 4), bytes.length);
   assert.is(decoder.decode(copy.subarray(4)), "žurnāls 📅");
-  assert.throws(() => table.copyInto(2, viewOf(copy), 5), RangeError);
+  assert.throws(
+    () => table.copyInto(2, viewOf(copy), 5),
+    (error: unknown) => error instanceof RangeError,
+  );
   assert.throws(() => table.copyInto(3, viewOf(copy), 0), /index is in use/);
 });
 
 test("inserts an ID correctly after a failed lookup, whatever is looked up in between", () => {
   const table = new IdTable();
-  table.insert(0, "held");
-  for (const between of ["held", "other", "x".repeat(1_100)]) {
+  table.insert(0, "existing");
+  for (const between of ["existing", "other", "x".repeat(1_100)]) {
     const timerIndex = table.size;
     assert.is(table.indexOf(`new-${timerIndex}`), undefined);
     table.indexOf(between);
@@ -75,7 +78,7 @@ test("inserts an ID correctly after a failed lookup, whatever is looked up in be
     assert.is(table.indexOf(`new-${timerIndex}`), timerIndex);
     assert.is(table.idOf(timerIndex), `new-${timerIndex}`);
   }
-  for (let time = 0; time < 2; time++) assert.is(table.indexOf("twice"), undefined);
+  for (let i = 0; i < 2; i++) assert.is(table.indexOf("twice"), undefined);
   table.insert(7, "twice");
   assert.throws(() => table.insert(8, "twice"), /ID is new/);
 });
@@ -103,11 +106,11 @@ test("behaves like a map under random inserts and removals", () => {
       const model = new Map<string, number>();
       const timerIndexes = new Map<number, string>();
       for (const [timerIndex, id] of steps) {
-        const held = timerIndexes.get(timerIndex);
-        if (held !== undefined) {
+        const currentId = timerIndexes.get(timerIndex);
+        if (currentId !== undefined) {
           table.remove([timerIndex]);
           timerIndexes.delete(timerIndex);
-          model.delete(held);
+          model.delete(currentId);
         } else if (!model.has(id)) {
           table.insert(timerIndex, id);
           timerIndexes.set(timerIndex, id);
@@ -210,8 +213,8 @@ test("a restored table behaves like one built by inserts", () => {
     for (const timerIndex of timerIndexes) assert.is(restored.indexOf(`id-${timerIndex}`), timerIndex);
     for (let timerIndex = 200_000; timerIndex < 200_500; timerIndex++) restored.insert(timerIndex, `id-${timerIndex}`);
     restored.remove(timerIndexes);
-    const held = [restored.indexOf("id-0"), restored.indexOf("id-200001"), restored.size];
-    assert.equal(held, [undefined, 200_001, 500]);
+    const actual = [restored.indexOf("id-0"), restored.indexOf("id-200001"), restored.size];
+    assert.equal(actual, [undefined, 200_001, 500]);
   }
 });
 

@@ -3,8 +3,12 @@ import { apply } from "../../../src/core/apply/apply.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { appIdPrefix } from "../../../src/core/state/worker-table.ts";
+import {
+  encodeAuxiliaryState,
+  freezeAuxiliaryState,
+  restoreAuxiliaryState,
+} from "../../../src/snapshot/codec/auxiliary-codec.ts";
 import type { SnapshotMeta } from "../../../src/snapshot/codec/meta.ts";
-import { encodeWork, freezeWork, restoreWork } from "../../../src/snapshot/codec/work-codec.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("restart history");
@@ -31,7 +35,11 @@ test("each start records when the previous runtime stopped or last wrote, and su
     ["after-crash", "c", 6, 5, ""],
   ]);
   const restored = new State();
-  restoreWork(restored, { workerCount: 0, requestCount: 0 } as SnapshotMeta, encodeWork(freezeWork(state)));
+  restoreAuxiliaryState(
+    restored,
+    { workerCount: 0, requestCount: 0 } as SnapshotMeta,
+    encodeAuxiliaryState(freezeAuxiliaryState(state)),
+  );
   assert.equal([restored.restarts.all, restored.restarts.stoppedAtMs], [state.restarts.all, 7]);
 });
 

@@ -83,7 +83,7 @@ test("permanently retires an index once its generation counter is exhausted", ()
 test("asserts that its limits keep references within a safe integer", () => {
   assert.throws(() => new TimerTable({ maxTimers: 2 ** 24 + 1 }), /references fit in a safe integer/);
   assert.throws(() => new TimerTable({ maxGeneration: 2 ** 29 }), /references fit in a safe integer/);
-  assert.ok(Number.isSafeInteger((2 ** 29 - 1) * 2 ** 24 + 2 ** 24 - 1));
+  assert.not.throws(() => new TimerTable({ maxTimers: 2 ** 24, maxGeneration: 2 ** 29 - 1 }));
 });
 
 test("IDs, indexes, and references match a map under random inserts and removals", () => {

@@ -39,9 +39,9 @@ function createFilledTable(count: number, secret = "secret"): Tombstones {
 }
 
 test("keyedHash() matches the HalfSipHash-2-4 test vectors", () => {
-  const hashOf = (serialize: string): number[] => {
+  const hashOf = (text: string): number[] => {
     const hash = new Uint32Array(2);
-    keyedHash(serialize, Uint32Array.of(0x03020100, 0x07060504), hash);
+    keyedHash(text, Uint32Array.of(0x03020100, 0x07060504), hash);
     return [...hash];
   };
   equal(hashOf(""), [0x591f8d21, 0xc83cb8b9]);

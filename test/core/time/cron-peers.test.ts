@@ -21,12 +21,12 @@ function ours(expression: string, after: number): number[] {
   return times;
 }
 
-function byCroner(expression: string, after: number): number[] {
+function cronerTimes(expression: string, after: number): number[] {
   const cron = new Croner(expression, { timezone: "UTC", paused: true });
   return cron.nextRuns(occurrences, new Date(after)).map((date) => date.getTime());
 }
 
-function byCronParser(expression: string, after: number): number[] {
+function cronParserTimes(expression: string, after: number): number[] {
   const cron = CronExpressionParser.parse(expression, { tz: "UTC", currentDate: new Date(after) });
   return cron.take(occurrences).map((date) => date.getTime());
 }
@@ -82,9 +82,9 @@ test("next() agrees with croner and cron-parser on times of day and months", () 
     (s, m, h, d, mon, at) => {
       const expression = `${s} ${m} ${h} ${d} ${mon} *`;
       const times = ours(expression, at);
-      assert.deepEqual(byCroner(expression, at), times, `croner: ${expression}`);
+      assert.deepEqual(cronerTimes(expression, at), times, `croner: ${expression}`);
       if (hasNoDuplicates(expression))
-        assert.deepEqual(byCronParser(expression, at), times, `cron-parser: ${expression}`);
+        assert.deepEqual(cronParserTimes(expression, at), times, `cron-parser: ${expression}`);
     },
   );
   fc.assert(property, { numRuns: roundsOf(150) });
@@ -106,8 +106,8 @@ test("next() agrees with croner and cron-parser on either day field", () => {
       if (monthDayText === "31" && month === "2,7") return;
       const expression = `30 6 ${monthDayText} ${month} ${weekdayText}`;
       const times = ours(expression, at);
-      assert.deepEqual(byCroner(expression, at), times, `croner: ${expression}`);
-      assert.deepEqual(byCronParser(expression, at), times, `cron-parser: ${expression}`);
+      assert.deepEqual(cronerTimes(expression, at), times, `croner: ${expression}`);
+      assert.deepEqual(cronParserTimes(expression, at), times, `cron-parser: ${expression}`);
     },
   );
   fc.assert(property, { numRuns: roundsOf(300) });
@@ -124,7 +124,7 @@ test("next() agrees with croner on the L, W, #, and + forms it supports", () => 
     "0 0 L * *",
   ];
   const property = fc.property(fc.constantFrom(...expressions), after, (expression, at) => {
-    assert.deepEqual(byCroner(expression, at), ours(expression, at), expression);
+    assert.deepEqual(cronerTimes(expression, at), ours(expression, at), expression);
   });
   fc.assert(property, { numRuns: roundsOf(150) });
 });
@@ -134,7 +134,7 @@ test("next() agrees with cron-parser on n#k, nL, and leap days", () => {
     fc.constantFrom("0 0 * * 5#2", "0 0 * * 1L", "0 0 29 2 *", "0 0 L * *"),
     after,
     (expression, at) => {
-      assert.deepEqual(byCronParser(expression, at), ours(expression, at), expression);
+      assert.deepEqual(cronParserTimes(expression, at), ours(expression, at), expression);
     },
   );
   fc.assert(property, { numRuns: roundsOf(60) });

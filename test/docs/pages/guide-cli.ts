@@ -2,7 +2,6 @@
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** Page setup. */
 export const setup: PageSetup = {
   setUp(scratch) {
     scratch.write(

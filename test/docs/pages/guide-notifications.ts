@@ -8,7 +8,6 @@ export async function importStock(): Promise<void> {
   // Stub.
 }
 
-/** Page setup. */
 export const setup: PageSetup = {
   async setUp(scratch) {
     const { url } = await HookServer.start();

@@ -7,5 +7,4 @@ export async function deliver(_to: string): Promise<void> {
   throw new Error("550 no such mailbox");
 }
 
-/** Page setup. */
 export const setup: PageSetup = {};

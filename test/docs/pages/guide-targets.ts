@@ -7,7 +7,6 @@ export const customer = "7";
 /** The schedule for every customer's report. */
 export const cron = "0 6 * * *";
 
-/** Page setup. */
 export const setup: PageSetup = {
   untriggered: { "report:7": "the page doesn't show its module" },
 };

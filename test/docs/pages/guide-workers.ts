@@ -2,7 +2,6 @@
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** Page setup. */
 export const setup: PageSetup = {
   longRunning: { "kron server start": /token: /, "kron worker start": /Worker started/ },
 };

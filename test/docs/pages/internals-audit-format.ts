@@ -4,7 +4,6 @@ import { readFileSync } from "node:fs";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import type { PageSetup } from "../page-setup.ts";
 
-/** Page setup. */
 export const setup: PageSetup = {
   async setUp(scratch) {
     scratch.write(".kron/kron.audit.jsonl", readFileSync(repositoryPath("test/golden/audit/kron.audit.jsonl"), "utf8"));

@@ -2,7 +2,6 @@
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** Page setup. */
 export const setup: PageSetup = {
   async setUp(scratch) {
     for (const path of ["/var/lib/app/.kron", "old"]) {

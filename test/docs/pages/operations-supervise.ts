@@ -8,7 +8,6 @@ await kron.schedule("report", { every: "1h" }, () => undefined);
 await kron.start();
 `;
 
-/** Page setup. */
 export const setup: PageSetup = {
   setUp: (scratch) => scratch.write("app.js", app),
   longRunning: { "kron supervise app.js": /ready/ },

@@ -80,14 +80,14 @@ test("an edit of a finished job isn't lost to a concurrent eviction", async () =
   const payloads = recordPayloads(rig);
   for (const id of ["a", "b"]) await rig.settle(enqueue(rig, id, { after: "1m", payload: "old" }));
   await rig.settle(rig.commands.cancel("a", false));
-  // Once b is cancelled, a is surplus.
+  // Cancelling `b` exceeds `maxEvictable`, which makes `a` eligible for eviction.
   rig.log.isHeld = true;
   const cancelled = rig.commands.cancel("b", false);
   await rig.clock.settle();
   const edited = update(rig, "a", "edit", { after: "1m", payload: "new" });
   rig.log.release();
   await rig.settle(Promise.all([cancelled, edited]));
-  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.source).retry("a"));
+  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.runHistory).retry("a"));
   assert.equal(payloads, ["new"]);
 });
 

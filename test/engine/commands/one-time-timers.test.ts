@@ -62,7 +62,7 @@ test("a finished job runs again when given a new time, even a past one, but not 
   assertLogVerifies(rig.store.entries());
 });
 
-test("repeated calls with after debounce to a single run", async () => {
+test("repeated calls with `after` are debounced into a single run", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig);
   for (const pauseMs of [1_000, 1_000, 10_000, 1_000, 10_000]) {
@@ -205,7 +205,7 @@ test("a new time gets its own run if the job starts while the update is being wr
   assertLogVerifies(rig.store.entries());
 });
 
-test("an at time past its misfire window is missed, even if the ID has run more recently", async () => {
+test("an `at` time past its misfire window is missed, even if the ID has run more recently", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0 });
   await rig.clock.advance("1s");
@@ -215,7 +215,7 @@ test("an at time past its misfire window is missed, even if the ID has run more 
   assertLogVerifies(rig.store.entries());
 });
 
-test("rejects an at time that looks like seconds, since it would run immediately", () => {
+test("rejects an `at` time that looks like seconds, since it would run immediately", () => {
   const { recurrences, clock } = new EngineRig().engine;
   const parse = (at: number, nowMs = clock.nowMs()) => parseRegistration("t", { at }, recurrences, nowMs).atMs;
   for (const at of [1e9, clock.nowMs() / 1_000, 1e11 - 1])

@@ -12,8 +12,8 @@ import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("pausing everything");
 
-function contextOf({ engine, commands, source }: EngineRig): QueryContext {
-  return { engine, commands, history: source, events: new EventHub({ has: () => false, emit: () => undefined }) };
+function contextOf({ engine, commands, runHistory }: EngineRig): QueryContext {
+  return { engine, commands, history: runHistory, events: new EventHub({ has: () => false, emit: () => undefined }) };
 }
 
 const pause = (rig: EngineRig, input: InputOf<"all.pause"> = {}) =>
@@ -35,23 +35,23 @@ test("no attempt starts during a pause, and waiting work starts when it ends", a
     if (attempts.push(attempt) === 1) throw new Error("no");
   });
   await rig.add("long", { after: 0 }, long.run);
-  await rig.add("hand", { after: "1d" }, manual.run);
+  await rig.add("manual", { after: "1d" }, manual.run);
   await enqueue(rig, undefined, "running", "queued");
-  is((await pause(rig, { for: "1m", reason: "move" })).runningCount, 2);
+  is((await pause(rig, { for: "1m", reason: "migration" })).runningCount, 2);
   await rig.clock.advance("20s");
   await enqueue(rig, undefined, "new");
-  is((await rig.settle(rig.commands.trigger("hand", undefined, 0))).state, "waiting");
+  is((await rig.settle(rig.commands.trigger("manual", undefined, 0))).state, "waiting");
   is((await rig.settle(executeOperation(contextOf(rig), "timer.retry", { id: "fails" }))).state, "waiting");
   await rig.clock.advance("39s");
   equal([rig.historySummary("long"), mail.startedAt, manual.startedAt, attempts], [["SUCCEEDED @0"], [0], [], [1]]);
   const { state, delayedBy } = rig.view("new");
-  equal([state, delayedBy], ["waiting", "everything is paused until 2026-01-01T00:01:00.000Z: move"]);
+  equal([state, delayedBy], ["waiting", "everything is paused until 2026-01-01T00:01:00.000Z: migration"]);
   is(rig.view("long").delayedBy, undefined);
   await rig.clock.advance("1s");
   equal([mail.startedAt, manual.startedAt, attempts], [[0, 60, 60], [60], [1, 2]]);
   const startMs = rig.clock.nowMs() - 60_000;
   equal(rig.eventsOf("pause"), [
-    { type: "ALL_PAUSED", atMs: startMs, untilMs: startMs + 60_000, reason: "move" },
+    { type: "ALL_PAUSED", atMs: startMs, untilMs: startMs + 60_000, reason: "migration" },
     { type: "ALL_RESUMED", atMs: startMs + 60_000 },
   ]);
   equal(rig.warnings, []);
@@ -63,7 +63,7 @@ test("a dry run changes nothing and predicts the actual counts", async () => {
   await rig.add("once", { cron: "*/10 * * * *" });
   await rig.add("all", { cron: "*/10 * * * *", misfire: { mode: "all", max: 4 } });
   await rig.add("skip", { cron: "30 * * * *", misfire: "skip" });
-  await rig.add("shot", { after: "5m" });
+  await rig.add("one-time", { after: "5m" });
   await rig.add("later", { after: "1d" });
   await rig.add("own", { cron: "* * * * *" });
   await rig.settle(rig.commands.pause("own"));
@@ -83,7 +83,7 @@ test("a dry run changes nothing and predicts the actual counts", async () => {
       { timerId: "once", tenant: null, runCount: 1, missedCount: 5 },
       { timerId: "all", tenant: null, runCount: 4, missedCount: 2 },
       { timerId: "skip", tenant: null, runCount: 0, missedCount: 1 },
-      { timerId: "shot", tenant: null, runCount: 1, missedCount: 0 },
+      { timerId: "one-time", tenant: null, runCount: 1, missedCount: 0 },
     ],
   });
   await pause(rig);
@@ -91,7 +91,7 @@ test("a dry run changes nothing and predicts the actual counts", async () => {
   equal(await resume(rig, { dryRun: true }), { changed: true, ...effect });
   equal(await resume(rig), { changed: true, ...effect });
   equal(
-    ["once", "all", "skip", "shot", "own"].map((id) => rig.historySummary(id)),
+    ["once", "all", "skip", "one-time", "own"].map((id) => rig.historySummary(id)),
     [
       ["MISSED(paused) 5x@600", "SUCCEEDED @3600"],
       ["MISSED(paused) 2x@600", "SUCCEEDED @1800", "SUCCEEDED @2400", "SUCCEEDED @3000", "SUCCEEDED @3600"],
@@ -122,7 +122,7 @@ test("a pause survives a restart, and is lifted at startup if it has expired", a
 
 test("pausing again moves the end time but keeps the start time and reason", async () => {
   const rig = new EngineRig();
-  const { pause: first } = await pause(rig, { for: "1m", reason: "move" });
+  const { pause: first } = await pause(rig, { for: "1m", reason: "migration" });
   await rig.clock.advance("30s");
   const until = "2026-01-01T01:00:00Z";
   equal((await pause(rig, { until })).pause, { ...first, untilMs: Date.parse(until) });

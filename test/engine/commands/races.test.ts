@@ -93,14 +93,14 @@ test("options inherited at the start of a retry don't roll back an edit in fligh
   equal([payloads, rig.row("t").definition.timeoutMs], [["old", "new"], 5_000]);
 });
 
-test("retry() of a cancelled follow-up doesn't borrow the key of the run that it superseded", async () => {
+test("retry() of a cancelled follow-up doesn't reuse the key of the run that it superseded", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   await rig.add("t", { after: 0, payload: "first" }, work.run);
   await rig.add("t", { after: "1h", payload: "second" }, work.run);
   await rig.settle(rig.commands.cancel("t", true));
   await rig.clock.advance("1s");
-  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.source).retry("t"));
+  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.runHistory).retry("t"));
   equal(
     work.contexts.map(({ payload }) => payload),
     ["first", "second"],

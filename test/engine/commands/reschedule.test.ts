@@ -125,7 +125,7 @@ test("trigger() waits for earlier changes to the timer", async () => {
   assert.match(String(await trigger), /the timer is cancelled/);
 });
 
-test("changing a recurring timer to an at time that it already ran runs it under a new key", async () => {
+test("changing a recurring timer to the `at` time of a past occurrence runs it with a new key", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
@@ -140,7 +140,7 @@ test("changing a recurring timer to an at time that it already ran runs it under
   assertLogVerifies(rig.store.entries());
 });
 
-test("an after that lands exactly on the latest occurrence counts as a new occurrence", async () => {
+test("an `after` delay that lands exactly on the latest occurrence counts as a new occurrence", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);

@@ -11,7 +11,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("cancelling and retrying runs");
 
 function commandsOf(rig: EngineRig): RunCommands {
-  return new RunCommands(rig.engine, rig.commands, rig.source);
+  return new RunCommands(rig.engine, rig.commands, rig.runHistory);
 }
 
 function timerIndexOf(rig: EngineRig, id: string): number {
@@ -23,7 +23,7 @@ async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: Kr
   assert.ok(isKronError(error, code), String(error));
 }
 
-test("cancel() kills an attempt that doesn't stop, and records how in the history", async () => {
+test("cancel() kills an attempt that doesn't stop, and records the termination method", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
   const { runId } = await rig.settle(rig.commands.trigger("t", undefined, 0));
@@ -105,14 +105,14 @@ test("retry() of a dead run creates a manual run with the same payload", async (
     payloads.push([payload, isManual]);
     if (payloads.length === 1) throw new Error("no");
   });
-  const deadRun = await rig.settle(rig.commands.trigger("t", "given", 8));
+  const deadRun = await rig.settle(rig.commands.trigger("t", "override", 8));
   await rig.clock.advance(0);
   const result = await rig.settle(commandsOf(rig).retry("t"));
   assert.equal([result.isNewRun, result.state, result.runId === deadRun.runId], [true, "waiting", false]);
   await rig.clock.advance(0);
   assert.equal(payloads, [
-    ["given", true],
-    ["given", true],
+    ["override", true],
+    ["override", true],
   ]);
   assert.equal(
     rig.history("t").map(({ outcome }) => outcome),
@@ -144,7 +144,7 @@ test("retry() uses the dead run's payload, not that of a successful or cancelled
     if (payload !== "own") throw new Error("no");
   });
   await rig.settle(rig.commands.trigger("t", undefined, 0));
-  await rig.settle(rig.commands.trigger("t", "given", 8));
+  await rig.settle(rig.commands.trigger("t", "override", 8));
   await rig.clock.advance("2h");
   const { runId } = await rig.settle(rig.commands.trigger("t", "cancelled", 8));
   await rig.clock.advance(0);
@@ -173,8 +173,8 @@ test("retry() preserves a dead run's null payload when the timer has another", a
 test("retry() fails with a hint if the dead run's payload can't be read", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
-  await rig.settle(rig.commands.trigger("t", "given", 8));
-  const damaged = Object.assign(rig.source, { missingRows: 1, read: () => Readable.from([]) });
+  await rig.settle(rig.commands.trigger("t", "override", 8));
+  const damaged = Object.assign(rig.runHistory, { missingRows: 1, read: () => Readable.from([]) });
   const commands = new RunCommands(rig.engine, rig.commands, damaged);
   const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
@@ -186,7 +186,7 @@ test("retry() completes a dead job, after which further retries are rejected", a
   const rig = new EngineRig();
   let isDown = true;
   await rig.add("t", { after: 0, retry: false }, () => {
-    if (isDown) throw new Error("The bank does not answer");
+    if (isDown) throw new Error("The bank is unreachable");
   });
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "dead");
@@ -200,7 +200,7 @@ test("retry() completes a dead job, after which further retries are rejected", a
 test("retry() rejects a dead job after any later success, to avoid repeating its side effects", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, payload: 1, retry: false }, ({ payload }) => {
-    if (payload === 1) throw new Error("The bank does not answer");
+    if (payload === 1) throw new Error("The bank is unreachable");
   });
   await rig.clock.advance("1s");
   await rig.settle(rig.commands.trigger("t", 2, 1));

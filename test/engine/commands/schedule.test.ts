@@ -46,7 +46,7 @@ test("concurrent identical calls create one timer, and a new payload updates it"
   assert.is(rig.view("t").payload, 2);
 });
 
-test("a declared after job doesn't run again on restart unless its delay changes", async () => {
+test("a declared `after` job doesn't run again on restart unless its delay changes", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.declare("t", { after: "1s" }, work.run);

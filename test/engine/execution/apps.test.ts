@@ -117,10 +117,10 @@ test("supervised apps share the supervisor's slots evenly, and take turns with i
 test("a task's concurrency limit in an app includes abandoned handlers", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
-  const began: number[] = [];
+  const startTimes: number[] = [];
   const startMs = rig.clock.nowMs();
   const ignoreAbort = (): Promise<void> => {
-    began.push((rig.clock.nowMs() - startMs) / 1_000);
+    startTimes.push((rig.clock.nowMs() - startMs) / 1_000);
     return rig.sleep(30_000);
   };
   app.task("mail", ignoreAbort, { concurrency: 1 });
@@ -130,7 +130,7 @@ test("a task's concurrency limit in an app includes abandoned handlers", async (
   app.cut();
   await app.connect();
   await rig.clock.advance("1m");
-  equal([began, rig.engine.apps.abandonedCount], [[0, 30], 0]);
+  equal([startTimes, rig.engine.apps.abandonedCount], [[0, 30], 0]);
 });
 
 test("a task's rate limit counts from when the app actually starts the attempt", async () => {
@@ -238,7 +238,7 @@ test("a new engine immediately detects a dead process and records its spooled re
   const { rig, app } = await startBusyApp(60_000);
   await app.add("short", { after: 0 }, () => rig.sleep(1_000));
   rig.crash();
-  app.attempts.onUnsentResults = (results) => app.left.push(...results);
+  app.attempts.onUnsentResults = (results) => app.spooled.push(...results);
   app.cut();
   await rig.clock.advance("1s");
   app.kill();
@@ -345,11 +345,11 @@ test("an idle local process isn't pinged, and gets no runs once it's suspended",
   equal(rig.runEvents("t"), singleRunEvents);
 });
 
-for (const [seconds, began] of [
+for (const [seconds, startCount] of [
   [8, 1],
   [20, 0],
 ] as const) {
-  test(`a process that resumes after ${seconds} s ${began === 0 ? "discards" : "starts"} the runs queued in its socket`, async () => {
+  test(`a process that resumes after ${seconds} s ${startCount === 0 ? "discards" : "starts"} the runs queued in its socket`, async () => {
     const rig = new EngineRig();
     const app = await RigApp.start(rig, { isRemote: true });
     const work = new Work(rig, 0);
@@ -357,7 +357,7 @@ for (const [seconds, began] of [
     await app.add("t", { after: 0 }, work.run);
     await rig.clock.advance(seconds * 1_000);
     await app.wake();
-    is(work.startedAt.length, began);
+    is(work.startedAt.length, startCount);
   });
 }
 
@@ -401,7 +401,7 @@ test("a handler that ignores cancellation is abandoned after its grace period", 
   );
 });
 
-test("when attempts are aborted for lack of an engine, a success counts and an error is an interruption", async () => {
+test("when attempts are aborted because the engine is gone, a success still counts and an error is an interruption", async () => {
   const { rig, app, work } = await startBusyApp(60_000);
   await app.add("stubborn", { after: 0 }, (context) => Promise.resolve(work.run(context)).catch(() => "done"));
   app.attempts.abortAll("lost");

@@ -147,7 +147,7 @@ test("takeDue() returns each lease once, at its latest deadline", () => {
 
 test("a lease that's finishing or removed never comes due", () => {
   const { lab, table, grant } = setUp();
-  const [finishing, removed] = [grant("ending"), grant("removed")];
+  const [finishing, removed] = [grant("finishing"), grant("removed")];
   for (const lease of [finishing, removed]) table.setDeadline(lease, 1_000);
   table.complete(finishing, success);
   table.reconcile(lab.succeed(removed.spec.run));
@@ -166,10 +166,10 @@ test("elapsedUs() includes the attempt's age when granted, and ignores wall cloc
 test("clear() discards everything without proposals or callbacks", () => {
   const { table, proposed, callbacks, grant } = setUp();
   table.setDeadline(grant("executing"), 1_000);
-  table.release(grant("ending"));
+  table.release(grant("finishing"));
   table.clear();
   equal([table.size, table.finishingCount, [...table.heldBy("a")], table.takeDue(1_000)], [0, 0, [], undefined]);
-  equal([proposed.length, callbacks], [1, ["ending was executing"]]);
+  equal([proposed.length, callbacks], [1, ["finishing was executing"]]);
 });
 
 test("attemptAgeMs() is never negative, and ignores a large forward clock step", () => {

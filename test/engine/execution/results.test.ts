@@ -32,16 +32,16 @@ test("an attempt whose executor died is LOST and restarts immediately, up to max
     module,
     retry: { maxAttempts: 1, maxInterruptions: 1 },
   });
-  attempt.end({ kind: "lost", error: new Error("The host ended") });
+  attempt.end({ kind: "lost", error: new Error("The host exited") });
   await rig.clock.advance(0);
   assert.equal(kinds(), ["RUN_LOST", "RUN_RETRYING", "RUN_STARTED"]);
-  rig.targets.last.end({ kind: "lost", error: new Error("The host ended") });
+  rig.targets.last.end({ kind: "lost", error: new Error("The host exited") });
   await rig.clock.settle();
   assert.equal(
     rig.history("t")[0]?.failures.map(({ outcome, error }) => [outcome, error.message]),
     [
-      ["LOST", "The host ended"],
-      ["LOST", "The host ended"],
+      ["LOST", "The host exited"],
+      ["LOST", "The host exited"],
     ],
   );
 });
@@ -88,7 +88,7 @@ test("abandons an attempt that survives termination, and stops counting it once 
   assert.is(rig.engine.dispatcher.abandonedCount, 1);
   assert.is(rig.history("t")[0]?.failures[0]?.termination, "abandoned");
   assert.is(rig.warnings.length, 1);
-  attempt.end({ kind: "lost", error: new Error("at last") });
+  attempt.end({ kind: "lost", error: new Error("exited late") });
   await rig.clock.settle();
   assert.is(rig.engine.dispatcher.abandonedCount, 0);
   assert.is(rig.history("t").length, 1);
@@ -181,7 +181,7 @@ test("terminateAll() kills attempts where possible and abandons the rest", async
   assert.is(names.length, 1);
   assert.match(names[0] ?? "", /^callback\/run_/);
   assert.equal([attempt.terminations, dispatcher.executingCount], [1, 1]);
-  assert.equal(dispatcher.terminateAll(), [], "once");
+  assert.equal(dispatcher.terminateAll(), [], "a second call does nothing");
   assert.is(attempt.terminations, 1);
   attempt.end({ kind: "lost", error: new Error("terminated") });
   await rig.clock.settle();

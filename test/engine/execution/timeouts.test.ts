@@ -96,7 +96,7 @@ test("a queued attempt's timeout starts when it executes, and the error mentions
 });
 
 test("an attempt that didn't queue times out to the millisecond, and the error mentions no wait", async () => {
-  for (const executing of ["known", "unknown", "not asked"] as const) {
+  for (const executing of ["known", "unknown", "unsupported"] as const) {
     const rig = new EngineRig();
     rig.targets.onStart = (attempt) => {
       const startedMs = rig.clock.monotonicMs();

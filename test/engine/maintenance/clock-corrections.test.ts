@@ -11,8 +11,8 @@ const test = suite("clock corrections");
 const minutely = {
   cron: { cron: "* * * * *" },
   "cron that may overlap": { cron: "* * * * *", overlap: "allow" },
-  interval: { every: "1m" },
-  pace: { every: "1m", overlap: "skip" },
+  "fixed delay": { every: "1m" },
+  "fixed rate": { every: "1m", overlap: "skip" },
 } as const;
 
 const steps = ["1h", "1d", "365d"];

@@ -25,13 +25,13 @@ class Shop {
   registerTasks(): void {
     this.rig.task("mail", ({ payload }) => payload);
     this.rig.task("refund", ({ payload }) => {
-      if (this.isBankDown) throw new Error("the bank refuses");
+      if (this.isBankDown) throw new Error("declined by the bank");
       this.refunded.push(payload);
     });
   }
 
   call<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    const { engine, commands, source: history } = this.rig;
+    const { engine, commands, runHistory: history } = this.rig;
     const events = new EventHub({ has: () => false, emit: () => undefined });
     return this.rig.settle(executeOperation({ engine, commands, history, events }, name, input));
   }
@@ -55,7 +55,7 @@ class Shop {
 
   /** Evicts the jobs that have expired a year from now. The history still has their rows. */
   async expireJobs(): Promise<void> {
-    this.rig.source.prunedAtMs = this.rig.clock.nowMs() + 365 * 86_400_000;
+    this.rig.runHistory.prunedAtMs = this.rig.clock.nowMs() + 365 * 86_400_000;
     await this.rig.settle(this.rig.engine.finishedTimers.catchUpWithHistory());
   }
 
@@ -111,7 +111,7 @@ test("a job that's edited after it died isn't evicted, so retry() uses the edit"
   shop.isBankDown = false;
   await shop.call("timer.retry", { id: "edited" });
   equal(shop.refunded, ["right"]);
-  shop.rig.source.droppedThrough = { jobs: 2, dead: 2 };
+  shop.rig.runHistory.droppedThrough = { jobs: 2, dead: 2 };
   await shop.rig.clock.advance("1s");
   await shop.expireJobs();
   not(shop.isInState("forgotten"), "it expires once its row is pruned");
@@ -250,10 +250,10 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   await shop.enqueue("refund", "dead");
   await shop.forceEviction();
   const enqueueAgain = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
-  rig.source.droppedThrough = { jobs: 500, dead: 1 };
+  rig.runHistory.droppedThrough = { jobs: 500, dead: 1 };
   await rig.clock.advance("1m");
   equal(await enqueueAgain(), ["created", "unchanged"]);
-  rig.source.droppedThrough = { jobs: 500, dead: 2 };
+  rig.runHistory.droppedThrough = { jobs: 500, dead: 2 };
   await rig.clock.advance("1m");
   equal(await enqueueAgain(), ["unchanged", "created"]);
   const follower = new EngineRig({ limits: { maxEvictable: 5 }, isFollower: true });

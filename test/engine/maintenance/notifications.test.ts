@@ -19,7 +19,7 @@ const never = (): Promise<void> => new Promise(() => undefined);
 class Rig extends EngineRig {
   /** The notifications that the webhook accepted, with their arrival times. */
   readonly sent: (Notification & { readonly time: string })[] = [];
-  hook: "answers" | "fails" | "hangs" = "answers";
+  hook: "responds" | "fails" | "hangs" = "responds";
 
   static with(rule: NotifyOptions = {}, options: RigOptions = {}): Rig {
     return new Rig({ notify: [{ http, ...rule }], ...options });
@@ -29,10 +29,10 @@ class Rig extends EngineRig {
     super.start();
     this.targets.onStart = (attempt) => {
       const time = new Date(this.clock.nowMs()).toISOString().slice(11, 19);
-      if (this.hook === "answers") this.sent.push({ ...(attempt.spec.payload as Notification), time });
-      attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("no answer") });
+      if (this.hook === "responds") this.sent.push({ ...(attempt.spec.payload as Notification), time });
+      attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("no response") });
       if (this.hook === "fails") attempt.end({ kind: "failed", error: new Error("500") });
-      if (this.hook === "answers") attempt.end({ kind: "succeeded", result: undefined });
+      if (this.hook === "responds") attempt.end({ kind: "succeeded", result: undefined });
     };
   }
 
@@ -307,7 +307,7 @@ test("a channel that was down never receives a stale recovery", async () => {
   rig.hook = "fails";
   await run("t", "succeeds", "1h");
   await run("t", "fails", "1s");
-  rig.hook = "answers";
+  rig.hook = "responds";
   await rig.clock.advance("1h");
   assert.equal(
     rig.sent.map(({ event }) => event),
@@ -316,14 +316,14 @@ test("a channel that was down never receives a stale recovery", async () => {
   rig.assertConsistent();
 });
 
-test("a recovery waits until its problem has been delivered", async () => {
+test("a recovery isn't sent until the alert before it has been delivered", async () => {
   const rig = Rig.with();
   const run = await manualTimers(rig, "t");
   rig.hook = "fails";
   await run("t", "fails", "1h");
   await run("t", "fails", "1s");
   await run("t", "succeeds", "1s");
-  rig.hook = "answers";
+  rig.hook = "responds";
   await rig.clock.advance("1h");
   assert.equal(
     rig.sent.map(({ event }) => event),
@@ -338,7 +338,7 @@ test("a notification that's sent again after a crash has the same key and body",
   await rig.clock.advance("11s");
   await rig.mail("b", "down");
   const { idempotencyKey, payload } = rig.targets.attempts[0]?.spec ?? {};
-  rig.hook = "answers";
+  rig.hook = "responds";
   rig.crash();
   rig.start();
   await rig.clock.advance("1m");
@@ -360,7 +360,7 @@ test("alerts about a timer without a handler explain how to stop them", async ()
   for (const { text } of rig.sent) assert.match(text, "kron timer cancel");
 });
 
-test("expect reports a timer once when it doesn't succeed in time, whatever the reason", async () => {
+test("`expect` reports a timer once when it doesn't succeed in time, whatever the reason", async () => {
   const rig = Rig.with({ on: ["late", "recovered"] });
   const expect = { within: "2h" };
   await rig.add("in-time", { ...nightly, expect }, () => rig.sleep(7_199_000));
@@ -377,7 +377,7 @@ test("expect reports a timer once when it doesn't succeed in time, whatever the 
   rig.assertConsistent();
 });
 
-test("expect accepts a later run that succeeds in time", async () => {
+test("`expect` accepts a later run that succeeds in time", async () => {
   const rig = Rig.with({ on: ["late"] });
   let count = 0;
   await rig.add(
@@ -389,7 +389,7 @@ test("expect accepts a later run that succeeds in time", async () => {
   assert.equal(rig.lines, []);
 });
 
-test("expect catches a late success that was logged before the deadline was checked", async () => {
+test("`expect` catches a late success that was logged before the deadline was checked", async () => {
   const rig = Rig.with({ on: ["late"] });
   await rig.add("t", { after: 0, expect: { within: "1s" } }, never);
   const [run] = rig.engine.data.runs.values();
@@ -434,7 +434,7 @@ test("doesn't report timers that a user paused or cancelled", async () => {
     await rig.add(id, options);
     await rig.settle(rig.commands.pause(id));
   }
-  await rig.add("cancelled", { after: 0, onDead: "tell" }, () => rig.sleep(1_000).then(failWith("down")));
+  await rig.add("cancelled", { after: 0, onDead: "escalate" }, () => rig.sleep(1_000).then(failWith("down")));
   await rig.add("aborted", { after: 0, grace: 0 }, never);
   await rig.settle(rig.commands.cancel("cancelled", false));
   await rig.settle(rig.commands.cancel("aborted", true));
@@ -451,8 +451,8 @@ test("a global pause doesn't make timers late or missed, and doesn't hold back n
   await rig.add("runs-afterwards", { ...nightly, expect });
   await rig.add("is-missed", { ...nightly, expect, misfire: "skip" });
   await rig.add("no-expect", { ...nightly, misfire: "skip" });
-  await rig.add("ends-in-it", { after: 0, expect }, () => rig.sleep(7_200_000));
-  await rig.add("dies-in-it", { after: 0, retry: false }, () => rig.sleep(60_000).then(failWith("down")));
+  await rig.add("finishes-during-pause", { after: 0, expect }, () => rig.sleep(7_200_000));
+  await rig.add("dies-during-pause", { after: 0, retry: false }, () => rig.sleep(60_000).then(failWith("down")));
   await rig.add("hangs", { after: 0, expect }, never);
   await rig.settle(rig.engine.logWriter.submit([Kind.ALL_PAUSED, "", 0, ""]));
   await rig.clock.advance("9h");
@@ -462,7 +462,7 @@ test("a global pause doesn't make timers late or missed, and doesn't hold back n
   rig.engine.logWriter.propose([Kind.ALL_PAUSED, "acme", 0, ""]);
   await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "acme", 0]));
   await rig.clock.advance("1d");
-  assert.equal(rig.lines, ["00:01:10 dead 1 dies-in-it", "10:00:10 late 1 hangs"]);
+  assert.equal(rig.lines, ["00:01:10 dead 1 dies-during-pause", "10:00:10 late 1 hangs"]);
   rig.assertConsistent();
 });
 
@@ -508,7 +508,7 @@ test("notifies each channel once, for the events and timers that its rules match
   const notify: NotifyOptions[] = [
     { http, name: "billing", on: ["dead", "recovered"], match: ["bill:*", "mail"] },
     { http, name: "again", on: ["dead"], match: ["bill:a"] },
-    { http: `${http}/2`, name: "ends", on: ["recovered"], match: ["other"] },
+    { http: `${http}/2`, name: "recoveries", on: ["recovered"], match: ["other"] },
     { http: `${http}/3`, name: "late", on: ["late", "recovered"] },
   ];
   const rig = new Rig({ notify });
@@ -519,28 +519,28 @@ test("notifies each channel once, for the events and timers that its rules match
   assert.equal(rig.lines, ["00:00:10 dead 2 bill:a,m", "00:00:10 recovered 1 other"]);
   assert.equal(
     rig.sent.map(({ name }) => name),
-    ["billing", "ends"],
+    ["billing", "recoveries"],
   );
 });
 
 test("a failure creates one job per channel, plus one for onDead", async () => {
   const rig = new Rig({ notify: [{ http }, { http: `${http}/2` }] });
-  await rig.mail("m", "down", { onDead: "tell" });
+  await rig.mail("m", "down", { onDead: "escalate" });
   await rig.clock.advance("1m");
   assert.equal([rig.lines, rig.jobCount], [["00:00:10 dead 1 m", "00:00:10 dead 1 m"], 3]);
   rig.assertConsistent();
 });
 
-test("a job's expect overrides its task's, and removing the option turns alerts off", async () => {
+test("a job's `expect` overrides its task's, and removing the option turns alerts off", async () => {
   const rig = new Rig();
   rig.engine.taskDefaults.set("nobody", { expect: { within: "1h" } });
   await rig.enqueue("own", { task: "nobody", expect: { within: "1m" } });
-  await rig.enqueue("of-task", { task: "nobody" });
+  await rig.enqueue("inherited", { task: "nobody" });
   const lateIds = () => rig.warnings.filter((line) => line.includes(": late;")).map((line) => line.split(":")[0]);
   await rig.clock.advance("59m");
   assert.equal(lateIds(), ["own"]);
   await rig.clock.advance("2m");
-  assert.equal(lateIds(), ["own", "of-task"]);
+  assert.equal(lateIds(), ["own", "inherited"]);
   const other = new Rig();
   await other.add("t", { every: "1h", expect: { within: "1m" } });
   await other.add("t", { every: "1h" });
@@ -581,7 +581,7 @@ test("a webhook that fails for a day uses a single job, and the next message car
   await rig.add("t", { every: "10m", retry: false }, failWith("down"));
   await rig.clock.advance("1d");
   assert.is(rig.jobCount, 1);
-  rig.hook = "answers";
+  rig.hook = "responds";
   await rig.settle(rig.commands.cancel("t", false));
   await rig.clock.advance("30m");
   assert.equal(
@@ -602,7 +602,7 @@ test("cancelling a stuck notification keeps its follow-up only while the rule ex
     if (!hasRule) await rig.settle(rig.engine.logWriter.submit([Kind.RULES_DECLARED, "application", []]));
     const [stuck] = rig.engine.data.alerts.groups.values();
     await rig.settle(rig.commands.cancel(stuck?.id ?? "", false));
-    rig.hook = "answers";
+    rig.hook = "responds";
     await rig.clock.advance("1h");
     assert.equal(
       rig.sent.map(({ timers }) => timers[0]?.timerId),
@@ -619,7 +619,7 @@ test("a webhook that hangs for an hour uses a single job, even as more runs die"
   await rig.clock.advance("1h");
   assert.is(rig.jobCount, 1);
   await rig.settle(rig.commands.cancel("t", false));
-  rig.hook = "answers";
+  rig.hook = "responds";
   await rig.clock.advance("1h");
   assert.equal(
     rig.sent.map(({ count }) => count),
@@ -638,7 +638,7 @@ test("failures during delivery go in the next message, which is timed from the l
   await rig.mail("b", "down");
   await rig.mail("c", "down");
   rig.targets.attempts.at(-1)?.end({ kind: "succeeded", result: undefined });
-  rig.hook = "answers";
+  rig.hook = "responds";
   await rig.clock.advance("1h");
   assert.equal(rig.lines, ["00:15:15 dead 2 b"]);
   rig.assertConsistent();
@@ -652,7 +652,7 @@ test("a hanging webhook doesn't delay timers, and notifications don't need a fre
   await rig.add("holds-the-slot", { after: "12s" }, never);
   await rig.clock.advance("12s");
   assert.equal([rig.targets.attempts.length, rig.view("holds-the-slot").state], [1, "running"]);
-  rig.hook = "answers";
+  rig.hook = "responds";
   await rig.clock.advance("20m");
   assert.equal(rig.lines, ["00:00:21 dead 1 u", "00:00:25 dead 1 t"]);
 });
@@ -723,14 +723,14 @@ test("alert state survives a restore and tracks at most 10,000 open problems", a
 
 test("onDead passes a dead job and its error to another task once, even across a crash", async () => {
   const rig = new Rig();
-  rig.engine.taskDefaults.set("mail", { onDead: "tell" });
+  rig.engine.taskDefaults.set("mail", { onDead: "escalate" });
   await rig.mail("acme\u241fm", "down", { retry: { maxAttempts: 2, base: 0 } });
   await rig.mail("healthy");
   rig.restart();
   const deadJobs: DeadJob[] = [];
   // This task's own `onDead` must be ignored, or the two tasks would trigger each other forever.
-  rig.engine.taskDefaults.set("tell", { onDead: "mail", maxAttempts: 1 });
-  rig.task("tell", ({ payload }) => failWith(String(deadJobs.push(payload as DeadJob)))());
+  rig.engine.taskDefaults.set("escalate", { onDead: "mail", maxAttempts: 1 });
+  rig.task("escalate", ({ payload }) => failWith(String(deadJobs.push(payload as DeadJob)))());
   await rig.clock.advance("1h");
   const runId = rig.history("acme\u241fm")[0]?.runId;
   const error = { name: "Error", message: "down" };
@@ -744,9 +744,9 @@ test("a timer's onDead overrides its task's, and omits an oversized payload", as
   const rig = new Rig();
   const deadJobs: DeadJob[] = [];
   rig.engine.taskDefaults.set("mail", { onDead: "other", expect: { within: "1h" } });
-  rig.task("tell", ({ payload }) => void deadJobs.push(payload as DeadJob));
-  await rig.mail("large", "x".repeat(262_000), { onDead: "tell" });
-  await rig.add("callback", { after: 0, retry: false, onDead: "tell" }, failWith("down"));
+  rig.task("escalate", ({ payload }) => void deadJobs.push(payload as DeadJob));
+  await rig.mail("large", "x".repeat(262_000), { onDead: "escalate" });
+  await rig.add("callback", { after: 0, retry: false, onDead: "escalate" }, failWith("down"));
   await rig.clock.advance("1s");
   assert.equal(
     deadJobs.map(({ payload, payloadOmitted }) => [payload, payloadOmitted]),
@@ -756,7 +756,7 @@ test("a timer's onDead overrides its task's, and omits an oversized payload", as
     ],
   );
   const { definition, timer } = rig.row("large");
-  assert.equal([definition.expectMs, timer.options.expect, timer.options.onDead], [3_600_000, undefined, "tell"]);
+  assert.equal([definition.expectMs, timer.options.expect, timer.options.onDead], [3_600_000, undefined, "escalate"]);
 });
 
 test("sends two heartbeat pings per run, regardless of retries", async () => {

@@ -63,7 +63,7 @@ class Model {
   /** In the order they were enqueued. */
   waiting: JobSpec[] = [];
   running: (JobSpec & { readonly executor: ExecutorName })[] = [];
-  /** Groups in the order of their turns. */
+  /** Groups in round-robin order. */
   #round: string[] = [];
 
   add(job: JobSpec): void {
@@ -82,14 +82,14 @@ class Model {
     this.running = this.running.filter((job) => job.id !== id);
   }
 
-  /** Returns the jobs that no limit keeps from an executor, best first. */
-  openTo(executor: ExecutorName): JobSpec[] {
+  /** Returns the jobs that an executor can start without exceeding a limit, in start order. */
+  eligibleFor(executor: ExecutorName): JobSpec[] {
     const turnOf = (job: JobSpec): number => this.#round.indexOf(groupOf(job));
-    const open = this.waiting.filter((job) => this.#isOpen(job, executor));
-    return open.sort((a, b) => (a.priority ?? 0) - (b.priority ?? 0) || turnOf(a) - turnOf(b));
+    const eligible = this.waiting.filter((job) => this.#isEligible(job, executor));
+    return eligible.sort((a, b) => (a.priority ?? 0) - (b.priority ?? 0) || turnOf(a) - turnOf(b));
   }
 
-  #isOpen(job: JobSpec, executor: ExecutorName): boolean {
+  #isEligible(job: JobSpec, executor: ExecutorName): boolean {
     const isBelow = (limit: number | undefined, jobs: readonly JobSpec[]): boolean => !limit || jobs.length < limit;
     const { tasks, slots } = executors[executor];
     const here = this.running.filter((other) => other.executor === executor);
@@ -122,7 +122,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ limits }) },
 );
 
-test("no executor starts a job while a better one is open to it, and every limit holds", async () => {
+test("each executor starts eligible jobs in order, and every limit holds", async () => {
   const property = fc.asyncProperty(limits, fc.array(step, { maxLength: 60, size: "max" }), async (initial, steps) => {
     const rig = new EngineRig({ concurrency: executors.local.slots });
     const app = await RigApp.start(rig, { concurrency: executors.app.slots });
@@ -145,7 +145,7 @@ test("no executor starts a job while a better one is open to it, and every limit
         for (const job of jobs) model.add(job);
         await enqueue(rig, ...jobs);
       } else if ("claim" in action) {
-        const hasWork = model.openTo("worker").length > 0;
+        const hasWork = model.eligibleFor("worker").length > 0;
         const claims = await workers.claim("w", { tasks: executors.worker.tasks, max: action.claim });
         is(claims.length > 0, hasWork);
         claims.forEach(onClaim);
@@ -174,14 +174,14 @@ function checkStarts({ engine }: EngineRig, model: Model): void {
     const job = model.waiting.find(({ id }) => id === timers.idOf(run.timerIndex));
     if (job === undefined) continue;
     const executor = run.worker === 0 ? "local" : workers.isApp(run.worker) ? "app" : "worker";
-    is(job.id, model.openTo(executor).find((other) => queueOf(other) === queueOf(job))?.id);
+    is(job.id, model.eligibleFor(executor).find((other) => queueOf(other) === queueOf(job))?.id);
     model.start(job, executor);
   }
-  equal([model.openTo("local"), model.openTo("app"), runs.size], [[], [], model.running.length]);
+  equal([model.eligibleFor("local"), model.eligibleFor("app"), runs.size], [[], [], model.running.length]);
   is(engine.scheduler.lanes.backlogOf("a").count, model.waiting.filter((job) => queueOf(job) === "a").length);
 }
 
-test("queues without a limit take turns, and a queue with a concurrency has its own slots", async () => {
+test("queues without a limit take turns, and a queue with a concurrency limit has its own slots", async () => {
   const rig = new EngineRig();
   const [shared, own] = [new Work(rig, 1_000), new Work(rig, 1_000)];
   rig.task("bulk", shared.run);
@@ -266,7 +266,7 @@ for (const where of ["this process", "an app"]) {
     };
   };
 
-  test(`a handler in ${where} gives back its shared slot while it waits for another job`, async () => {
+  test(`a handler in ${where} releases its shared slot while it waits for another job`, async () => {
     const rig = new EngineRig({ concurrency: 2 });
     const process = await createProcess(rig);
     const { parent, child } = createHandlers();

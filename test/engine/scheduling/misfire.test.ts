@@ -108,7 +108,7 @@ test("misfire all with overlap delay runs the backlog sequentially", async () =>
   assert.is(rig.view("t").skippedCount, 0);
 });
 
-test("jobs that came due during downtime run at startup, but a newly declared at from days ago is missed", async () => {
+test("jobs that came due during downtime run at startup, but a newly declared `at` from days ago is missed", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("at", { at: "2026-01-01T06:00:00Z" }, work.run);

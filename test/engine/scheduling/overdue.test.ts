@@ -13,13 +13,13 @@ async function scheduleOverdueHandler(
   rig = new EngineRig({ concurrency: 1 }),
   process: EngineRig | RigApp = rig,
 ) {
-  const seen = { now: 0, most: 0, count: 0 };
+  const seen = { executing: 0, peak: 0, count: 0 };
   await process.add("sync", { cron: "* * * * *", overlap, timeout: "30s" }, async () => {
-    seen.now += 1;
+    seen.executing += 1;
     seen.count += 1;
-    seen.most = Math.max(seen.most, seen.now);
+    seen.peak = Math.max(seen.peak, seen.executing);
     await rig.sleep(600_000);
-    seen.now -= 1;
+    seen.executing -= 1;
   });
   return { rig, seen };
 }
@@ -31,7 +31,7 @@ for (const overlap of ["delay", "skip", "queue"] as const) {
     assert.is(rig.view("sync").state, "running");
     assert.match(rig.warnings[0] ?? "", /still running after its timeout/);
     await rig.clock.advance("1h");
-    assert.is(seen.most, 1);
+    assert.is(seen.peak, 1);
     assert.ok(seen.count >= 5, "the timer continues once the handler returns");
     assert.is(rig.view("sync").lastError?.code, "KRON_RUN_TIMEOUT");
   });
@@ -49,7 +49,7 @@ test("an overdue handler doesn't block other timers, and cancelling its run aban
   assert.ok(run !== undefined);
   rig.engine.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
   await rig.clock.advance("1m");
-  assert.is(seen.now, 2, "cancelling allows the next run to overlap");
+  assert.is(seen.executing, 2, "cancelling allows the next run to overlap");
   assert.is(rig.historySummary("sync").includes("CANCELLED(requested) @60"), true);
 });
 
@@ -63,7 +63,7 @@ test("an overdue handler in an app doesn't block that app's other timers", async
   });
   await rig.clock.advance("5m30s");
   assert.ok(otherRunCount >= 4, `${otherRunCount}`);
-  assert.is(seen.now, 1);
+  assert.is(seen.executing, 1);
   await rig.clock.advance("6m");
   assert.is(app.app.freeCount, 0, "the next run reuses the finished handler's slot");
 });

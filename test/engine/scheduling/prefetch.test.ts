@@ -72,8 +72,8 @@ test("prefetched jobs keep slots busy during a log write", async () => {
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
-function queryContextOf({ engine, commands, source }: EngineRig) {
-  return { engine, commands, history: source, events: new EventHub({ has: () => false, emit: () => undefined }) };
+function queryContextOf({ engine, commands, runHistory }: EngineRig) {
+  return { engine, commands, history: runHistory, events: new EventHub({ has: () => false, emit: () => undefined }) };
 }
 
 test("a queue counts its prefetched jobs as waiting", async () => {
@@ -162,7 +162,7 @@ test("a queue with its own slots prefetches without exceeding them", async () =>
   assert.is(work.peakExecuting, 4);
 });
 
-test("a more urgent job recalls the prefetched ones", async () => {
+test("a higher-priority job overtakes prefetched jobs", async () => {
   const { rig, work } = await rigWithJobs(50);
   rig.log.release();
   await rig.add("urgent", { task: "work", after: 0, priority: -1 });
@@ -233,16 +233,16 @@ async function rigBeforeJobs(
 }
 
 test("offers the remaining due jobs to workers immediately", async () => {
-  const rig = await rigBeforeJobs(60_000, 100, (one) => {
-    void new WorkerRig(one).api.registerWorker({ id: "worker", tenant: null, tasks: ["work"] });
+  const rig = await rigBeforeJobs(60_000, 100, (rig) => {
+    void new WorkerRig(rig).api.registerWorker({ id: "worker", tenant: null, tasks: ["work"] });
   });
   assert.equal([rig.engine.scheduler.startsProposed, rig.engine.scheduler.lanes.size], [22, 78]);
 });
 
 test("a due job for another process doesn't block further prefetching", async () => {
-  const rig = await rigBeforeJobs(60_000, 10, (one) => {
-    void one.schedule("other", { task: "other", after: "1005ms" });
-    void one.schedule("last", { task: "work", after: "1005ms" });
+  const rig = await rigBeforeJobs(60_000, 10, (rig) => {
+    void rig.schedule("other", { task: "other", after: "1005ms" });
+    void rig.schedule("last", { task: "work", after: "1005ms" });
   });
   assert.is(rig.engine.scheduler.startsProposed, 10);
   await rig.clock.advance("5ms");
@@ -250,7 +250,7 @@ test("a due job for another process doesn't block further prefetching", async ()
 });
 
 test("a timer that comes due during a write starts on time if a slot is free", async () => {
-  const rig = await rigBeforeJobs(20, 3, (one) => void one.schedule("late", { after: "1050ms" }));
+  const rig = await rigBeforeJobs(20, 3, (rig) => void rig.schedule("late", { after: "1050ms" }));
   rig.log.commit();
   await rig.clock.advance("49ms");
   assert.equal([rig.engine.scheduler.startsProposed, rig.engine.scheduler.hasFreeSlot], [0, true]);
@@ -263,7 +263,7 @@ test("a prefetched job that's cancelled never executes", async () => {
   rig.log.release();
   const run = [...rig.engine.data.runs.values()].at(5);
   assert.is(run?.state, "running");
-  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.source).cancel(formatRunId(run?.id ?? 0)));
+  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(formatRunId(run?.id ?? 0)));
   assert.equal(rig.historySummary("job-5"), ["CANCELLED(requested) @1"]);
   await rig.clock.advance("1m");
   assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
@@ -275,7 +275,7 @@ test("a prefetched job still runs once if a full disk rejects its cancellation",
   rig.log.isFull = true;
   rig.log.release();
   const run = [...rig.engine.data.runs.values()].at(5);
-  const cancelled = new RunCommands(rig.engine, rig.commands, rig.source).cancel(formatRunId(run?.id ?? 0));
+  const cancelled = new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(formatRunId(run?.id ?? 0));
   assert.is(await rig.settle(cancelled.catch(({ code }) => code)), "KRON_DISK_FULL");
   await rig.clock.advance("10s");
   rig.log.isFull = false;
@@ -491,7 +491,7 @@ test("attempts start in fencing token order, even when prefetched runs are block
   const tokens = work.contexts.map(({ fencingToken }) => fencingToken);
   assert.equal(
     tokens,
-    tokens.toSorted((one, other) => one - other),
+    tokens.toSorted((a, b) => a - b),
   );
   assert.is(work.contexts.filter(({ timerId }) => timerId === "limited").length, 40);
 });

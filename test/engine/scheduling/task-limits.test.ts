@@ -47,7 +47,7 @@ test("a handler that outlives its timeout counts against the limit until it retu
   assert.is(resolvers.length, 2);
 });
 
-test("a rate limits starts in any sliding window, across restarts and retries", async () => {
+test("a rate limit holds in every sliding window, across restarts and retries", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 100);
   rig.task("mail", work.run, { rate: "3/1m" });

@@ -154,7 +154,7 @@ test("never silently loses entries after the snapshot when any byte is flipped f
   const base = baseAt(firstIndexes.at(-1) ?? 0);
   for (const path of [...sealedPaths(left), active, syncMarker]) {
     const bytes = left.contents(path);
-    let refused = 0;
+    let rejectedCount = 0;
     for (const at of casesOf(bytes.keys())) {
       const damaged = left.copy();
       const changed = Buffer.from(bytes);
@@ -164,11 +164,11 @@ test("never silently loses entries after the snapshot when any byte is flipped f
         equal(numbersOf(open(damaged, {}, base).replayed), range(base.index + 1, 12), `${path}:${at}`);
       } catch (error) {
         ok(isKronError(error, "KRON_JOURNAL_CORRUPT"), `${path}:${at}: ${error}`);
-        refused += 1;
+        rejectedCount += 1;
       }
     }
-    if (path === syncMarker) is(refused, 0, "one intact slot is enough");
-    else ok(refused > roundsOf(600), `${path}: ${refused}`);
+    if (path === syncMarker) is(rejectedCount, 0, "one intact slot is enough");
+    else ok(rejectedCount > roundsOf(600), `${path}: ${rejectedCount}`);
   }
 });
 
@@ -194,12 +194,8 @@ test("treats an active segment from another journal as corruption, not as a torn
   const disk = await longDisk(3);
   const otherDisk = new SimDisk();
   await commit(open(otherDisk, { random: testRandom(77) }), longEntry(1));
-  for (const [hasSyncMarker, base] of [
-    [true, undefined],
-    [true, baseAt(3)],
-  ] as const) {
+  for (const base of [undefined, baseAt(3)]) {
     const after = disk.copy();
-    if (!hasSyncMarker) after.drop(syncMarker);
     after.put(active, otherDisk.contents(active));
     is(openError(after, base).code, "KRON_JOURNAL_CORRUPT");
   }
@@ -365,16 +361,16 @@ test("removes files left by an interrupted drop on the next open, without readin
   equal(indexes, range(first, count));
   equal(sealedFirstIndexes(after), firstIndexes.slice(1), "a reader removes nothing");
   is(reading.segments, firstIndexes.length - 3 + 1);
-  const refused = after.copy();
-  refused.failIf = (call, path) => (call === "remove" && path !== `${active}.next` ? "EACCES" : undefined);
-  const left = open(refused, { limits: tinyLimits }, baseAt(count));
+  const failingDisk = after.copy();
+  failingDisk.failIf = (call, path) => (call === "remove" && path !== `${active}.next` ? "EACCES" : undefined);
+  const left = open(failingDisk, { limits: tinyLimits }, baseAt(count));
   equal(
     left.notices.map(({ kind }) => kind),
     ["drop-failed"],
   );
-  refused.failIf = undefined;
+  failingDisk.failIf = undefined;
   equal(await left.journal.dropBefore(first), { segments: 2, bytes: 200 });
-  equal(sealedFirstIndexes(refused), firstIndexes.slice(3));
+  equal(sealedFirstIndexes(failingDisk), firstIndexes.slice(3));
   const opened = open(after, { limits: tinyLimits }, baseAt(count));
   equal(opened.notices, []);
   equal(sealedFirstIndexes(after), firstIndexes.slice(3));

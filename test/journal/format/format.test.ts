@@ -91,7 +91,7 @@ test("rejects an unknown version, kind, stream, or flag that has a valid checksu
   }
 });
 
-test("doesn't trust a segment head or sync marker slot that's oversized or malformed", () => {
+test("doesn't trust a segment header or sync marker slot that's oversized or malformed", () => {
   const long = Buffer.alloc(2048);
   writeFrame(long, 0, { ...emptyHeader(), kind: 1 }, new Uint8Array(600));
   is(tryOpen(long), "KRON_JOURNAL_CORRUPT");
@@ -149,7 +149,7 @@ test("ends a replica's journal at the first gap in write numbers or entry indexe
     equal(read({ "kron.aof": [...good, bad] }), ["torn", 1], JSON.stringify(bad));
   }
   equal(read({ "kron.aof": [write(1, 0, { body: [1] })] }), ["torn", 0]);
-  equal(read({ [sealed]: good, "kron.aof": good }), ["clean", 1], "sealed while it was read");
+  equal(read({ [sealed]: good, "kron.aof": good }), ["clean", 1], "sealed during the read");
   equal(read({ [sealed]: good, "kron.aof": [write(4, 1)] }), ["corrupt", 1]);
   is(read({ [sealed]: good, "kron.aof": [write(3, 5)] })[1], 1);
 });
@@ -225,7 +225,7 @@ function readDamaged(frames: readonly Frame[], offsets: readonly number[], index
   return [verdict.kind, lastIndex, entries];
 }
 
-test("recovers a damaged head's salt from the majority of frames, ignoring damaged and embedded ones", () => {
+test("recovers a damaged segment header's salt from the majority of frames, ignoring damaged and embedded ones", () => {
   const inner = segment([{ salt: 7 }]).subarray(512, 560);
   // The entry and binary prefixes add up to 8 bytes, so the embedded frames are aligned like real ones.
   const body = [1, [1, 1, 1, Buffer.concat([inner, inner, inner])]];

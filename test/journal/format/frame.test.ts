@@ -94,7 +94,7 @@ test("writeFrame() zero-pads the body to a multiple of eight bytes", () => {
   }
 });
 
-test("rejects malformed entries and segment heads", () => {
+test("rejects malformed entries and segment headers", () => {
   const code = (action: () => unknown): string => {
     try {
       action();

@@ -386,7 +386,7 @@ test("readBootId() returns an empty string if the OS has no boot ID", () => {
 });
 
 test("prepareDirectory() skips ownership and permission checks on platforms without them", () => {
-  const path = join(root, "without-users");
+  const path = join(root, "no-uids");
   mkdirSync(path);
   chmodSync(path, 0o755);
   prepareDirectory(path, nodeDisk, undefined, () => undefined);

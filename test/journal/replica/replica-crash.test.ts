@@ -95,7 +95,7 @@ for (const lost of ["old", "garbage"] as const) {
         };
         disk = disk.crash(choice);
         node = await openNode(disk);
-        model = check(node, outcomes(model, step), `seed ${seed}, life ${generation}`);
+        model = check(node, outcomes(model, step), `seed ${seed}, generation ${generation}`);
       }
     }
   });

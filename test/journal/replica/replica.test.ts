@@ -92,7 +92,7 @@ test("won't repair a node's journal, or open a node that has lost it", async () 
   await rejects(openNode(disk), { code: "KRON_JOURNAL_CORRUPT" });
 });
 
-test("rejects a directory that isn't a node's unless bootstrapping, and leaves it unchanged", async () => {
+test("rejects a non-cluster directory unless bootstrapping, and leaves it unchanged", async () => {
   const disk = new SimDisk();
   await rejects(openNode(disk, { bootstrapNode: undefined }), { code: "KRON_DIR_UNUSABLE" });
   equal(disk.paths(), []);

@@ -36,7 +36,12 @@ export function storageWith(
 ): MemoryStorage {
   const storage = MemoryStorage.of({ voters });
   storage.append(
-    terms.map((of, position) => ({ index: position + 1, term: of, type: "EntryNormal", data: bytes(`${of}`) })),
+    terms.map((entryTerm, position) => ({
+      index: position + 1,
+      term: entryTerm,
+      type: "EntryNormal",
+      data: bytes(`${entryTerm}`),
+    })),
   );
   storage.setHardState({ term, vote: 0, commit: 0 });
   return storage;
@@ -75,7 +80,7 @@ export class Cluster {
     return member;
   }
 
-  of(id: number): Member {
+  get(id: number): Member {
     const member = this.members.get(id);
     if (member === undefined) throw new Error(`There is no node ${id}`);
     return member;
@@ -83,7 +88,7 @@ export class Cluster {
 
   /** Processes one `Ready` and queues its messages. */
   handle(id: number): FlatReady {
-    const member = this.of(id);
+    const member = this.get(id);
     const ready = flattenReady(member.node.ready());
     const { storage } = member;
     if (ready.hardState !== undefined) storage.setHardState(ready.hardState);
@@ -147,8 +152,8 @@ export class Cluster {
 
   /** Elects `id` as leader. */
   elect(id: number): void {
-    this.of(id).node.campaign();
+    this.get(id).node.campaign();
     this.run();
-    if (this.of(id).node.status().state !== "leader") throw new Error(`Node ${id} was not elected`);
+    if (this.get(id).node.status().state !== "leader") throw new Error(`Node ${id} was not elected`);
   }
 }

@@ -11,21 +11,21 @@ const three = { voters: [1, 2, 3] };
 
 /** Ticks `ids` through an election timeout without delivering messages. */
 function expireElectionTimeout(cluster: Cluster, ...ids: readonly number[]): void {
-  for (const id of ids) for (let count = 0; count < 10; count++) cluster.of(id).node.tick();
+  for (const id of ids) for (let count = 0; count < 10; count++) cluster.get(id).node.tick();
 }
 
 test("5.1: a node steps down on a higher term and ignores a lower one", () => {
   for (const type of ["MsgApp", "MsgHeartbeat", "MsgAppResp", "MsgVoteResp"] as const) {
     const cluster = new Cluster(three);
     cluster.elect(2);
-    cluster.of(2).node.transferLeader(1);
+    cluster.get(2).node.transferLeader(1);
     cluster.run();
-    const { node } = cluster.of(1);
+    const { node } = cluster.get(1);
     const { term } = node.status();
     node.step({ type, from: 2, to: 1, term: term - 1, index: 9, reject: type === "MsgVoteResp" });
-    assert.equal([node.status().state, node.status().term], ["leader", term], `${type} of an earlier term`);
+    assert.equal([node.status().state, node.status().term], ["leader", term], `${type} from an earlier term`);
     node.step({ type, from: 2, to: 1, term: term + 1 });
-    assert.equal([node.status().state, node.status().term], ["follower", term + 1], `${type} of a later term`);
+    assert.equal([node.status().state, node.status().term], ["follower", term + 1], `${type} from a later term`);
     assert.is(node.status().lead, type === "MsgApp" || type === "MsgHeartbeat" ? 2 : 0);
   }
 });
@@ -33,25 +33,25 @@ test("5.1: a node steps down on a higher term and ignores a lower one", () => {
 test("5.2: heartbeats keep followers from campaigning", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
-  const before = cluster.of(1).node.status().term;
+  const before = cluster.get(1).node.status().term;
   cluster.tick(500);
   assert.equal(
-    [1, 2, 3].map((id) => cluster.of(id).node.status().term),
+    [1, 2, 3].map((id) => cluster.get(id).node.status().term),
     [before, before, before],
   );
 });
 
 test("5.2: a split vote is resolved in a later term", () => {
   const cluster = new Cluster({ voters: [1, 2] }, { preVote: false });
-  for (const id of [1, 2]) cluster.of(id).node.campaign();
+  for (const id of [1, 2]) cluster.get(id).node.campaign();
   cluster.run();
   assert.equal(
-    [1, 2].map((id) => cluster.of(id).node.status().state),
+    [1, 2].map((id) => cluster.get(id).node.status().state),
     ["follower", "follower"],
   );
   cluster.tick(12);
   assert.equal(
-    [1, 2].map((id) => cluster.of(id).node.status().lead),
+    [1, 2].map((id) => cluster.get(id).node.status().lead),
     [1, 1],
   );
 });
@@ -59,18 +59,18 @@ test("5.2: a split vote is resolved in a later term", () => {
 test("5.2: a follower campaigns and wins after its election timeout", () => {
   const cluster = new Cluster(three);
   cluster.tick(10);
-  assert.is(cluster.of(1).node.status().state, "follower");
+  assert.is(cluster.get(1).node.status().state, "follower");
   cluster.tick(1);
-  assert.is(cluster.of(1).node.status().state, "leader");
+  assert.is(cluster.get(1).node.status().state, "leader");
   assert.equal(
-    [2, 3].map((id) => cluster.of(id).node.status().lead),
+    [2, 3].map((id) => cluster.get(id).node.status().lead),
     [1, 1],
   );
 });
 
 test("5.2: a node votes once per term, for the first candidate", () => {
   const cluster = new Cluster(three, { preVote: false });
-  const requestVote = (from: number): void => cluster.of(3).node.step({ type: "MsgVote", from, to: 3, term: 5 });
+  const requestVote = (from: number): void => cluster.get(3).node.step({ type: "MsgVote", from, to: 3, term: 5 });
   requestVote(1);
   requestVote(2);
   requestVote(1);
@@ -96,16 +96,16 @@ test("bug 6: 5.4.1: compares logs by last term, then by length", () => {
     for (const type of ["MsgVote", "MsgPreVote"] as const) {
       const cluster = new Cluster({});
       cluster.start(1, storageWith([1, 2], voterTerms));
-      cluster.of(1).node.step({ type, from: 2, to: 1, term: 8, index, logTerm });
+      cluster.get(1).node.step({ type, from: 2, to: 1, term: 8, index, logTerm });
       cluster.settle();
-      assert.is(cluster.queue[0]?.reject, !isGranted, `${type} of ${index}/${logTerm}`);
+      assert.is(cluster.queue[0]?.reject, !isGranted, `${type} with last entry ${index}/${logTerm}`);
     }
   }
 });
 
 test("bug 2: persists a vote before sending it", () => {
   const request = { type: "MsgVote", from: 2, to: 1, term: 3 } as const;
-  const { node } = new Cluster(three).of(1);
+  const { node } = new Cluster(three).get(1);
   node.step(request);
   const [append, ...more] = node.ready().messages;
   assert.equal([append?.type, append?.term, append?.vote, more.length], ["MsgStorageAppend", 3, 2, 0]);
@@ -117,7 +117,7 @@ test("bug 2: persists a vote before sending it", () => {
 
 test("bug 3: a candidate keeps its vote after hearing from its term's leader", () => {
   const cluster = new Cluster(three, { preVote: false });
-  const { node, storage } = cluster.of(1);
+  const { node, storage } = cluster.get(1);
   node.campaign();
   cluster.settle();
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 1 });
@@ -131,9 +131,9 @@ test("bug 3: a candidate keeps its vote after hearing from its term's leader", (
 
 test("bug 4: doesn't vote twice in a term after a restart", () => {
   const cluster = new Cluster(three);
-  cluster.of(3).node.step({ type: "MsgVote", from: 1, to: 3, term: 5 });
+  cluster.get(3).node.step({ type: "MsgVote", from: 1, to: 3, term: 5 });
   cluster.settle();
-  cluster.start(3, cluster.of(3).storage).node.step({ type: "MsgVote", from: 2, to: 3, term: 5 });
+  cluster.start(3, cluster.get(3).storage).node.step({ type: "MsgVote", from: 2, to: 3, term: 5 });
   cluster.settle();
   assert.equal(
     cluster.take("MsgVoteResp").map(({ reject }) => reject),
@@ -143,7 +143,7 @@ test("bug 4: doesn't vote twice in a term after a restart", () => {
 
 test("bug 5: ignores vote responses from an earlier election", () => {
   const cluster = new Cluster({ voters: [1, 2, 3, 4, 5] }, { preVote: false });
-  const { node } = cluster.of(1);
+  const { node } = cluster.get(1);
   node.campaign();
   cluster.settle();
   node.campaign();
@@ -158,7 +158,7 @@ test("bug 5: ignores vote responses from an earlier election", () => {
 
 test("bug 5: ignores responses to an earlier pre-vote", () => {
   const cluster = new Cluster(three);
-  const { node } = cluster.of(1);
+  const { node } = cluster.get(1);
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 4 });
   expireElectionTimeout(cluster, 1);
   node.campaign();
@@ -174,7 +174,7 @@ test("bug 7: a single node elects itself under any settings", () => {
     for (const checkQuorum of [true, false]) {
       const cluster = new Cluster({ voters: [1] }, { preVote, checkQuorum });
       cluster.tick(11);
-      assert.is(cluster.of(1).node.status().state, "leader");
+      assert.is(cluster.get(1).node.status().state, "leader");
     }
   }
 });
@@ -183,10 +183,10 @@ test("bug 10: a pre-candidate with a stale log doesn't bump any term", () => {
   const cluster = new Cluster({});
   for (const id of [1, 2, 3]) cluster.start(id, storageWith([1, 2, 3], id === 3 ? [1] : [1, 1], 1));
   expireElectionTimeout(cluster, 1, 2);
-  cluster.of(3).node.campaign();
+  cluster.get(3).node.campaign();
   cluster.run();
   assert.equal(
-    [1, 2, 3].map((id) => cluster.of(id).node.status().term),
+    [1, 2, 3].map((id) => cluster.get(id).node.status().term),
     [1, 1, 1],
   );
 });
@@ -194,7 +194,7 @@ test("bug 10: a pre-candidate with a stale log doesn't bump any term", () => {
 test("bug 11: a pre-vote grant carries the requested term, and a rejection carries the voter's", () => {
   const cluster = new Cluster({});
   cluster.start(1, storageWith([1, 2, 3], [1, 1], 6));
-  const { node } = cluster.of(1);
+  const { node } = cluster.get(1);
   node.step({ type: "MsgPreVote", from: 2, to: 1, term: 7, index: 2, logTerm: 1 });
   node.step({ type: "MsgPreVote", from: 3, to: 1, term: 7, index: 1, logTerm: 1 });
   node.step({ type: "MsgPreVote", from: 3, to: 1, term: 4, index: 5, logTerm: 4 });
@@ -212,26 +212,26 @@ test("bug 12: a follower rejects candidates until its leader has been unresponsi
   const cluster = new Cluster({ voters: [1, 2, 3], learners: [4] });
   cluster.elect(1);
   cluster.cut(1);
-  cluster.of(2).node.campaign();
+  cluster.get(2).node.campaign();
   cluster.run();
-  assert.is(cluster.of(2).node.status().state, "preCandidate");
+  assert.is(cluster.get(2).node.status().state, "preCandidate");
   cluster.tick(14, 2, 3, 4);
-  assert.is(cluster.of(2).node.status().state, "leader");
-  assert.is(cluster.of(4).node.status().lead, 2);
+  assert.is(cluster.get(2).node.status().state, "leader");
+  assert.is(cluster.get(4).node.status().lead, 2);
 });
 
 test("bug 12: a follower that can't campaign still forgets an unresponsive leader", () => {
   const cluster = new Cluster({ voters: [1], learners: [2] });
   cluster.elect(1);
   cluster.tick(13, 2);
-  assert.is(cluster.of(2).node.status().lead, 0);
+  assert.is(cluster.get(2).node.status().lead, 0);
 });
 
 test("bug 12: a stale leader is told about the newer term", () => {
   for (const type of ["MsgApp", "MsgHeartbeat"] as const) {
     const cluster = new Cluster({});
     cluster.start(1, storageWith([1, 2, 3], [1], 6));
-    cluster.of(1).node.step({ type, from: 2, to: 1, term: 5 });
+    cluster.get(1).node.step({ type, from: 2, to: 1, term: 5 });
     cluster.settle();
     assert.equal(
       cluster.queue.map(({ to, term }) => [to, term]),
@@ -249,7 +249,7 @@ test("bug 13: a leader without a quorum steps down, unless it's the only voter",
     cluster.elect(1);
     cluster.cut(2, 3);
     cluster.tick(21, 1);
-    assert.is(cluster.of(1).node.status().state, expected);
+    assert.is(cluster.get(1).node.status().state, expected);
   }
 });
 
@@ -257,13 +257,13 @@ test("bug 14: 4.2.3: a removed node can't depose the leader by campaigning", () 
   const cluster = new Cluster(three, { preVote: false });
   cluster.elect(1);
   cluster.cut(3);
-  cluster.of(1).node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 3 });
+  cluster.get(1).node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 3 });
   cluster.tick(1, 1, 2);
   cluster.isLost = () => false;
   for (let count = 0; count < 40; count++) cluster.tick(1);
-  assert.ok(cluster.of(3).node.status().term > 2);
+  assert.ok(cluster.get(3).node.status().term > 2);
   assert.equal(
-    [1, 2].map((id) => cluster.of(id).node.status().lead),
+    [1, 2].map((id) => cluster.get(id).node.status().lead),
     [1, 1],
   );
 });
@@ -272,7 +272,7 @@ test("bug 15: a restarted node waits a full election timeout, and a learner stay
   const cluster = new Cluster({ voters: [1, 2], learners: [3] });
   cluster.elect(1);
   for (const id of [2, 3]) {
-    const { node } = cluster.start(id, cluster.of(id).storage);
+    const { node } = cluster.start(id, cluster.get(id).storage);
     cluster.cut(1);
     cluster.tick(10, id);
     assert.is(node.status().state, "follower");
@@ -286,14 +286,14 @@ test("bug 16: randomizes the election timeout between one and two times election
   const timeouts = draws.map((draw) => {
     const cluster = new Cluster(three, { random: () => draw });
     let ticks = 0;
-    for (; cluster.of(1).node.status().state === "follower"; ticks++) cluster.of(1).node.tick();
+    for (; cluster.get(1).node.status().state === "follower"; ticks++) cluster.get(1).node.tick();
     return ticks;
   });
   assert.equal(timeouts, [10, 19, 15]);
 });
 
 test("backs off the election timeout after failed elections, since votes can be slow", () => {
-  const { node } = new Cluster(three, { preVote: false, random: () => 0 }).of(1);
+  const { node } = new Cluster(three, { preVote: false, random: () => 0 }).get(1);
   const ticksTo = (term: number): number => {
     let ticks = 0;
     for (; node.status().term < term; ticks++) node.tick();
@@ -307,32 +307,32 @@ test("backs off the election timeout after failed elections, since votes can be 
 test("bug 17: keeps the leader when two followers can't reach each other", () => {
   const cluster = new Cluster(three);
   cluster.elect(3);
-  const { term } = cluster.of(3).node.status();
+  const { term } = cluster.get(3).node.status();
   cluster.isLost = ({ from, to }) => from + to === 3;
   cluster.tick(200);
   assert.equal(
-    [1, 2, 3].map((id) => cluster.of(id).node.status().lead),
+    [1, 2, 3].map((id) => cluster.get(id).node.status().lead),
     [3, 3, 3],
   );
-  assert.is(cluster.of(3).node.status().term, term);
+  assert.is(cluster.get(3).node.status().term, term);
 });
 
 test("bug 51: a learner never campaigns or accepts a leadership transfer", () => {
   const cluster = new Cluster({ voters: [1, 2], learners: [3] });
-  const { node } = cluster.of(3);
+  const { node } = cluster.get(3);
   node.campaign();
   node.step({ type: "MsgTimeoutNow", from: 1, to: 3 });
   cluster.tick(40, 3);
   assert.is(node.status().state, "follower");
   cluster.elect(1);
-  cluster.of(1).node.transferLeader(3);
+  cluster.get(1).node.transferLeader(3);
   cluster.run();
-  assert.equal([cluster.of(1).node.status().state, cluster.of(1).node.status().leadTransferee], ["leader", 0]);
+  assert.equal([cluster.get(1).node.status().state, cluster.get(1).node.status().leadTransferee], ["leader", 0]);
 });
 
 test("doesn't campaign while a snapshot is pending", () => {
   const cluster = new Cluster(three);
-  const { node } = cluster.of(1);
+  const { node } = cluster.get(1);
   const metadata = { index: 5, term: 1, confState: { ...NO_MEMBERS, voters: [1] } };
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: { data: NO_BYTES, metadata } });
   node.campaign();
@@ -340,7 +340,7 @@ test("doesn't campaign while a snapshot is pending", () => {
 });
 
 test("throws on hearing from two leaders in the same term", () => {
-  const { node } = new Cluster(three).of(1);
+  const { node } = new Cluster(three).get(1);
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 1 });
   assert.throws(
     () => node.step({ type: "MsgHeartbeat", from: 3, to: 1, term: 1 }),
@@ -352,9 +352,9 @@ test("forgetLeader() lets a follower vote immediately", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   cluster.cut(1);
-  cluster.of(3).node.forgetLeader();
+  cluster.get(3).node.forgetLeader();
   cluster.elect(2);
-  assert.is(cluster.of(3).node.status().lead, 2);
+  assert.is(cluster.get(3).node.status().lead, 2);
 });
 
 test.run();

@@ -35,24 +35,24 @@ for (const [name, config] of [
   test(`10.2.1: limits a follower's in-flight window by ${name}`, () => {
     const cluster = new Cluster({ voters: [1, 2] }, { maxSizePerMsg: 1, ...config });
     cluster.elect(1);
-    cluster.of(1).node.propose(["a", "b", "c", "d", "e"].map(bytes));
+    cluster.get(1).node.propose(["a", "b", "c", "d", "e"].map(bytes));
     cluster.settle();
     assert.is(cluster.queue.length, 2);
-    assert.equal(cluster.of(1).node.status().progress.get(2)?.inflights, 2);
+    assert.equal(cluster.get(1).node.status().progress.get(2)?.inflights, 2);
     cluster.run();
-    assert.equal(texts(cluster.of(2).applied), ["a", "b", "c", "d", "e"]);
+    assert.equal(texts(cluster.get(2).applied), ["a", "b", "c", "d", "e"]);
   });
 }
 
 test("the next heartbeat reopens a window whose messages were all lost", () => {
   const cluster = new Cluster({ voters: [1, 2] }, { maxInflightMsgs: 1 });
   cluster.elect(1);
-  cluster.of(1).node.propose(bytes("a"));
+  cluster.get(1).node.propose(bytes("a"));
   cluster.settle();
   cluster.queue = [];
-  cluster.of(1).node.propose(bytes("b"));
+  cluster.get(1).node.propose(bytes("b"));
   cluster.tick(2);
-  assert.equal(texts(cluster.of(2).applied), ["a", "b"]);
+  assert.equal(texts(cluster.get(2).applied), ["a", "b"]);
 });
 
 test("bug 37: paginates committed entries without gaps or duplicates", () => {
@@ -60,13 +60,13 @@ test("bug 37: paginates committed entries without gaps or duplicates", () => {
     const cluster = new Cluster({ voters: [1] }, { maxCommittedSizePerReady });
     cluster.elect(1);
     const letters = [..."abcdefg"];
-    cluster.of(1).node.propose(letters.map(bytes));
+    cluster.get(1).node.propose(letters.map(bytes));
     const pages: number[] = [];
-    while (cluster.of(1).node.hasReady()) {
+    while (cluster.get(1).node.hasReady()) {
       const count = cluster.handle(1).committedEntries.length;
       if (count > 0) pages.push(count);
     }
-    assert.equal(texts(cluster.of(1).applied), letters);
+    assert.equal(texts(cluster.get(1).applied), letters);
     assert.equal(pages, { 1: [1, 1, 1, 1, 1, 1, 1], 50: [2, 2, 2, 1], 1000000: [7] }[maxCommittedSizePerReady]);
   }
 });
@@ -74,7 +74,7 @@ test("bug 37: paginates committed entries without gaps or duplicates", () => {
 test("bug 38: limits uncommitted bytes and frees them once applied", () => {
   const cluster = new Cluster({ voters: [1, 2] }, { maxUncommittedEntriesSize: 10 });
   cluster.elect(1);
-  const { node } = cluster.of(1);
+  const { node } = cluster.get(1);
   for (let round = 0; round < 50; round++) {
     node.propose(bytes("12345"));
     node.propose(bytes("12345"));
@@ -84,10 +84,10 @@ test("bug 38: limits uncommitted bytes and frees them once applied", () => {
     );
     cluster.run();
   }
-  node.propose(bytes("far more than the limit, but nothing else waits"));
+  node.propose(bytes("far more than the limit, but nothing else is pending"));
   assert.throws(() => node.propose(bytes("6")));
   cluster.run();
-  assert.is(texts(cluster.of(2).applied).length, 101);
+  assert.is(texts(cluster.get(2).applied).length, 101);
 });
 
 test("rejects an invalid configuration", () => {

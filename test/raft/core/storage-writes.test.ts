@@ -20,9 +20,9 @@ const messageTo = (messages: readonly Message[], to: number): Message => {
   return found;
 };
 
-test("a single node commits after the append is acknowledged, and advances after the apply is", () => {
+test("a single node commits once the append is acknowledged, and advances its applied index once the apply is", () => {
   const cluster = new Cluster({ voters: [1] });
-  const { node, storage } = cluster.of(1);
+  const { node, storage } = cluster.get(1);
   const append = (): Message => {
     const message = messageTo(node.ready().messages, LOCAL_APPEND_THREAD);
     storage.append(message.entries);
@@ -45,7 +45,7 @@ test("a single node commits after the append is acknowledged, and advances after
 
 test("bug 28: an acknowledgment of overwritten entries doesn't count for their replacements", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
-  const { node, storage } = cluster.of(1);
+  const { node, storage } = cluster.get(1);
   const write = (term: number, from: number, entries: readonly Entry[], commit = 0): Message => {
     node.step({ type: "MsgApp", from, to: 1, term, entries, commit });
     return messageTo(node.ready().messages, LOCAL_APPEND_THREAD);
@@ -63,7 +63,7 @@ test("bug 28: an acknowledgment of overwritten entries doesn't count for their r
 
 test("bug 28: ignores a stale acknowledgment even when both writes happen in the same term", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
-  const { node } = cluster.of(1);
+  const { node } = cluster.get(1);
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)] });
   // The new leader appears before the old leader's entry is written, and replaces it mid-write.
   node.step({ type: "MsgHeartbeat", from: 3, to: 1, term: 2 });
@@ -72,14 +72,14 @@ test("bug 28: ignores a stale acknowledgment even when both writes happen in the
   const second = messageTo(node.ready().messages, LOCAL_APPEND_THREAD);
   for (const response of first.responses) if (response.to === 1) node.step(response);
   assert.is(node.hasReady(), false);
-  cluster.of(1).storage.append(second.entries);
+  cluster.get(1).storage.append(second.entries);
   for (const response of second.responses) if (response.to === 1) node.step(response);
   assert.equal(texts(flattenReady(node.ready()).committedEntries), ["1/2"]);
 });
 
 test("an append response waits for the disk even when there's nothing new to write", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
-  const { node } = cluster.of(1);
+  const { node } = cluster.get(1);
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)] });
   const first = node.ready();
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)] });

@@ -3,7 +3,7 @@
  * is listed under each command. The commands are:
  *
  *   > cluster voters=1,2,3 learners=4 option=value …   Start a new cluster, with manual message delivery
- *   > lead 1                                           Elect a node without recording the election
+ *   > elect 1                                          Elect a node without recording the election
  *   > add 4                                            Start a node with an empty log
  *   > campaign 1 | propose 1 text | read 1 text | transfer 1 2 | forget 1 | tick 1 3 | compact 1 | restart 1
  *   > change 1 +4                                      Add a voter (`-4` removes a node, `~4` makes it a learner)
@@ -26,10 +26,10 @@ export function replay(text: string): string {
   const lines = text.split("\n");
   const first = lines.findIndex((line) => line.startsWith("> "));
   const recorder = new Recorder();
-  const played = lines
+  const replayed = lines
     .filter((line) => line.startsWith("> "))
     .flatMap((line) => [line, ...recorder.play(line.slice(2)), ""]);
-  return [...lines.slice(0, first), ...played].join("\n");
+  return [...lines.slice(0, first), ...replayed].join("\n");
 }
 
 class Recorder {
@@ -38,7 +38,7 @@ class Recorder {
   play(line: string): string[] {
     const [command = "", ...words] = line.split(" ");
     if (command === "cluster") {
-      this.#cluster = clusterOf(words);
+      this.#cluster = createCluster(words);
       return [];
     }
     if (command === "deliver") return words.length > 0 ? this.#deliver(words.map(Number)) : this.#deliverAll();
@@ -47,14 +47,14 @@ class Recorder {
       this.#cluster.start(id, new MemoryStorage());
       return [];
     }
-    if (command === "lead") {
+    if (command === "elect") {
       this.#cluster.elect(id);
       return [];
     }
     if (command === "drop") {
       const before = this.#cluster.queue.length;
       this.#cluster.queue = this.#cluster.queue.filter(({ from, to }) => from !== id && to !== id);
-      return [`  ${before - this.#cluster.queue.length} lost`];
+      return [`  ${before - this.#cluster.queue.length} dropped`];
     }
     if (command === "status") return [`  ${formatStatus(this.#cluster, id)}`];
     try {
@@ -63,17 +63,17 @@ class Recorder {
       if (!isKronError(error)) throw error;
       return [`  ${error.code}: ${error.message}`];
     }
-    return this.#work();
+    return this.#processReady();
   }
 
   #execute(command: string, id: number, words: readonly string[]): void {
-    const { node, storage, members, applied } = this.#cluster.of(id);
+    const { node, storage, members, applied } = this.#cluster.get(id);
     if (command === "campaign") node.campaign();
     else if (command === "propose") node.propose(words.map(bytes));
     else if (command === "read") node.readIndex(bytes(words.join(" ")));
     else if (command === "transfer") node.transferLeader(Number(words[0]));
     else if (command === "forget") node.forgetLeader();
-    else if (command === "change") node.proposeConfChange(changeOf(words[0] ?? ""));
+    else if (command === "change") node.proposeConfChange(parseChange(words[0] ?? ""));
     else if (command === "restart") this.#cluster.start(id, storage, { applied: storage.snapshot().metadata.index });
     else if (command === "wait") for (const nodeId of [id, ...words.map(Number)]) this.#wait(nodeId);
     else if (command === "tick") for (let count = Number(words[0] ?? 1); count > 0; count--) node.tick();
@@ -85,7 +85,7 @@ class Recorder {
   }
 
   #wait(id: number): void {
-    for (let count = 0; count < 10; count++) this.#cluster.of(id).node.tick();
+    for (let count = 0; count < 10; count++) this.#cluster.get(id).node.tick();
   }
 
   #deliverAll(): string[] {
@@ -98,10 +98,10 @@ class Recorder {
     const messages = this.#cluster.queue.filter(({ to }) => ids.includes(to));
     this.#cluster.queue = this.#cluster.queue.filter(({ to }) => !ids.includes(to));
     for (const message of messages) this.#cluster.members.get(message.to)?.node.step(message);
-    return this.#work();
+    return this.#processReady();
   }
 
-  #work(): string[] {
+  #processReady(): string[] {
     const lines: string[] = [];
     for (const { id, node } of this.#cluster.members.values()) {
       while (node.hasReady()) lines.push(...formatReady(id, this.#cluster.handle(id)));
@@ -110,7 +110,7 @@ class Recorder {
   }
 }
 
-function clusterOf(words: readonly string[]): Cluster {
+function createCluster(words: readonly string[]): Cluster {
   const members: Record<string, number[]> = {};
   const config: Record<string, unknown> = {};
   for (const word of words) {
@@ -130,7 +130,7 @@ const signs: Readonly<Record<ConfChangeType, string>> = {
   ConfChangeUpdateNode: "=",
 };
 
-function changeOf(word: string): ConfChange {
+function parseChange(word: string): ConfChange {
   const type = (Object.keys(signs) as ConfChangeType[]).find((candidate) => word.startsWith(signs[candidate]));
   if (type === undefined) throw new Error(`Unknown change ${word}`);
   return { type, nodeId: Number(word.slice(1)) };
@@ -139,7 +139,7 @@ function changeOf(word: string): ConfChange {
 function formatReady(id: number, ready: FlatReady): string[] {
   const { softState, hardState, readStates, entries, snapshot, committedEntries, messages } = ready;
   const parts = [
-    softState && `${softState.raftState}${softState.lead === 0 ? "" : ` of ${softState.lead}`}`,
+    softState && formatRole(softState.raftState, softState.lead),
     hardState && `term ${hardState.term} vote ${hardState.vote} commit ${hardState.commit}`,
     snapshot && `snapshot ${snapshot.metadata.index} with ${formatMembers(snapshot.metadata.confState)}`,
     entries.length > 0 && `writes ${entries.map(formatEntry).join(" ")}`,
@@ -159,7 +159,7 @@ function formatMessage(message: Message): string {
     commit > 0 && `commit ${commit}`,
     entries.length > 0 && entries.map(formatEntry).join(" "),
     snapshot && `snapshot ${snapshot.metadata.index}/${snapshot.metadata.term}`,
-    reject && `refused${type === "MsgAppResp" ? ` hint ${rejectHint}` : ""}`,
+    reject && `rejected${type === "MsgAppResp" ? ` hint ${rejectHint}` : ""}`,
   ]
     .filter((part) => typeof part === "string")
     .join(" ");
@@ -172,12 +172,16 @@ function formatEntry({ index, term, type, data }: Entry): string {
 }
 
 function formatStatus(cluster: Cluster, id: number): string {
-  const { state, term, lead, commit, applied, config, progress } = cluster.of(id).node.status();
+  const { state, term, lead, commit, applied, config, progress } = cluster.get(id).node.status();
   const followers = [...progress].map(
     ([member, { match, next, state: phase }]) => `${member}: ${phase} ${match}<${next}`,
   );
-  const head = `${id}: ${state} of ${lead} in term ${term}, commit ${commit}, applied ${applied}, ${formatMembers(config)}`;
+  const head = `${id}: ${formatRole(state, lead)} in term ${term}, commit ${commit}, applied ${applied}, ${formatMembers(config)}`;
   return [head, ...followers].join("; ");
+}
+
+function formatRole(state: string, lead: number): string {
+  return state === "follower" && lead !== 0 ? `follower of ${lead}` : state;
 }
 
 function formatMembers({ voters, learners }: ConfState): string {

@@ -58,14 +58,14 @@ class ClusterPair {
 
   #act(): void {
     const id = this.#seeded.pick(this.#ids);
-    const ours = this.#ours.of(id).node;
-    const theirs = this.#theirs.of(id).node;
+    const ours = this.#ours.get(id).node;
+    const theirs = this.#theirs.get(id).node;
     const action = this.#seeded.pick([
       "campaign",
       "propose",
       "propose",
       "propose",
-      "beat",
+      "tick",
       "cut",
       "heal",
       "restart",
@@ -81,7 +81,7 @@ class ClusterPair {
       case "propose":
         this.#propose(id);
         break;
-      case "beat":
+      case "tick":
         ours.tick();
         theirs.tick();
         break;
@@ -93,7 +93,7 @@ class ClusterPair {
         this.#theirs.isLost = () => false;
         break;
       case "restart":
-        this.#ours.start(id, this.#ours.of(id).storage);
+        this.#ours.start(id, this.#ours.get(id).storage);
         this.#theirs.restart(id);
         break;
       case "transfer":
@@ -105,7 +105,7 @@ class ClusterPair {
   }
 
   #propose(id: number): void {
-    const { node } = this.#ours.of(id);
+    const { node } = this.#ours.get(id);
     // On a follower, the reference implementation forwards a proposal, while ours rejects it.
     if (node.status().state !== "leader") return;
     const text = `e${this.#actions.length}`;
@@ -114,7 +114,7 @@ class ClusterPair {
     } catch (error) {
       if (!isKronError(error, "KRON_PROPOSAL_DROPPED")) throw error;
     }
-    this.#theirs.of(id).node.propose(text);
+    this.#theirs.get(id).node.propose(text);
   }
 
   #cut(): void {
@@ -122,7 +122,7 @@ class ClusterPair {
     for (const from of this.#ids) {
       for (const to of this.#ids) if (this.#seeded.chance(0.3)) links.add(`${from} ${to}`);
     }
-    this.#actions.push(`  of ${[...links].join(", ")}`);
+    this.#actions.push(`  links: ${[...links].join(", ")}`);
     this.#ours.isLost = ({ from, to }) => links.has(`${from} ${to}`);
     this.#theirs.isLost = (from, to) => links.has(`${from} ${to}`);
   }
@@ -133,8 +133,8 @@ class ClusterPair {
     if (ours !== theirs) assert.is(ours, theirs, this.#formatHistory());
     for (const id of this.#ids) {
       // Ours also learns the commit index from vote requests. The etcd version that the reference was ported from doesn't.
-      const { committed } = this.#theirs.of(id).node.raft.raftLog;
-      const { commit } = this.#ours.of(id).node.status();
+      const { committed } = this.#theirs.get(id).node.raft.raftLog;
+      const { commit } = this.#ours.get(id).node.status();
       if (commit < committed)
         assert.unreachable(
           `Node ${id} has commit index ${commit}, expected at least ${committed}; ${this.#formatHistory()}`,
@@ -147,7 +147,7 @@ class ClusterPair {
   }
 
   #ourView(id: number): string {
-    const { node, storage } = this.#ours.of(id);
+    const { node, storage } = this.#ours.get(id);
     const { term, vote, lead, state } = node.status();
     const last = storage.lastIndex();
     const entries = last === 0 ? [] : storage.entries(1, last + 1, Number.POSITIVE_INFINITY);
@@ -156,7 +156,7 @@ class ClusterPair {
   }
 
   #theirView(id: number): string {
-    const { node, storage } = this.#theirs.of(id);
+    const { node, storage } = this.#theirs.get(id);
     const { term, vote, lead, state } = node.raft;
     const log = storage.ents.slice(1).map((entry) => `${entry.term}:${entry.data ?? ""}`);
     const [votedFor, leaderId] = [Number(vote), Number(lead)];

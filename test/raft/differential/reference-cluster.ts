@@ -29,7 +29,7 @@ export class ReferenceCluster {
     }
   }
 
-  of(id: number): Member {
+  get(id: number): Member {
     const member = this.#members.get(String(id));
     if (member === undefined) throw new Error(`There is no node ${id}`);
     return member;
@@ -37,7 +37,7 @@ export class ReferenceCluster {
 
   /** Restarts a node from its storage. */
   restart(id: number): void {
-    this.#start(String(id), this.of(id).storage);
+    this.#start(String(id), this.get(id).storage);
   }
 
   /** Delivers messages until the queue is empty. */

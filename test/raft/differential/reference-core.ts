@@ -72,7 +72,7 @@ export interface ReferenceCore {
 
 /** Downloads the package and loads its core. Returns undefined if the download fails. */
 export function loadReferenceCore(): ReferenceCore | undefined {
-  const directory = mkdtempSync(join(tmpdir(), "kron-other-core-"));
+  const directory = mkdtempSync(join(tmpdir(), "kron-reference-core-"));
   try {
     return unpack(directory) ? load(join(directory, "package")) : undefined;
   } finally {
@@ -102,7 +102,7 @@ function load(root: string): ReferenceCore {
     writeFileSync(join(root, path), text);
   };
   put("non-ported/raft-controller.js", "exports.emptyRaftData = null;");
-  put("node_modules/debug/index.js", "const say = () => {}; say.extend = () => say; module.exports = () => say;");
+  put("node_modules/debug/index.js", "const log = () => {}; log.extend = () => log; module.exports = () => log;");
   const require = createRequire(join(root, "package.json"));
   return { ...require("./ported/rawnode.js"), ...require("./ported/raft.js"), ...require("./ported/storage.js") };
 }

@@ -31,7 +31,7 @@ test("a node with a skewed clock never acts as leader, even if a transfer elects
   await rig.until(() => skewed.log.node.status().term > term, "node 3 starts a new term", 1_000);
   await rig.until(() => rig.hasLeader, "another node leads", 5_000);
   await rig.expectAgreement(...rig.propose(3));
-  equal(skewed.roles.includes("leads"), false);
+  equal(skewed.roles.includes("leader"), false);
 
   skewed.clock.offsetMs = 0;
   await rig.run(1_000);
@@ -87,9 +87,9 @@ test("a node that boots with a wrong clock never leads, even if it wins the elec
         // On every other boot, the skewed node gets a head start.
         return hasWon || rig.clock.monotonicMs() >= fairFromMs || type !== "MsgPreVote" || from === skewed.id;
       };
-      await rig.until(() => rig.hasLeader, "a node leads");
+      await rig.until(() => rig.hasLeader, "a leader is elected");
       await rig.expectAgreement(...rig.propose(2));
-      is(skewed.roles.includes("leads"), false, `${size} nodes, boot ${boot}`);
+      is(skewed.roles.includes("leader"), false, `${size} nodes, boot ${boot}`);
       if (hasWon) skewedWins += 1;
     }
   }

@@ -40,7 +40,7 @@ test("bug 27: writes for a new term or entry, but not for the commit index alone
     snapshot: () => undefined,
     logTimeMs: () => 0,
   });
-  const writtenFor = (fields: MessageFields): number => {
+  const countWrites = (fields: MessageFields): number => {
     const before = writes.length;
     node.receive([createMessage({ from: 1, to: 2, term: 1, ...fields })]);
     return writes.length - before;
@@ -48,10 +48,10 @@ test("bug 27: writes for a new term or entry, but not for the commit index alone
   const entries = [{ index: 1, term: 1, type: "EntryNormal", data: new Uint8Array(1) }] as const;
   equal(
     [
-      writtenFor({ type: "MsgHeartbeat" }),
-      writtenFor({ type: "MsgApp", entries }),
-      writtenFor({ type: "MsgHeartbeat", commit: 1 }),
-      writtenFor({ type: "MsgHeartbeat", commit: 1 }),
+      countWrites({ type: "MsgHeartbeat" }),
+      countWrites({ type: "MsgApp", entries }),
+      countWrites({ type: "MsgHeartbeat", commit: 1 }),
+      countWrites({ type: "MsgHeartbeat", commit: 1 }),
     ],
     [1, 1, 0, 0],
   );

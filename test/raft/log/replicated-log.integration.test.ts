@@ -14,7 +14,7 @@ test("a single node leads immediately and commits the same objects that were pro
   const node = rig.add();
   await node.start();
   await turns(6);
-  equal(node.roles, ["leads"]);
+  equal(node.roles, ["leader"]);
   const entries = rig.propose(3);
   is(node.log.pendingCount, 3);
   await turns(6);
@@ -68,7 +68,7 @@ test("a node that's shutting down never acts as leader, even if a transfer elect
   await rig.until(() => leaving.log.node.status().term > term, "node 3 starts a new term", 1_000);
   await rig.until(() => rig.hasLeader, "another node leads", 2_000);
   await rig.expectAgreement(...rig.propose(3));
-  equal(leaving.roles.includes("leads"), false);
+  equal(leaving.roles.includes("leader"), false);
 });
 
 test("fails over without an election timeout when the leader's process is known to have exited", async () => {
@@ -111,7 +111,7 @@ test("a partitioned leader reports unknown outcomes, and discards the lost entri
   const rig = await ClusterRig.of(3);
   rig.isolate(1);
   const lost = rig.propose(3, rig.node(1));
-  await rig.until(() => rig.node(1).roles.at(-1) === "follows nobody", "it steps down");
+  await rig.until(() => rig.node(1).roles.at(-1) === "no leader", "node 1 steps down");
   await rig.run(6_000);
   equal(
     rig.node(1).rejections.map(({ code }) => code),
@@ -152,8 +152,8 @@ test("resumes leading after a failed transfer", async () => {
   const rig = await ClusterRig.of(3);
   rig.isolate(3);
   rig.node(1).log.node.transferLeader(3);
-  await rig.until(() => rig.hasLeader, "a node leads", 2_000);
-  equal([rig.leader.id, rig.node(1).roles.slice(-2)], [1, ["follows nobody", "leads"]]);
+  await rig.until(() => rig.hasLeader, "a leader is elected", 2_000);
+  equal([rig.leader.id, rig.node(1).roles.slice(-2)], [1, ["no leader", "leader"]]);
   rig.isolate(3, false);
   await rig.expectAgreement(...rig.propose());
 });
@@ -199,7 +199,7 @@ test("elects a leader even when persisting a vote takes longer than an election 
     const rig = await ClusterRig.of(3);
     rig.node(slow).slowDown(3 * rig.timing.electionMs);
     rig.node(1).kill();
-    await rig.until(() => rig.hasLeader, "a node leads", 60_000);
+    await rig.until(() => rig.hasLeader, "a leader is elected", 60_000);
   }
 });
 
@@ -209,7 +209,7 @@ test("slow disks delay an election only by the time spent syncing", async () => 
   for (const node of rig.nodes) node.slowDown(syncMs);
   rig.node(1).kill();
   // Allow time to detect the failure, persist the votes, and sync the new leader's first entry.
-  await rig.until(() => rig.hasLeader, "a node leads", 2 * rig.timing.electionMs + 2 * syncMs + 500);
+  await rig.until(() => rig.hasLeader, "a leader is elected", 2 * rig.timing.electionMs + 2 * syncMs + 500);
 });
 
 test("a leader that resumes after a long suspension steps down before doing anything else", async () => {
@@ -226,7 +226,7 @@ test("a leader that resumes after a long suspension steps down before doing anyt
     suspended.rejections.map(({ code }) => code),
     ["KRON_NOT_LEADER"],
   );
-  is(suspended.roles.at(-1), "follows nobody");
+  is(suspended.roles.at(-1), "no leader");
   suspended.clock.resume();
   rig.isolate(1, false);
   await rig.expectAgreement(...rig.propose(1, rig.leader));

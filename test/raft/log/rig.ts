@@ -153,7 +153,7 @@ export class RigNode implements LogSink, RoleListener {
   #recordCommit(index: number, term: number, entry: Entry): void {
     const text = `${term}:${entry[1]?.[1] ?? "-"}`;
     const known = this.committedText[index - 1];
-    ok(known === undefined || known === text, `node ${this.id}, entry ${index}: ${text} after ${known}`);
+    ok(known === undefined || known === text, `node ${this.id}: entry ${index} changed from ${known} to ${text}`);
     ok(index <= this.committedText.length + 1, `node ${this.id}: entry ${index} leaves a gap`);
     this.committedText[index - 1] = text;
   }
@@ -171,11 +171,11 @@ export class RigNode implements LogSink, RoleListener {
   }
 
   leading(): void {
-    this.roles.push("leads");
+    this.roles.push("leader");
   }
 
   following(leader: Member | undefined): void {
-    this.roles.push(leader === undefined ? "follows nobody" : `follows ${leader.id}`);
+    this.roles.push(leader === undefined ? "no leader" : `follower of ${leader.id}`);
   }
 
   replaced(_snapshot: Snapshot): void {
@@ -233,7 +233,7 @@ export class ClusterRig {
 
   get leader(): RigNode {
     const leaders = this.nodes.filter(({ isUp, log }) => isUp && log.node.isLeading);
-    const newest = leaders.sort((a, other) => other.log.node.status().term - a.log.node.status().term)[0];
+    const newest = leaders.sort((a, b) => b.log.node.status().term - a.log.node.status().term)[0];
     if (newest === undefined) throw new Error("There is no leader");
     return newest;
   }

@@ -9,8 +9,8 @@ import { mutants } from "./mutants.ts";
 const test = suite("mutants");
 
 test("each mutant matches exactly one place in the core", () => {
-  const sourceOf = (file: string): string => readFileSync(repositoryPath(`src/raft/core/${file}`), "utf8");
-  const stale = mutants.filter(({ file, from }) => sourceOf(file).split(from).length !== 2);
+  const readSource = (file: string): string => readFileSync(repositoryPath(`src/raft/core/${file}`), "utf8");
+  const stale = mutants.filter(({ file, from }) => readSource(file).split(from).length !== 2);
   equal(
     stale.map(({ description }) => description),
     [],

@@ -23,7 +23,7 @@ export class Client {
   readonly #reads = new Map<number, Read>();
   #floor = 0;
   acknowledged = 0;
-  answered = 0;
+  servedReads = 0;
 
   /** Sends a write to `node`, unless it has no known leader and would just reject it. */
   write(node: SimNode): void {
@@ -31,7 +31,7 @@ export class Client {
     const number = ++this.#count;
     this.#writes.set(number, { node, incarnation: node.incarnation });
     try {
-      node.core.propose(bytesOf(number));
+      node.core.propose(encodeNumber(number));
     } catch (error) {
       if (!isKronError(error, "KRON_PROPOSAL_DROPPED")) throw error;
       this.#writes.delete(number);
@@ -41,12 +41,12 @@ export class Client {
   read(node: SimNode): void {
     const number = ++this.#count;
     this.#reads.set(number, { node, incarnation: node.incarnation, floor: this.#floor });
-    node.core.readIndex(bytesOf(number));
+    node.core.readIndex(encodeNumber(number));
   }
 
   /** Records a read index from the cluster. */
   onReadIndex(node: SimNode, { index, requestCtx }: ReadState): void {
-    const read = this.#reads.get(numberOf(requestCtx));
+    const read = this.#reads.get(decodeNumber(requestCtx));
     if (read === undefined || read.node !== node || read.incarnation !== node.incarnation) return;
     read.index ??= index;
     this.#serveReads(node);
@@ -55,7 +55,7 @@ export class Client {
   /** Records that a node applied an entry, which acknowledges the write if it was sent to that node. */
   onApplied(node: SimNode, { index, type, data }: Entry): void {
     if (type === "EntryNormal" && data.length > 0) {
-      const number = numberOf(data);
+      const number = decodeNumber(data);
       if (number > this.#count) throw new InvariantViolation(`Entry ${index} was never proposed`);
       const write = this.#writes.get(number);
       if (write?.node === node && write.incarnation === node.incarnation) {
@@ -78,15 +78,15 @@ export class Client {
         );
       }
       this.#floor = Math.max(this.#floor, node.appliedIndex);
-      this.answered += 1;
+      this.servedReads += 1;
     }
   }
 }
 
-function bytesOf(number: number): Uint8Array {
+function encodeNumber(number: number): Uint8Array {
   return Uint8Array.of(number >> 16, number >> 8, number);
 }
 
-function numberOf(bytes: Uint8Array): number {
+function decodeNumber(bytes: Uint8Array): number {
   return ((bytes[0] ?? 0) << 16) | ((bytes[1] ?? 0) << 8) | (bytes[2] ?? 0);
 }

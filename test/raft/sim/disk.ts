@@ -23,7 +23,7 @@ export class SimDisk {
 
   constructor(storage: MemoryStorage) {
     this.storage = storage;
-    this.#durable = copyOf(storage);
+    this.#durable = cloneStorage(storage);
   }
 
   write(hardState: HardState | undefined, entries: readonly Entry[], snapshot: Snapshot | undefined): void {
@@ -32,7 +32,7 @@ export class SimDisk {
     if (snapshot !== undefined) writes.push({ kind: "snapshot", snapshot });
     if (entries.length > 0) writes.push({ kind: "entries", entries });
     for (const write of writes) {
-      perform(this.storage, write);
+      applyWrite(this.storage, write);
       this.#writes.push(write);
       this.#written += 1;
     }
@@ -46,7 +46,7 @@ export class SimDisk {
   /** Completes a sync that covers writes up to number `last`. */
   syncedTo(last: number): void {
     const count = Math.max(0, this.#writes.length - (this.#written - last));
-    for (const write of this.#writes.splice(0, count)) perform(this.#durable, write);
+    for (const write of this.#writes.splice(0, count)) applyWrite(this.#durable, write);
   }
 
   /** Whether this entry, or a snapshot that covers it, would survive a crash. */
@@ -71,7 +71,7 @@ export class SimDisk {
     this.storage = MemoryStorage.of(confState, index, term);
     this.storage.createSnapshot(index, confState, data);
     this.storage.setHardState({ ...hardState, commit: index });
-    this.#durable = copyOf(this.storage);
+    this.#durable = cloneStorage(this.storage);
   }
 
   /** Stores a snapshot and drops the entries it covers, except the last `retained`. Syncs immediately. */
@@ -88,22 +88,23 @@ export class SimDisk {
     const logWrites = this.#writes.filter(({ kind }) => kind !== "hardState");
     const hardStateWrites = this.#writes.filter(({ kind }) => kind === "hardState");
     const logCount = seeded.int(0, logWrites.length);
-    for (const write of logWrites.slice(0, logCount)) perform(this.#durable, write);
+    for (const write of logWrites.slice(0, logCount)) applyWrite(this.#durable, write);
     const torn = logWrites[logCount];
     if (torn?.kind === "entries") this.#durable.append(torn.entries.slice(0, seeded.int(0, torn.entries.length)));
-    for (const write of hardStateWrites.slice(0, seeded.int(0, hardStateWrites.length))) perform(this.#durable, write);
+    for (const write of hardStateWrites.slice(0, seeded.int(0, hardStateWrites.length)))
+      applyWrite(this.#durable, write);
     this.#writes = [];
-    this.storage = copyOf(this.#durable);
+    this.storage = cloneStorage(this.#durable);
   }
 }
 
-function perform(storage: MemoryStorage, write: Write): void {
+function applyWrite(storage: MemoryStorage, write: Write): void {
   if (write.kind === "hardState") storage.setHardState(write.hardState);
   else if (write.kind === "entries") storage.append(write.entries);
   else storage.applySnapshot(write.snapshot);
 }
 
-function copyOf(storage: MemoryStorage): MemoryStorage {
+function cloneStorage(storage: MemoryStorage): MemoryStorage {
   const before = storage.firstIndex() - 1;
   const { data, metadata } = storage.snapshot();
   const copy = MemoryStorage.of(metadata.confState, before, storage.term(before));

@@ -11,7 +11,7 @@ import { tickMs, type World } from "./world.ts";
 /** Enough simulated time for many elections, even with slow disks. */
 const failoverTimeoutMs = 120_000;
 
-/** Removes one node and waits for another to commit a write. Throws on timeout. */
+/** Crashes, suspends, or partitions one node, and waits for another to commit a write. Throws on timeout. */
 export function loseOneNode(world: World): void {
   const { seeded, config } = world;
   const leader = waitForIdleLeader(world);
@@ -69,14 +69,14 @@ export function loseLeaderInChange(world: World): void {
   const { lastIndex } = leader.core.status();
   world.runOn(leader, ({ core }) => core.proposeConfChange({ type, nodeId }));
   // The worst moment is often when the first follower learns that the change is committed.
-  const isSoon = seeded.chance(0.5);
-  const endMs = timeline.nowMs + (isSoon ? 1_000 : seeded.int(0, 60));
+  const crashesOnCommit = seeded.chance(0.5);
+  const endMs = timeline.nowMs + (crashesOnCommit ? 1_000 : seeded.int(0, 60));
   const writeRate = seeded.pick([0.02, 0.1, 1]);
   while (timeline.nowMs < endMs) {
     const { nowMs } = timeline;
     if (seeded.chance(writeRate)) world.runOn(leader, () => client.write(leader));
     while (timeline.nowMs === nowMs) world.step();
-    if (isSoon && [...nodes.values()].some((node) => node !== leader && node.appliedIndex > lastIndex)) break;
+    if (crashesOnCommit && [...nodes.values()].some((node) => node !== leader && node.appliedIndex > lastIndex)) break;
   }
   leader.crash((disk) => disk.crash(seeded));
   network.lossRate = 0;

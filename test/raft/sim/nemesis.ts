@@ -43,8 +43,8 @@ const faults: readonly ((world: World, node: SimNode) => void)[] = [
   },
   (world, node) => world.network.cut(node.id, world.seeded.pick([...world.nodes.keys()])),
   (world) => {
-    const isHere = new Map([...world.nodes.keys()].map((id) => [id, world.seeded.chance(0.5)]));
-    const side = (here: boolean): number[] => [...isHere.keys()].filter((id) => isHere.get(id) === here);
+    const sideById = new Map([...world.nodes.keys()].map((id) => [id, world.seeded.chance(0.5)]));
+    const side = (which: boolean): number[] => [...sideById.keys()].filter((id) => sideById.get(id) === which);
     world.network.partition(side(true), side(false), world.seeded.chance(0.2));
   },
   (world) => world.network.heal(),

@@ -247,8 +247,8 @@ export class SimNode implements ObservedNode {
     this.#digest = this.#world.checker.onApply(this.id, entry, this.#digest);
     this.appliedIndex = entry.index;
     if (entry.type === "EntryConfChange") {
-      const now = this.core.applyConfChange(decodeConfChange(entry.data));
-      this.members = [now, ...this.members.slice(0, 1)];
+      const confState = this.core.applyConfChange(decodeConfChange(entry.data));
+      this.members = [confState, ...this.members.slice(0, 1)];
     }
     this.#world.applied(this, entry);
   }

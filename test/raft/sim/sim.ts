@@ -29,7 +29,7 @@ if (![first, count, steps].every((value) => Number.isSafeInteger(value) && value
 }
 
 const startedMs = performance.now();
-const totals = { steps: 0, acknowledged: 0, answered: 0, entries: 0 };
+const totals = { steps: 0, acknowledged: 0, servedReads: 0, entries: 0 };
 let failed = 0;
 console.log(`seeds: ${count}, starting at ${first}, ${steps} steps each`);
 for (let seed = first; seed < first + count && failed < maxFailures; seed++) {
@@ -39,7 +39,7 @@ for (let seed = first; seed < first + count && failed < maxFailures; seed++) {
     if (values.seed !== undefined && count === 1) compare(report, run());
     totals.steps += report.steps;
     totals.acknowledged += report.acknowledged;
-    totals.answered += report.answered;
+    totals.servedReads += report.servedReads;
     totals.entries += report.entries;
   } catch (error) {
     failed += 1;
@@ -47,12 +47,12 @@ for (let seed = first; seed < first + count && failed < maxFailures; seed++) {
   }
 }
 const seconds = (performance.now() - startedMs) / 1_000;
-const { acknowledged, answered, entries } = totals;
+const { acknowledged, servedReads, entries } = totals;
 console.log(
-  `${totals.steps} steps, ${entries} entries, ${acknowledged} writes, ${answered} reads, ${seconds.toFixed(1)} s`,
+  `${totals.steps} steps, ${entries} entries, ${acknowledged} writes, ${servedReads} reads, ${seconds.toFixed(1)} s`,
 );
 // Guard against a vacuous pass: require an average of one acknowledged write per cluster, and at least one checked read.
-const isEnough = acknowledged > 0 && answered > 0 && acknowledged >= count - failed;
+const isEnough = acknowledged > 0 && servedReads > 0 && acknowledged >= count - failed;
 if (failed > 0) console.log(`FAILED: ${failed} seeds`);
 else console.log(isEnough ? "no violations found" : "FAILED: too few operations completed");
 if (failed > 0 || !isEnough) process.exitCode = 1;

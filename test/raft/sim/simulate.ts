@@ -9,7 +9,7 @@ export interface Report {
   readonly steps: number;
   readonly trace: number;
   readonly acknowledged: number;
-  readonly answered: number;
+  readonly servedReads: number;
   readonly entries: number;
 }
 
@@ -20,7 +20,7 @@ export interface Report {
 const convergenceMs = 240_000;
 
 /**
- * Runs a cluster under faults for `steps` steps, then without faults until it converges, and then usually removes one more node. Throws if
+ * Runs a cluster under faults for `steps` steps, then without faults until it converges, and then usually loses a node or crashes the leader. Throws if
  * an invariant is violated.
  */
 export function simulate(seed: number, steps: number, kind: WorldKind = "usual"): Report {
@@ -47,8 +47,15 @@ export function simulate(seed: number, steps: number, kind: WorldKind = "usual")
   converge(world);
   if (seeded.chance(0.3)) loseOneNode(world);
   else if (kind === "usual") loseLeaderInChange(world);
-  const { acknowledged, answered } = client;
-  return { seed, steps: world.steps, trace: world.trace, acknowledged, answered, entries: world.checker.lastApplied };
+  const { acknowledged, servedReads } = client;
+  return {
+    seed,
+    steps: world.steps,
+    trace: world.trace,
+    acknowledged,
+    servedReads,
+    entries: world.checker.lastApplied,
+  };
 }
 
 /** Waits until a leader has committed a new write and every member has applied it. */

@@ -49,7 +49,7 @@ async function listen(
     onMessages: (messages) => received.push(...messages),
     onUnreachable: () => undefined,
     onGone: (id) => gone.push(id),
-    onReplaced: (error) => replaced.push(error),
+    onFatalRejection: (error) => replaced.push(error),
     onCall: () => Promise.resolve(null),
     snapshots: { open: () => undefined },
     ...overrides,
@@ -103,7 +103,7 @@ test("idle connections to the Raft port don't keep a node out", async () => {
   members = membersAt([1, node1.transport.address], [2, node2.transport.address]);
   using idle = await openIdleSockets({ host: "127.0.0.1", port: Number(node2.transport.address.split(":")[1]) }, 300);
   await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
-  await until(() => idle.openCount() <= 256, "the oldest are closed");
+  await until(() => idle.openCount() <= 256, "the oldest connections are closed");
   for (const { transport } of [node1, node2]) await transport.close();
 });
 
@@ -241,7 +241,7 @@ test("stops dialing a removed node, which learns of its removal when it next con
   equal([restarted.replaced[0]?.code, afterRejection], ["KRON_NODE_REPLACED", undefined]);
 });
 
-test("tells a removed node that's still connected, or that dials an address whose node has been replaced", async () => {
+test("notifies a removed node that's still connected, or that dials an address whose node has been replaced", async () => {
   let members = initialMembers;
   const node1 = await listen(1, () => members);
   const node2 = await listen(2, () => before);

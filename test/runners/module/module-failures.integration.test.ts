@@ -15,13 +15,13 @@ const test = suite("module failures");
 const files = new ModuleFiles();
 const healthy = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
 
-/** Runs a module with the source `source` once, then asserts that the same pool can still run a healthy module. */
+/** Runs `source` as a module once, then asserts that the same pool can still run a healthy module. */
 async function runOnce(source: string, options: Parameters<ModuleFiles["spec"]>[1] = {}): Promise<string> {
   const pool = files.pool();
   const path = files.write(`once-${files.logged.length}-${Math.random()}.mjs`, source);
-  const end = await startAttempt(pool, files.spec(path, options)).end;
-  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
-  return formatResult(end);
+  const outcome = await startAttempt(pool, files.spec(path, options)).outcome;
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
+  return formatResult(outcome);
 }
 
 test.afterEach(async () => {
@@ -60,10 +60,10 @@ test("logs an error thrown after an attempt returns, without affecting other att
   files.write("waiting.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 60, 'undisturbed'));");
   const late = startAttempt(pool, files.spec("late.mjs"));
   const waiting = startAttempt(pool, files.spec("waiting.mjs"));
-  assert.is(formatResult(await late.end), 'succeeded "returned"');
-  assert.is(formatResult(await waiting.end), 'succeeded "undisturbed"');
+  assert.is(formatResult(await late.outcome), 'succeeded "returned"');
+  assert.is(formatResult(await waiting.outcome), 'succeeded "undisturbed"');
   await files.waitForLog("a finished attempt caused an uncaught error");
-  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
 });
 
 for (const [name, crashCode] of [
@@ -76,23 +76,23 @@ for (const [name, crashCode] of [
       const path = `charge-${name}-${round}.mjs`;
       const blockUntilCrash = files.writeLateCrash(path, crashCode);
       files.logged.length = 0;
-      const { end } = startAttempt(pool, files.spec(path));
+      const { outcome } = startAttempt(pool, files.spec(path));
       await files.waitForLog("charging");
       blockUntilCrash();
-      assert.is(formatResult(await end), 'succeeded "charged"');
+      assert.is(formatResult(await outcome), 'succeeded "charged"');
     }
-    assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
+    assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
   });
 }
 
 test("keeps a result that is still unread when the pool closes", async () => {
   const pool = files.pool();
   const blockUntilCrash = files.writeLateCrash("charge-close.mjs", "");
-  const { end } = startAttempt(pool, files.spec("charge-close.mjs"));
+  const { outcome } = startAttempt(pool, files.spec("charge-close.mjs"));
   await files.waitForLog("charging");
   blockUntilCrash();
   await pool.close();
-  assert.is(formatResult(await end), 'succeeded "charged"');
+  assert.is(formatResult(await outcome), 'succeeded "charged"');
 });
 
 test("process.exit() interrupts its attempt whatever the exit code, and preserves earlier output", async () => {
@@ -102,20 +102,20 @@ test("process.exit() interrupts its attempt whatever the exit code, and preserve
     "export default ({ payload }) => { console.log('last words'); process.exit(payload); console.log('never'); };",
   );
   for (const code of [0, 3]) {
-    const { end, runId } = startAttempt(pool, files.spec("exits.mjs", { payload: code }));
+    const { outcome, runId } = startAttempt(pool, files.spec("exits.mjs", { payload: code }));
     assert.is(
-      formatResult(await end),
+      formatResult(await outcome),
       `lost KRON_RUNNER_LOST: The attempt called process.exit(${code}), which stopped its thread`,
     );
     assert.is(files.outputOf(runId), "last words\n");
   }
-  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
 });
 
 test("running out of memory interrupts the attempt, and the error says why", async () => {
   const source = "export default () => { const all = []; for (;;) all.push(new Array(10_000).fill(all.length)); };";
-  const end = await runOnce(source, { maxHeapMb: 24 });
-  assert.match(end, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
+  const outcome = await runOnce(source, { maxHeapMb: 24 });
+  assert.match(outcome, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
 });
 
 test("rejects a heap limit too small to start a thread", () => {
@@ -129,11 +129,13 @@ test("process.exit() interrupts only its own attempt", async () => {
     "picky.mjs",
     "export default ({ payload }) => { if (payload === 'exit') process.exit(1); return payload; };",
   );
-  const warm = await Promise.all(Array.from({ length: 200 }, () => startAttempt(pool, files.spec("picky.mjs")).end));
+  const warm = await Promise.all(
+    Array.from({ length: 200 }, () => startAttempt(pool, files.spec("picky.mjs")).outcome),
+  );
   assert.ok(warm.every(({ kind }) => kind === "succeeded"));
   const specs = Array.from({ length: 50 }, (_, n) => files.spec("picky.mjs", { payload: n === 20 ? "exit" : n }));
-  const results = await Promise.all(specs.map((spec) => startAttempt(pool, spec).end));
-  const outcomes = results.map((end, n) => (n === 20 ? end.kind : formatResult(end)));
+  const results = await Promise.all(specs.map((spec) => startAttempt(pool, spec).outcome));
+  const outcomes = results.map((outcome, n) => (n === 20 ? outcome.kind : formatResult(outcome)));
   assert.equal(
     outcomes,
     Array.from({ length: 50 }, (_, n) => (n === 20 ? "lost" : `succeeded ${n}`)),
@@ -146,14 +148,14 @@ test("terminating a thread spares the attempts that are waiting for it", async (
     "stuck.mjs",
     "export default ({ payload, log }) => { if (payload === 'loop') { log.info('looping'); for (;;); } };",
   );
-  await Promise.all(Array.from({ length: 200 }, () => startAttempt(pool, files.spec("stuck.mjs")).end));
+  await Promise.all(Array.from({ length: 200 }, () => startAttempt(pool, files.spec("stuck.mjs")).outcome));
   const specs = Array.from({ length: 50 }, (_, n) => files.spec("stuck.mjs", { payload: n === 20 ? "loop" : n }));
   const started = specs.map((spec) => startAttempt(pool, spec));
   await files.waitForLog("looping");
   const loop = started[20];
   loop?.handle.abort(timeout);
   loop?.handle.terminate?.();
-  const results = await Promise.all(started.map(({ end }) => end));
+  const results = await Promise.all(started.map(({ outcome }) => outcome));
   const others = results.filter((_, n) => n !== 20).map(formatResult);
   assert.equal(others, Array(49).fill("succeeded null"));
   assert.is(formatResult(results[20] as AttemptResult), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
@@ -167,7 +169,7 @@ test("an unusable file fails its attempts with the reason", async () => {
   files.write("imports.mjs", "import './not-there.mjs'; export default () => 1;");
   files.write("leaves.mjs", "process.exit(4);");
   const pool = files.pool();
-  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).end);
+  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).outcome);
   const pathOf = (name: string) => join(files.directory, name);
   assert.match(await run("broken.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${pathOf("broken.mjs")}, line 3`);
   assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Module not found: ${pathOf("missing.mjs")}`);
@@ -220,7 +222,7 @@ test("gives the caller time to abandon an attempt whose thread can't be terminat
   assert.equal(waits.slice(1), [2_000], "a shutdown waits 2 s from when the thread was terminated");
   const closed = pool.close();
   process.kill(Number(readFileSync(asleep, "utf8")));
-  assert.is(formatResult(await stuck.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await stuck.outcome), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
   await closed;
 });
 
@@ -229,12 +231,12 @@ test("top-level code that never finishes hits the load timeout", async () => {
   files.write("spins.mjs", "console.log('spins'); for (;;); export default () => 1;");
   const { pool, tick } = createPoolWithManualTimeout();
   for (const name of ["hangs", "spins"]) {
-    const { end } = startAttempt(pool, files.spec(`${name}.mjs`));
+    const { outcome } = startAttempt(pool, files.spec(`${name}.mjs`));
     await files.waitForLog(name);
     for (let tenth = 0; tenth < 10; tenth++) tick();
-    assert.match(formatResult(await end), /failed KRON_MODULE_UNUSABLE: Loading .* took longer than 2000 ms/);
+    assert.match(formatResult(await outcome), /failed KRON_MODULE_UNUSABLE: Loading .* took longer than 2000 ms/);
   }
-  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
 });
 
 test("a blocked event loop extends the load timeout", async () => {
@@ -246,30 +248,30 @@ test("a blocked event loop extends the load timeout", async () => {
      export default () => "loaded";`,
   );
   const { pool, tick } = createPoolWithManualTimeout();
-  const { end } = startAttempt(pool, files.spec("slow.mjs"));
+  const { outcome } = startAttempt(pool, files.spec("slow.mjs"));
   await files.waitForLog("loading");
   // However long the event loop was blocked, only one timeout fires afterward.
   tick();
   files.write("go-on", "");
-  assert.is(formatResult(await end), 'succeeded "loaded"');
+  assert.is(formatResult(await outcome), 'succeeded "loaded"');
 });
 
 test("doesn't reload an unusable module for every attempt, and recovers once it's fixed", async () => {
-  files.write("mended.mjs", "export default () => {;");
+  files.write("repaired.mjs", "export default () => {;");
   const clock = systemClock();
   // Freeze the clock, or the load would be retried after a second.
   let frozenMs: number | undefined = clock.monotonicMs();
   const pool = files.pool({ clock: { ...clock, monotonicMs: () => frozenMs ?? clock.monotonicMs() } });
-  const run = async () => formatResult(await startAttempt(pool, files.spec("mended.mjs")).end);
+  const run = async () => formatResult(await startAttempt(pool, files.spec("repaired.mjs")).outcome);
   assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
   for (let n = 0; n < 1_000; n++) assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
   assert.is(files.logged.filter((entry) => entry.includes("Cannot load a module")).length, 1);
   frozenMs = undefined;
-  files.write("mended.mjs", "export default () => 'mended';");
+  files.write("repaired.mjs", "export default () => 'fixed';");
   for (;;) {
-    const end = await run();
-    if (end === 'succeeded "mended"') break;
-    assert.match(end, "failed KRON_MODULE_UNUSABLE");
+    const outcome = await run();
+    if (outcome === 'succeeded "fixed"') break;
+    assert.match(outcome, "failed KRON_MODULE_UNUSABLE");
     await new Promise((resolve) => setImmediate(resolve));
   }
 });
@@ -278,14 +280,14 @@ test("reloads a changed file along with its imports", async () => {
   files.write("part.mjs", "export const part = 'old part';");
   files.write("whole.mjs", "import { part } from './part.mjs'; export default () => 'one ' + part;");
   const pool = files.pool();
-  const run = async () => formatResult(await startAttempt(pool, files.spec("whole.mjs")).end);
+  const run = async () => formatResult(await startAttempt(pool, files.spec("whole.mjs")).outcome);
   assert.is(await run(), 'succeeded "one old part"');
   files.write("part.mjs", "export const part = 'new part';");
   files.write("whole.mjs", "import { part } from './part.mjs'; export default () => 'number two ' + part;");
   for (;;) {
-    const end = await run();
-    if (end === 'succeeded "number two new part"') break;
-    assert.is(end, 'succeeded "one old part"');
+    const outcome = await run();
+    if (outcome === 'succeeded "number two new part"') break;
+    assert.is(outcome, 'succeeded "one old part"');
     await new Promise((resolve) => setImmediate(resolve));
   }
   rmSync(join(files.directory, "whole.mjs"));
@@ -300,12 +302,12 @@ test("runs TypeScript if Node.js can strip types, and otherwise says what to do"
     "typed.ts",
     "export default ({ payload }: { payload: unknown }): string => 'typed ' + (payload as string);",
   );
-  const end = formatResult(await startAttempt(files.pool(), files.spec("typed.ts", { payload: "x" })).end);
+  const outcome = formatResult(await startAttempt(files.pool(), files.spec("typed.ts", { payload: "x" })).outcome);
   const { typescript } = process.features as { typescript?: string | false };
-  if (typescript) assert.is(end, 'succeeded "typed x"');
+  if (typescript) assert.is(outcome, 'succeeded "typed x"');
   else
     assert.match(
-      end,
+      outcome,
       /failed KRON_MODULE_UNUSABLE.*Compile it to JavaScript, use Node 22\.18 or later, or start with node --import tsx/,
     );
 });
@@ -318,7 +320,7 @@ test("a module's open handles don't delay the next attempt or the thread's shutd
   );
   const pool = files.pool();
   for (let n = 0; n < 3; n++)
-    assert.is(formatResult(await startAttempt(pool, files.spec("open.mjs")).end), 'succeeded "open"');
+    assert.is(formatResult(await startAttempt(pool, files.spec("open.mjs")).outcome), 'succeeded "open"');
   await pool.close();
 });
 
@@ -329,10 +331,10 @@ test("environment changes stay in the thread, and the working directory can't be
   );
   files.write("cwd.mjs", "export default () => { process.chdir('/'); };");
   const pool = files.pool();
-  assert.is(formatResult(await startAttempt(pool, files.spec("env.mjs")).end), 'succeeded "changed"');
+  assert.is(formatResult(await startAttempt(pool, files.spec("env.mjs")).outcome), 'succeeded "changed"');
   assert.is(process.env.KRON_POOL_TEST, undefined);
   assert.match(
-    formatResult(await startAttempt(pool, files.spec("cwd.mjs")).end),
+    formatResult(await startAttempt(pool, files.spec("cwd.mjs")).outcome),
     "failed ERR_WORKER_UNSUPPORTED_OPERATION",
   );
 });

@@ -46,7 +46,7 @@ const waits = files.write(
 const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('looping'); for (;;); };");
 
 async function run(hosts: TargetRunner, path: string, options: Parameters<ModuleFiles["spec"]>[1] = {}) {
-  return formatResult(await startAttempt(hosts, files.spec(path, { isolate: "process", ...options })).end);
+  return formatResult(await startAttempt(hosts, files.spec(path, { isolate: "process", ...options })).outcome);
 }
 
 test.afterEach(async () => {
@@ -67,8 +67,8 @@ test("a module runs in another process, with its context and its output", async 
      };`,
   );
   const spec = files.spec("context.mjs", { isolate: "process", payload: { a: 1 } });
-  const { end, runId } = startAttempt(hosts, spec);
-  const result = await end;
+  const { outcome, runId } = startAttempt(hosts, spec);
+  const result = await outcome;
   const [host] = pidsOf(hosts);
   assert.equal(result, { kind: "succeeded", result: [{ a: 1 }, host, spec.idempotencyKey, "undefined"] });
   assert.is.not(host, process.pid);
@@ -98,11 +98,11 @@ test("a module with process isolation gets its own host, and other modules share
 
 test("killing a host interrupts its attempts immediately, and the next attempt gets a new host", async () => {
   const hosts = createHosts();
-  const { end } = startAttempt(hosts, files.spec(waits, { isolate: "process" }));
+  const { outcome } = startAttempt(hosts, files.spec(waits, { isolate: "process" }));
   await files.waitForLog("waiting");
   const [host] = pidsOf(hosts);
   process.kill(host as number, "SIGKILL");
-  assert.match(formatResult(await end), `lost KRON_RUNNER_LOST: The process running the attempt was killed`);
+  assert.match(formatResult(await outcome), `lost KRON_RUNNER_LOST: The process running the attempt was killed`);
   assert.match(await run(hosts, healthy), "succeeded");
   assert.is.not(pidsOf(hosts)[0], host);
 });
@@ -118,11 +118,11 @@ test("a host ignores SIGTERM, which a service manager may send to every process"
 
 test("a host killed while starting or idle affects only the attempts assigned to it", async () => {
   const hosts = createHosts();
-  const { end } = startAttempt(hosts, files.spec(healthy, { isolate: "process" }));
+  const { outcome } = startAttempt(hosts, files.spec(healthy, { isolate: "process" }));
   await until(() => pidsOf(hosts).length > 0, "the host has been spawned");
   const [starting = 0] = pidsOf(hosts);
   process.kill(starting, "SIGKILL");
-  assert.match(formatResult(await end), "lost KRON_RUNNER_LOST: The module's process never became ready");
+  assert.match(formatResult(await outcome), "lost KRON_RUNNER_LOST: The module's process never became ready");
   assert.match(await run(hosts, healthy), "succeeded");
   const [idle = 0] = pidsOf(hosts);
   assert.is.not(idle, starting);
@@ -155,7 +155,7 @@ test("a native crash in a module takes down only its host", async () => {
   assert.match(await run(hosts, "aborts.mjs", { payload: "die" }), "lost KRON_RUNNER_LOST");
   assert.is(await run(hosts, "aborts.mjs"), 'succeeded "lived"');
   other.handle.abort(timeout);
-  assert.is(formatResult(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await other.outcome), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("terminates the thread of an infinite loop without restarting the host", async () => {
@@ -165,7 +165,7 @@ test("terminates the thread of an infinite loop without restarting the host", as
   const [host] = pidsOf(hosts);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
-  assert.is(formatResult(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await loop.outcome), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
   assert.is(await run(hosts, pid, { isolate: "thread" }), `succeeded ${host}`);
 });
 
@@ -178,7 +178,7 @@ test("kills the host if a thread can't be terminated, and reports that in the re
   await until(() => existsSync(join(files.directory, "asleep")), "the thread is blocked");
   stuck.handle.abort(timeout);
   stuck.handle.terminate?.();
-  assert.is(formatResult(await stuck.end), "failed process-killed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await stuck.outcome), "failed process-killed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("unusable modules have the same errors as in a thread", async () => {
@@ -228,7 +228,7 @@ else {
     await files.waitForLog("exceeded its memory limit");
     assert.is.not(await run(hosts, "grows.mjs", { maxMemoryBytes }), first);
     files.write("enough", "");
-    assert.is(formatResult(await waiting.end), first);
+    assert.is(formatResult(await waiting.outcome), first);
     await until(() => !isAlive(Number(first.split(" ")[1])), "the old host has exited");
   });
 }
@@ -239,7 +239,7 @@ test("close() stops a host that's stuck in a loop", async () => {
   await files.waitForLog("looping");
   const pids = pidsOf(hosts);
   await hosts.close();
-  assert.match(formatResult(await loop.end), "lost KRON_STOPPED");
+  assert.match(formatResult(await loop.outcome), "lost KRON_STOPPED");
   for (const item of pids) assert.throws(() => process.kill(item, 0), /ESRCH/);
 });
 

@@ -25,8 +25,8 @@ test("writes an attempt's output to its run's log file in order, under an attemp
        await new Promise((resolve) => process.stdout.write("words\\n", resolve));
      };`,
   );
-  const { end, runId } = startAttempt(files.pool(), files.spec("prints.mjs"));
-  assert.is(formatResult(await end), "succeeded null");
+  const { outcome, runId } = startAttempt(files.pool(), files.spec("prints.mjs"));
+  assert.is(formatResult(await outcome), "succeeded null");
   assert.is(files.outputOf(runId), "out 1\nerr\n€\nlast words\n");
   assert.match(readFileSync(join(files.directory, "logs", `${runId}.log`), "utf8"), '"attempt":1');
 });
@@ -35,7 +35,7 @@ test("attempts that share a thread each write to their own log file", async () =
   files.write("name.mjs", "export default ({ runId }) => { console.log(runId); };");
   const pool = files.pool();
   const started = Array.from({ length: 200 }, () => startAttempt(pool, files.spec("name.mjs")));
-  await Promise.all(started.map(({ end }) => end));
+  await Promise.all(started.map(({ outcome }) => outcome));
   for (const { runId } of started) assert.is(files.outputOf(runId), `${runId}\n`);
 });
 
@@ -44,16 +44,16 @@ test("truncates output at the file's size limit without stopping the attempt", a
     "floods.mjs",
     "export default () => { for (let n = 0; n < 5_000; n++) console.log('x'.repeat(1_000)); return 'done'; };",
   );
-  const { end, runId } = startAttempt(files.pool(), files.spec("floods.mjs"));
-  assert.is(formatResult(await end), 'succeeded "done"');
+  const { outcome, runId } = startAttempt(files.pool(), files.spec("floods.mjs"));
+  assert.is(formatResult(await outcome), 'succeeded "done"');
   const { size } = statSync(join(files.directory, "logs", `${runId}.log`));
   assert.ok(size >= 100_000 && size < 101_000, String(size));
 });
 
 test("output after the handler returns goes to the logger, tagged with the run ID", async () => {
   files.write("after.mjs", "export default () => { setTimeout(() => console.log('afterwards'), 5); return 1; };");
-  const { end, runId } = startAttempt(files.pool(), files.spec("after.mjs"));
-  await end;
+  const { outcome, runId } = startAttempt(files.pool(), files.spec("after.mjs"));
+  await outcome;
   await files.waitForLog("afterwards");
   const logged = files.logged.find((entry) => JSON.stringify(entry).includes("afterwards"));
   assert.equal(logged, ["log", "info", "Module output from outside an attempt", { runId, output: "afterwards\n" }]);
@@ -62,7 +62,7 @@ test("output after the handler returns goes to the logger, tagged with the run I
 
 test("output during loading goes to the logger", async () => {
   files.write("loud.mjs", "console.log('loading'); export default () => 1;");
-  await startAttempt(files.pool(), files.spec("loud.mjs")).end;
+  await startAttempt(files.pool(), files.spec("loud.mjs")).outcome;
   await files.waitForLog("loading");
 });
 
@@ -77,9 +77,9 @@ test("drops and counts log lines that arrive faster than they're read", async ()
   const deadlineMs = performance.now() + 1_500;
   await new Promise((resolve) => setTimeout(resolve, 200));
   while (performance.now() < deadlineMs);
-  assert.is(formatResult(await flood.end), 'succeeded "done"');
+  assert.is(formatResult(await flood.outcome), 'succeeded "done"');
   assert.ok(files.logged.length <= 60_001);
-  await startAttempt(pool, files.spec("lines.mjs")).end;
+  await startAttempt(pool, files.spec("lines.mjs")).outcome;
   assert.match(JSON.stringify(files.logged), "lines of output that arrived too fast");
 });
 
@@ -92,7 +92,7 @@ test("log fields that can't be cloned are sent as text", async () => {
        log.info("trap", new Proxy({}, { ownKeys() { throw new Error("no"); }, get() { throw new Error("no"); } }));
      };`,
   );
-  await startAttempt(files.pool(), files.spec("fields.mjs")).end;
+  await startAttempt(files.pool(), files.spec("fields.mjs")).outcome;
   const fields = files.logged.filter(([kind]) => kind === "line").map((logged) => logged[4] as Record<string, unknown>);
   assert.match(String(fields[0]?.text), "call: [Function: call]");
   assert.match(String(fields[1]?.error), "TypeError: inner");
@@ -103,13 +103,13 @@ test("an unwritable log file is reported and doesn't fail the attempt", async ()
   files.write("prints-2.mjs", "export default () => { console.log('lost'); return 'done'; };");
   files.write("a-file", "");
   const pool = files.pool({ outputOf: () => ({ path: join(files.directory, "a-file", "x.log"), maxBytes: 1_000 }) });
-  assert.is(formatResult(await startAttempt(pool, files.spec("prints-2.mjs")).end), 'succeeded "done"');
+  assert.is(formatResult(await startAttempt(pool, files.spec("prints-2.mjs")).outcome), 'succeeded "done"');
   await files.waitForLog("Failed to write the run's output");
 });
 
 test("without a file, output goes to the logger", async () => {
   files.write("prints-3.mjs", "export default () => { console.log('to the logger'); };");
-  await startAttempt(files.pool({ outputOf: () => undefined }), files.spec("prints-3.mjs")).end;
+  await startAttempt(files.pool({ outputOf: () => undefined }), files.spec("prints-3.mjs")).outcome;
   await files.waitForLog("to the logger");
 });
 

@@ -1,5 +1,6 @@
 import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
+import { isDeepStrictEqual } from "node:util";
 import * as assert from "uvu/assert";
 import type { ModuleTarget } from "../../../src/core/model/definition.ts";
 import { ModuleFile } from "../../../src/runners/module/module-file.ts";
@@ -35,9 +36,9 @@ test("a module gets the same context as a callback, and its result is returned",
      };`,
   );
   const spec = files.spec("context.mjs", { payload: { a: [1, new Uint8Array([7])] } });
-  const { end, runId } = startAttempt(files.pool(), spec);
+  const { outcome, runId } = startAttempt(files.pool(), spec);
   const { payload, fencingToken, idempotencyKey } = spec;
-  assert.equal(await end, {
+  assert.equal(await outcome, {
     kind: "succeeded",
     result: {
       timerId: "job",
@@ -53,7 +54,7 @@ test("a module gets the same context as a callback, and its result is returned",
       aborted: false,
     },
   });
-  assert.ok(files.logged.some((entry) => entry.join() === ["line", runId, "warn", "a line", { n: 1 }].join()));
+  assert.ok(files.logged.some((entry) => isDeepStrictEqual(entry, ["line", runId, "warn", "a line", { n: 1 }])));
   assert.ok(files.logged.some((entry) => entry.join() === ["progress", runId, 0.5, "half"].join()));
 });
 
@@ -63,7 +64,7 @@ test("supports named exports, CommonJS and file URLs", async () => {
   files.write("compiled.cjs", "exports.__esModule = true; exports.default = () => 'compiled';");
   const pool = files.pool();
   const run = async (path: string, exportName = "default") =>
-    formatResult(await startAttempt(pool, files.spec(path, { export: exportName })).end);
+    formatResult(await startAttempt(pool, files.spec(path, { export: exportName })).outcome);
   assert.is(await run("named.mjs", "job"), 'succeeded "named"');
   assert.is(await run("common.cjs"), 'succeeded "whole"');
   assert.is(await run("common.cjs", "part"), 'succeeded "part"');
@@ -86,7 +87,7 @@ test("reports any thrown or rejected value as an error, without killing the thre
   );
   files.write("odd.mjs", "export default () => { throw new Proxy({}, { get() { throw new Error('trap'); } }); };");
   const pool = files.pool();
-  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).end);
+  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).outcome);
   assert.is(await run("throws.mjs"), "failed E_BAD: bad");
   assert.is(await run("rejects.mjs"), "failed Error: later");
   assert.is(await run("text.mjs"), "failed Error: a string");
@@ -108,7 +109,7 @@ test("a result that can't be stored is dropped with a note, and the attempt stil
     "let n = 0; export default () => ({ get a() { n += 1; return n % 2 === 1 ? 1 : () => 2; } });",
   );
   const pool = files.pool();
-  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).end);
+  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).outcome);
   assert.match(await run("function.mjs"), "succeeded null Expected result to be plain data, got a function");
   assert.match(await run("class.mjs"), "succeeded null Expected result to be plain data, got a Thing");
   assert.match(await run("huge.mjs"), "succeeded null The result is too large (limit: 16384 bytes)");
@@ -118,10 +119,10 @@ test("a result that can't be stored is dropped with a note, and the attempt stil
 });
 
 test("abort() aborts the running attempt's signal with the given reason", async () => {
-  const { end, handle } = startAttempt(files.pool(), files.spec(waits));
+  const { outcome, handle } = startAttempt(files.pool(), files.spec(waits));
   await files.waitForLog("waiting");
   handle.abort(timeout);
-  assert.is(formatResult(await end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await outcome), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("abort() immediately fails an attempt that's waiting for a thread", async () => {
@@ -129,9 +130,9 @@ test("abort() immediately fails an attempt that's waiting for a thread", async (
   const first = startAttempt(pool, files.spec(waits));
   const second = startAttempt(pool, files.spec(quick));
   second.handle.abort(timeout);
-  assert.is(formatResult(await second.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await second.outcome), "failed KRON_RUN_TIMEOUT: Took too long");
   first.handle.abort(timeout);
-  await first.end;
+  await first.outcome;
 });
 
 test("only attempts that have a thread report an execution time", async () => {
@@ -151,7 +152,7 @@ test("only attempts that have a thread report an execution time", async () => {
   await files.waitForLog("waiting");
   assert.is(others.filter(({ handle }) => handle.executingMs?.() !== undefined).length, 1);
   for (const { handle } of others) handle.abort(timeout);
-  await Promise.all(others.map(({ end }) => end));
+  await Promise.all(others.map(({ outcome }) => outcome));
 });
 
 test("a module in a deleted release directory is loaded from the current release", () => {
@@ -180,10 +181,10 @@ test("terminate() kills only the thread that's stuck in a loop", async () => {
   await Promise.all([files.waitForLog("started"), files.waitForLog("waiting")]);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
-  assert.is(formatResult(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
-  assert.is(formatResult(await startAttempt(pool, files.spec(quick, { payload: 1 })).end), "succeeded 1");
+  assert.is(formatResult(await loop.outcome), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await startAttempt(pool, files.spec(quick, { payload: 1 })).outcome), "succeeded 1");
   other.handle.abort(timeout);
-  assert.is(formatResult(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await other.outcome), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("close() interrupts both running and waiting attempts", async () => {
@@ -193,9 +194,9 @@ test("close() interrupts both running and waiting attempts", async () => {
   await files.waitForLog("started");
   const waiting = startAttempt(pool, files.spec(quick));
   await pool.close();
-  assert.match(formatResult(await loop.end), "lost KRON_STOPPED");
-  assert.match(formatResult(await waiting.end), "lost KRON_STOPPED");
-  assert.match(formatResult(await startAttempt(pool, files.spec(quick)).end), "failed KRON_STOPPED");
+  assert.match(formatResult(await loop.outcome), "lost KRON_STOPPED");
+  assert.match(formatResult(await waiting.outcome), "lost KRON_STOPPED");
+  assert.match(formatResult(await startAttempt(pool, files.spec(quick)).outcome), "failed KRON_STOPPED");
 });
 
 const thread = files.write(
@@ -208,8 +209,8 @@ async function threadsOf(count: number, options: Parameters<ModuleFiles["spec"]>
   const pool = files.pool();
   const pairs: [number, number][] = [];
   for (let n = 0; n < count; n++) {
-    const end = await startAttempt(pool, files.spec(thread, options)).end;
-    pairs.push((end.kind === "succeeded" ? end.result : undefined) as [number, number]);
+    const outcome = await startAttempt(pool, files.spec(thread, options)).outcome;
+    pairs.push((outcome.kind === "succeeded" ? outcome.result : undefined) as [number, number]);
   }
   return pairs;
 }
@@ -236,7 +237,7 @@ test("an AsyncLocalStorage context doesn't leak into the thread's next run", asy
   );
   const pool = files.pool();
   for (const count of [1, 200, 50]) {
-    const runs = Array.from({ length: count }, () => startAttempt(pool, files.spec("enters.mjs")).end);
+    const runs = Array.from({ length: count }, () => startAttempt(pool, files.spec("enters.mjs")).outcome);
     assert.equal((await Promise.all(runs)).map(formatResult), Array(count).fill("succeeded null"));
   }
 });
@@ -249,14 +250,14 @@ test("replaces a thread after maxRunsPerThread runs, even with a backlog", async
   );
   const pool = files.pool();
   const all = await Promise.all(
-    Array.from({ length: 60 }, () => startAttempt(pool, files.spec(thread, { maxRunsPerThread: 20 })).end),
+    Array.from({ length: 60 }, () => startAttempt(pool, files.spec(thread, { maxRunsPerThread: 20 })).outcome),
   );
-  const counts = all.map((end) => (end.kind === "succeeded" ? (end.result as [number, number])[1] : 0));
+  const counts = all.map((outcome) => (outcome.kind === "succeeded" ? (outcome.result as [number, number])[1] : 0));
   assert.ok(Math.max(...counts) <= 20, String(Math.max(...counts)));
   assert.is(counts.filter((count) => count === 1).length, 3);
 });
 
-test("with thread-per-run each run has a new thread", async () => {
+test("with thread-per-run, each run gets a new thread", async () => {
   const pairs = await threadsOf(3, { isolate: "thread-per-run" });
   assert.is(new Set(pairs.map(([id]) => id)).size, 3);
   assert.ok(pairs.every(([, runs]) => runs === 1));
@@ -265,8 +266,8 @@ test("with thread-per-run each run has a new thread", async () => {
 test("a module with a different heap limit replaces the idle thread", async () => {
   const pool = files.pool();
   const idOf = async (maxHeapMb: number): Promise<unknown> => {
-    const end = await startAttempt(pool, files.spec(thread, { maxHeapMb })).end;
-    return end.kind === "succeeded" && (end.result as number[])[0];
+    const outcome = await startAttempt(pool, files.spec(thread, { maxHeapMb })).outcome;
+    return outcome.kind === "succeeded" && (outcome.result as number[])[0];
   };
   const first = await idOf(0);
   const second = await idOf(64);
@@ -283,7 +284,7 @@ test("the threads limit applies across all heap limits", async () => {
   await files.waitForLog("waiting");
   assert.equal([pool.threadCount(), second.handle.executingMs?.()], [1, undefined]);
   first.handle.abort(timeout);
-  assert.is(formatResult(await second.end), "succeeded null");
+  assert.is(formatResult(await second.outcome), "succeeded null");
 });
 
 test("one thread loads a new module, and an attempt aborted during the load never starts", async () => {
@@ -300,8 +301,8 @@ test("one thread loads a new module, and an attempt aborted during the load neve
   assert.is(pool.threadCount(), 1);
   first.handle.abort(timeout);
   files.write("gate", "");
-  assert.is(formatResult(await first.end), "failed KRON_RUN_TIMEOUT: Took too long");
-  assert.is(formatResult(await second.end), 'succeeded "started"');
+  assert.is(formatResult(await first.outcome), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await second.outcome), 'succeeded "started"');
 });
 
 test("a long attempt doesn't delay the others while a thread is free", async () => {
@@ -312,9 +313,9 @@ test("a long attempt doesn't delay the others while a thread is free", async () 
   );
   const payloads = ["long", ...Array(100).fill(null)];
   const [long, ...others] = payloads.map((payload) => startAttempt(pool, files.spec("uneven.mjs", { payload })));
-  await Promise.all(others.map(({ end }) => end));
+  await Promise.all(others.map(({ outcome }) => outcome));
   long?.handle.abort(timeout);
-  assert.is(formatResult((await long?.end) ?? { kind: "lost", error: undefined }), "succeeded null");
+  assert.is(formatResult((await long?.outcome) ?? { kind: "lost", error: undefined }), "succeeded null");
 });
 
 test("retries a module that failed to load while one of its earlier attempts is still running", async () => {
@@ -322,25 +323,25 @@ test("retries a module that failed to load while one of its earlier attempts is 
   const clock = systemClock();
   const pool = files.pool({ threads: 2, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + jumpMs } });
   files.write(
-    "mended.mjs",
+    "repaired.mjs",
     `export default ({ signal, log }) => new Promise((resolve) => {
        signal.addEventListener("abort", () => resolve("old"));
        log.info("the old one has started");
      });`,
   );
-  const old = startAttempt(pool, files.spec("mended.mjs"));
+  const old = startAttempt(pool, files.spec("repaired.mjs"));
   await files.waitForLog("the old one has started");
-  for (const [source, end] of [
+  for (const [source, expected] of [
     ["throw new Error('broken');", /^failed KRON_MODULE_UNUSABLE/],
-    ["export default () => 'mended';", /^succeeded "mended"/],
+    ["export default () => 'repaired';", /^succeeded "repaired"/],
   ] as const) {
-    files.write("mended.mjs", source);
+    files.write("repaired.mjs", source);
     // The pool checks the file for changes once a second.
     jumpMs += 1_000;
-    assert.match(formatResult(await startAttempt(pool, files.spec("mended.mjs")).end), end);
+    assert.match(formatResult(await startAttempt(pool, files.spec("repaired.mjs")).outcome), expected);
   }
   old.handle.abort(timeout);
-  assert.is(formatResult(await old.end), 'succeeded "old"');
+  assert.is(formatResult(await old.outcome), 'succeeded "old"');
 });
 
 test("with one thread, modules take turns", async () => {
@@ -349,7 +350,7 @@ test("with one thread, modules take turns", async () => {
   files.write("slow.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 5));");
   files.write("slow-2.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 5));");
   const run = async (path: string): Promise<void> => {
-    await startAttempt(pool, files.spec(path)).end;
+    await startAttempt(pool, files.spec(path)).outcome;
     finished.push(path);
   };
   await Promise.all([
@@ -368,9 +369,12 @@ test("thousands of attempts across several modules each return their own result"
     );
   }
   const results = await Promise.all(
-    Array.from({ length: 5_000 }, (_, n) => startAttempt(pool, files.spec(`many-${n % 5}.mjs`, { payload: n })).end),
+    Array.from(
+      { length: 5_000 },
+      (_, n) => startAttempt(pool, files.spec(`many-${n % 5}.mjs`, { payload: n })).outcome,
+    ),
   );
-  for (const [n, end] of results.entries()) assert.is(formatResult(end), `succeeded ${n + (n % 5)}`);
+  for (const [n, outcome] of results.entries()) assert.is(formatResult(outcome), `succeeded ${n + (n % 5)}`);
 });
 
 test.run();

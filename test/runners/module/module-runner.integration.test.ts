@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { toLoggedError } from "../../../src/core/model/logged-error.ts";
-import type { PoolRequest, Task, TaskResult } from "../../../src/runners/module/module-protocol.ts";
+import type { Execution, ExecutionResult, PoolRequest } from "../../../src/runners/module/module-protocol.ts";
 import { ModuleRunner } from "../../../src/runners/module/module-runner.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
@@ -11,8 +11,8 @@ import { ModuleFiles } from "../module-rig.ts";
 const test = suite("module runner");
 const files = new ModuleFiles();
 const path = files.write("a.mjs", "");
-const lost: TaskResult = { kind: "lost", error: toLoggedError(new Error("gone")) };
-const succeeded: TaskResult = { kind: "succeeded", result: undefined };
+const lost: ExecutionResult = { kind: "lost", error: toLoggedError(new Error("gone")) };
+const succeeded: ExecutionResult = { kind: "succeeded", result: undefined };
 
 test.after(() => files.remove());
 
@@ -22,18 +22,19 @@ async function startThree() {
   const requests: PoolRequest[] = [];
   const pool = { isReady: true, send: (request: PoolRequest) => requests.push(request), close: async () => undefined };
   const runner = new ModuleRunner(files.deps({ clock }), pool);
-  const tasks = (): Task[] => requests.filter((request) => request.kind === "task");
-  const lastId = (): number => tasks().at(-1)?.id ?? 0;
+  const executions = (): Execution[] => requests.filter((request) => request.kind === "task");
+  const lastId = (): number => executions().at(-1)?.id ?? 0;
   const start = (): void => runner.receive({ kind: "started", id: lastId(), atMs: clock.monotonicMs() });
-  const finish = async (result: TaskResult): Promise<void> => runner.receive({ kind: "result", id: lastId(), result });
-  const outcomes = ["open", "open", "open"];
+  const finish = async (result: ExecutionResult): Promise<void> =>
+    runner.receive({ kind: "result", id: lastId(), result });
+  const outcomes = ["pending", "pending", "pending"];
   const handles = outcomes.map((_, payload) =>
     runner.start(files.spec(path, { payload }), (result) => {
       outcomes[payload] = result.kind;
     }),
   );
   await Promise.resolve();
-  const sent = (): unknown[] => tasks().map(({ spec }) => spec.payload);
+  const sent = (): unknown[] => executions().map(({ spec }) => spec.payload);
   return { clock, requests, outcomes, handles, start, finish, sent };
 }
 
@@ -41,7 +42,7 @@ test("a thread that dies interrupts only the running attempt", async () => {
   const { outcomes, start, finish, sent } = await startThree();
   start();
   await finish(lost);
-  assert.equal(outcomes, ["lost", "open", "open"]);
+  assert.equal(outcomes, ["lost", "pending", "pending"]);
   assert.equal(sent(), [0, 1]);
 });
 
@@ -60,23 +61,23 @@ test("terminating a waiting attempt leaves the thread alone", async () => {
   start();
   handles[1]?.terminate?.();
   await finish(succeeded);
-  assert.equal(outcomes, ["succeeded", "failed", "open"]);
+  assert.equal(outcomes, ["succeeded", "failed", "pending"]);
   assert.equal([sent(), requests.length], [[0, 2], 2]);
 });
 
 test("a declined attempt keeps its place in the queue", async () => {
   const { outcomes, finish, sent } = await startThree();
   await finish({ kind: "declined" });
-  assert.equal(outcomes, ["open", "open", "open"]);
+  assert.equal(outcomes, ["pending", "pending", "pending"]);
   assert.equal(sent(), [0, 0]);
 });
 
 test("resends an attempt whose thread died before starting it, but not forever", async () => {
   const { outcomes, finish, sent } = await startThree();
   await finish(lost);
-  assert.equal(outcomes, ["open", "open", "open"]);
+  assert.equal(outcomes, ["pending", "pending", "pending"]);
   await finish(lost);
-  assert.equal(outcomes, ["lost", "open", "open"]);
+  assert.equal(outcomes, ["lost", "pending", "pending"]);
   assert.equal(sent(), [0, 0, 1]);
 });
 

@@ -135,7 +135,7 @@ test("a draining app's remaining runs don't block other runs", async () => {
   await leader.shutdown();
 });
 
-test("a callback registered in two processes runs in whichever has a free slot", async () => {
+test("a callback registered in two processes runs in whichever one has a free slot", async () => {
   const dataDir = freshDirectory();
   const [leader, attached] = [createKron({ dataDir, concurrency: 2 }), createKron({ dataDir, concurrency: 3 })];
   const finishers: (() => void)[] = [];

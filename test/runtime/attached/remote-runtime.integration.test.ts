@@ -30,7 +30,7 @@ test("deeply nested error details don't break reads over the socket", async () =
   await close(attached, leader);
 });
 
-test("the deepest, largest and emptiest values read the same over the socket as in process", async () => {
+test("deeply nested, large and empty values read the same over the socket as in process", async () => {
   const { leader, attached } = await startPair();
   let deepest: unknown = 1;
   for (let depth = 0; depth < maxPayloadDepth; depth++) deepest = [deepest];
@@ -272,7 +272,7 @@ test("registers tasks that are defined at any point while connecting or reconnec
   const dataDir = scratchDirectory();
   const [leader, attached] = [createKron(dataDir), createKron(dataDir)];
   await leader.start();
-  const proxy = await cutConnections(dataDir);
+  const proxy = await proxySocket(dataDir);
   const tasks: string[] = [];
   const defineTask = (): void => void tasks.push(attached.task(`task-${tasks.length}`, () => undefined).name);
   const runEveryTask = async (): Promise<void> => {
@@ -301,35 +301,35 @@ test("retries trigger() after a lost response, and creates only one run", async 
   const leader = createKron(dataDir);
   await leader.start();
   await leader.schedule("t", { every: "1h" }, () => "ran");
-  const cutter = await cutConnections(dataDir);
+  const proxy = await proxySocket(dataDir);
   const attached = await attach(dataDir);
   // The next thing the leader sends is the response.
-  leader.once("run", () => cutter.cutOnce());
+  leader.once("run", () => proxy.cutOnce());
   const succeeded = nextRunEvent(leader, "RUN_SUCCEEDED");
   const { runId } = await attached.trigger("t");
-  assert.is(cutter.cuts, 1);
+  assert.is(proxy.cuts, 1);
   assert.is((await succeeded).runId, runId);
   assert.equal(
     (await leader.history("t")).map((row) => row.runId),
     [runId],
   );
   await close(attached, leader);
-  cutter.close();
+  proxy.close();
 });
 
 test("start() retries when the response to a queued change is lost", async () => {
   const dataDir = scratchDirectory();
   const leader = createKron(dataDir);
   await leader.start();
-  const cutter = await cutConnections(dataDir);
+  const proxy = await proxySocket(dataDir);
   const attached = createKron(dataDir);
   await attached.schedule("t", { every: "1h" }, () => "ran");
-  leader.once("timer", () => cutter.cutOnce());
+  leader.once("timer", () => proxy.cutOnce());
   await attached.start({ attach: true });
-  assert.is(cutter.cuts, 1);
+  assert.is(proxy.cuts, 1);
   assert.is((await (await leader.trigger("t")).finished()).result, "ran");
   await close(attached, leader);
-  cutter.close();
+  proxy.close();
 });
 
 test("a retried start() doesn't run a job twice after cancelling and rescheduling it", async () => {
@@ -338,21 +338,21 @@ test("a retried start() doesn't run a job twice after cancelling and reschedulin
   leader.task("mail", () => "sent");
   await leader.start();
   await leader.schedule("t", { task: "mail", after: "1h" });
-  const cutter = await cutConnections(dataDir);
+  const proxy = await proxySocket(dataDir);
   const attached = createKron(dataDir);
   await attached.schedule("first", { every: "1h" }, () => "ran");
   await attached.cancel("t");
   await attached.schedule("t", { task: "mail", after: 0 });
   leader.on("timer", ({ type, timerId }) => {
-    if (type === "TIMER_CREATED" && timerId === "t" && cutter.cuts === 0) cutter.cutOnce();
+    if (type === "TIMER_CREATED" && timerId === "t" && proxy.cuts === 0) proxy.cutOnce();
   });
   await attached.start({ attach: true });
-  assert.is(cutter.cuts, 1);
+  assert.is(proxy.cuts, 1);
   await leader.finished("t");
   assert.is((await leader.search({ outcome: "SUCCEEDED" })).items.length, 1);
   assert.is((await (await leader.trigger("first")).finished()).result, "ran");
   await close(attached, leader);
-  cutter.close();
+  proxy.close();
 });
 
 test("retries schedule() after a lost response, and creates only one run", async () => {
@@ -360,15 +360,15 @@ test("retries schedule() after a lost response, and creates only one run", async
   const leader = createKron(dataDir);
   leader.task("mail", () => "sent");
   await leader.start();
-  const cutter = await cutConnections(dataDir);
+  const proxy = await proxySocket(dataDir);
   const attached = await attach(dataDir);
-  leader.once("timer", () => cutter.cutOnce());
+  leader.once("timer", () => proxy.cutOnce());
   await attached.schedule("t", { task: "mail", after: 0 });
-  assert.is(cutter.cuts, 1);
+  assert.is(proxy.cuts, 1);
   await leader.finished("t");
   assert.is((await leader.history("t")).length, 1);
   await close(attached, leader);
-  cutter.close();
+  proxy.close();
 });
 
 test("retries retry() after a lost response, and creates only one more run", async () => {
@@ -380,20 +380,20 @@ test("retries retry() after a lost response, and creates only one more run", asy
     calls += 1;
     if (calls < 3) throw new Error("no");
   });
-  const cutter = await cutConnections(dataDir);
+  const proxy = await proxySocket(dataDir);
   const attached = await attach(dataDir);
   const died = nextRunEvent(leader, "RUN_DEAD");
   await attached.trigger("t");
   await died;
-  leader.once("run", () => cutter.cutOnce());
+  leader.once("run", () => proxy.cutOnce());
   const diedAgain = nextRunEvent(leader, "RUN_DEAD");
   const { runId, isNewRun } = await attached.retry("t");
-  assert.equal([cutter.cuts, isNewRun], [1, true]);
+  assert.equal([proxy.cuts, isNewRun], [1, true]);
   assert.is((await diedAgain).runId, runId);
   assert.is((await leader.history("t")).length, 2);
   assert.is(calls, 2);
   await close(attached, leader);
-  cutter.close();
+  proxy.close();
 });
 
 test("attach: true rejects with a hint if there is no leader", async () => {
@@ -496,36 +496,36 @@ async function startPair(): Promise<{ leader: Kron; attached: Kron; dataDir: str
 }
 
 /** Proxies the leader's socket. After `cutOnce`, it closes the connection instead of forwarding the leader's next message. */
-async function cutConnections(dataDir: string) {
+async function proxySocket(dataDir: string) {
   const [path, realPath] = ["kron.sock", "behind.sock"].map((name) => join(dataDir, name)) as [string, string];
   renameSync(path, realPath);
-  const cutter = {
+  const proxy = {
     cuts: 0,
     isArmed: false,
     onRequest: undefined as (() => void) | undefined,
     cutOnce(): void {
-      cutter.isArmed = true;
+      proxy.isArmed = true;
     },
     close: () => void server.close(),
   };
   const server = createServer((client) => {
     const runtime = connect(realPath);
     client.on("data", (bytes) => runtime.write(bytes)).on("error", () => undefined);
-    client.on("data", () => cutter.onRequest?.());
+    client.on("data", () => proxy.onRequest?.());
     client.on("close", () => runtime.destroy());
     runtime.on("error", () => undefined).on("close", () => client.destroy());
     runtime.on("data", (bytes) => {
-      if (!cutter.isArmed) client.write(bytes);
+      if (!proxy.isArmed) client.write(bytes);
       else {
-        cutter.isArmed = false;
-        cutter.cuts += 1;
+        proxy.isArmed = false;
+        proxy.cuts += 1;
         client.destroy();
       }
     });
   });
   await new Promise<void>((resolve) => server.listen(path, resolve));
   chmodSync(path, 0o600);
-  return cutter;
+  return proxy;
 }
 
 async function close(...all: readonly Kron[]): Promise<void> {

@@ -63,7 +63,7 @@ test("reacquires leadership if the lease is lost during startup", async () => {
   const openLate: typeof lockJournal = async (...args) => {
     const journal = (await lockJournal(...args)) as Awaited<ReturnType<typeof PostgresJournal.lock>>;
     openCount += 1;
-    if (openCount === 1) journal.lease.lose("The state took longer to read than the lease lasts");
+    if (openCount === 1) journal.lease.lose("The lease expired while the state was loading");
     return journal;
   };
   Object.assign(node, { lockJournal: openLate });

@@ -117,27 +117,27 @@ test("a record with an extra field is rejected as a newer format, not as corrupt
   await checkRejected(dataDir, ["doctor", "journal repair --accept-loss", "timer list"]);
 });
 
-if (postgresMissing === undefined) {
-  test("an older version rejects a store with a newer format without writing to it", async () => {
-    const make = stores.make();
-    const { runtime, upgrades, stepClock, wake } = await startNext({
-      store: { url: stores.url, schema: stores.schema, lease: "1h" },
-    });
-    const older = make();
-    await older.start();
-    stepClock();
-    await wake();
-    deepEqual(upgrades, [], "the other process could become the leader");
-    await older.shutdown();
-    await until(() => wake().then(() => upgrades.length > 0), "the format is upgraded");
-    await runtime.shutdown();
-    const lastPosition = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
-    const before = await lastPosition();
-    await rejects(make().start(), versionError);
-    deepEqual(await lastPosition(), before);
-    await stores.pool.query(`update "${stores.schema}".store set version = version + 1`);
-    await rejects(make().start(), versionError);
+test.skipRest(postgresMissing);
+
+test("an older version rejects a store with a newer format without writing to it", async () => {
+  const make = stores.createFactory();
+  const { runtime, upgrades, stepClock, wake } = await startNext({
+    store: { url: stores.url, schema: stores.schema, lease: "1h" },
   });
-}
+  const older = make();
+  await older.start();
+  stepClock();
+  await wake();
+  deepEqual(upgrades, [], "the other process could become the leader");
+  await older.shutdown();
+  await until(() => wake().then(() => upgrades.length > 0), "the format is upgraded");
+  await runtime.shutdown();
+  const lastPosition = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
+  const before = await lastPosition();
+  await rejects(make().start(), versionError);
+  deepEqual(await lastPosition(), before);
+  await stores.pool.query(`update "${stores.schema}".store set version = version + 1`);
+  await rejects(make().start(), versionError);
+});
 
 test.run();

@@ -224,7 +224,7 @@ test("doesn't overwrite files from a backup that has no lock file", async () => 
   const { directory, clock, kinds, journal } = await open();
   rmSync(directory, { recursive: true });
   mkdirSync(directory, { mode: 0o700 });
-  writeFileSync(join(directory, "kron.sync"), "of a backup");
+  writeFileSync(join(directory, "kron.sync"), "from a backup");
   clock.advance(3_000);
   await journal.close();
   equal([kinds(), readdirSync(directory)], [["lost"], ["kron.sync"]]);

@@ -14,7 +14,7 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   const open = async () => {
     const kron = createKron({ dataDir, clock, concurrency: 1_000, durability: "everysec" });
     kron.task("mail", ({ payload }) => payload);
-    kron.task("refund", { retry: false }, () => Promise.reject(new Error("the bank refuses")));
+    kron.task("refund", { retry: false }, () => Promise.reject(new Error("Refund declined")));
     await kron.start();
     return kron;
   };

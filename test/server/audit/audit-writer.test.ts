@@ -104,7 +104,7 @@ test("flushed records survive a power loss during a write, and the chain continu
     const syncedSectors = flushedCount === 0 ? 0 : Math.ceil(disk.contents(currentPath).length / simSectorBytes);
     disk.holdSyncs = true;
     for (let count = 0; count < 8; count += 1) {
-      log.record(eventOf(`perhaps ${count}`));
+      log.record(eventOf(`unsynced ${count}`));
       if (count === 4) await turn();
     }
     const after = disk.crash({
@@ -165,6 +165,7 @@ test("a disk fault at any call never loses or duplicates a record, or blocks req
 test("reports any disk error during open as KRON_DIR_UNUSABLE", () => {
   const before = new SimDisk();
   before.put(currentPath, Buffer.from("x"));
+  let failures = 0;
   for (let call = 1; call < 30; call += 1) {
     const disk = before.copy();
     disk.failAt = { call, code: "EACCES" };
@@ -172,8 +173,10 @@ test("reports any disk error during open as KRON_DIR_UNUSABLE", () => {
       openLog(disk);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_DIR_UNUSABLE"), `call ${call}: ${error}`);
+      failures += 1;
     }
   }
+  assert.ok(failures > 0, "no fault was hit");
 });
 
 test("records that couldn't be written before exit show up as a gap after a restart", async () => {

@@ -32,14 +32,14 @@ test("take() doesn't accumulate more than the burst while idle", async () => {
 });
 
 test("a key never exceeds the burst plus the refill over any interval", async () => {
-  const step = fc.record({ retryDelayMs: fc.integer({ min: 0, max: 700 }), cost: fc.integer({ min: 1, max: 5 }) });
+  const step = fc.record({ delayMs: fc.integer({ min: 0, max: 700 }), cost: fc.integer({ min: 1, max: 5 }) });
   await fc.assert(
     fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 40 }), async (steps) => {
       const clock = new VirtualClock();
       const limiter = createRateLimiter({ perSecond: 4, burst: 5, maxKeys: 1 }, clock);
       const taken: { readonly atMs: number; readonly cost: number }[] = [];
-      for (const { retryDelayMs, cost } of steps) {
-        await clock.advance(retryDelayMs);
+      for (const { delayMs, cost } of steps) {
+        await clock.advance(delayMs);
         for (let left = cost; left > 0; left -= 1)
           if (limiter.take("a").ok) taken.push({ atMs: clock.monotonicMs(), cost: 1 });
       }
@@ -63,8 +63,8 @@ test("excess keys share one allowance and can't evict a throttled key", async ()
   assert.is(taken.filter((ok) => ok).length, 2);
   assert.not(limiter.take("held").ok);
   await clock.advance(2_000);
-  const areTaken = ["new 5", "new 5", "new 6", "new 6"].every((key) => limiter.take(key).ok);
-  assert.ok(areTaken, "fully refilled keys are evicted to make room");
+  const allAllowed = ["new 5", "new 5", "new 6", "new 6"].every((key) => limiter.take(key).ok);
+  assert.ok(allAllowed, "fully refilled keys are evicted to make room");
 });
 
 test("addressKey() normalizes IPv4-mapped addresses and groups IPv6 by /64", () => {

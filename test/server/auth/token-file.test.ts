@@ -16,7 +16,7 @@ function entriesOf(...tokens: unknown[]): readonly TokenEntry[] {
 
 function reasonOf(text: string): string {
   const parsed = parseTokenEntries(text);
-  return parsed.kind === "rejected" ? parsed.reason : "read";
+  return parsed.kind === "rejected" ? parsed.reason : "accepted";
 }
 
 test("parses digests in either case, plaintext tokens, validity periods and tenants", () => {

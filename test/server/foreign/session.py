@@ -8,11 +8,11 @@ import kron
 server, token = sys.argv[1:]
 
 
-def tell(step, value):
+def report(step, value):
     print(json.dumps([step, value]), flush=True)
 
 
-def refused(call):
+def error_from(call):
     try:
         return call()
     except RuntimeError as error:
@@ -34,24 +34,24 @@ def broken(payload):
     raise ValueError("boom")
 
 
-made = client.schedule("hello", task="greet", payload={"to": ["you", None, 1.5]}, after="0s")
-tell("schedule", [made["id"], made["state"], made["target"]])
-tell("status", [client.status("hello")["id"], client.status("nobody")])
-tell("run_once", [worker.run_once(), seen])
-tell("history", [event["type"] for event in client.history("hello")])
+created = client.schedule("hello", task="greet", payload={"to": ["you", None, 1.5]}, after="0s")
+report("schedule", [created["id"], created["state"], created["target"]])
+report("status", [client.status("hello")["id"], client.status("nobody")])
+report("run_once", [worker.run_once(), seen])
+report("history", [event["type"] for event in client.history("hello")])
 client.schedule("trouble", task="break", after="0s", max_attempts=1)
-tell("failure", [worker.run_once(), client.status("trouble")["state"]])
-tell("error", [event.get("error") for event in client.history("trouble")][-2:])
+report("failure", [worker.run_once(), client.status("trouble")["state"]])
+report("error", [event.get("error") for event in client.history("trouble")][-2:])
 client.schedule("Grüße", task="break", after="0s")
 worker.run_once()
-tell("name beyond ASCII", [client.status("Grüße")["id"], client.status("Grüße")["state"]])
+report("non-ASCII name", [client.status("Grüße")["id"], client.status("Grüße")["state"]])
 first, claimed, failed = client.history("Grüße")
-tell("failure as it happens", [claimed["type"], failed["type"], failed["error"]])
-tell("fencing tokens", claimed["fencing_token"] == failed["fencing_token"] > 0)
+report("failure events", [claimed["type"], failed["type"], failed["error"]])
+report("fencing tokens", claimed["fencing_token"] == failed["fencing_token"] > 0)
 client.schedule("weekly report of all", task="greet", every="15m")
-tell("name with spaces", [client.status("weekly report of all")["id"], len(client.history("weekly report of all"))])
+report("name with spaces", [client.status("weekly report of all")["id"], len(client.history("weekly report of all"))])
 client.schedule("often", task="greet", every="15m", timezone="Europe/Riga")
 client.schedule("daily", task="greet", cron="0 8 * * MON")
-tell("list", [timer["id"] for timer in client.list()])
-tell("unauthorized", refused(lambda: kron.Client(server, "another").list()))
-tell("no schedule", refused(lambda: client.schedule("x", task="greet")))
+report("list", [timer["id"] for timer in client.list()])
+report("unauthorized", error_from(lambda: kron.Client(server, "another").list()))
+report("no schedule", error_from(lambda: client.schedule("x", task="greet")))

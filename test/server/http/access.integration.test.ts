@@ -57,22 +57,22 @@ test.run();
 async function checkRoute(port: number, route: Route): Promise<void> {
   const name = route.id;
   const rule = exceptions[name] ?? (route.method === "GET" ? "reader" : "operator");
-  assert.is(await accessResult(port, route, undefined), rule === "anyone" ? "in" : 401, `${name} without a token`);
+  assert.is(await accessResult(port, route, undefined), rule === "anyone" ? "allowed" : 401, `${name} without a token`);
   for (const role of roles) {
     for (const tenant of ["", "@acme"]) {
       const isAllowed =
         allowedRoles[rule].includes(role) && ((rule !== "server" && name !== "listTenants") || tenant === "");
       assert.is(
         await accessResult(port, route, `${role}${tenant}`),
-        isAllowed ? "in" : 403,
+        isAllowed ? "allowed" : 403,
         `${name} as ${role}${tenant}`,
       );
     }
   }
 }
 
-/** Returns 401 or 403 if the caller is denied, and "in" for any other response. */
-function accessResult(port: number, { method, path }: Route, token: string | undefined): Promise<number | "in"> {
+/** Returns 401 or 403 if the caller is denied, and "allowed" for any other response. */
+function accessResult(port: number, { method, path }: Route, token: string | undefined): Promise<number | "allowed"> {
   const headers = {
     "content-type": "application/json",
     ...(token !== undefined && { authorization: `Bearer ${token}` }),
@@ -80,12 +80,12 @@ function accessResult(port: number, { method, path }: Route, token: string | und
   return new Promise((resolve, reject) => {
     const options = { host: "127.0.0.1", port, method, path: path.replaceAll(/:\w+/g, "none"), headers, agent: false };
     const sent = request(options, ({ statusCode = 0 }) => {
-      resolve(statusCode === 401 || statusCode === 403 ? statusCode : "in");
+      resolve(statusCode === 401 || statusCode === 403 ? statusCode : "allowed");
       // The event stream never ends on its own.
       sent.destroy();
     });
     sent.once("error", reject);
     // No route accepts this field, so routes that take a body change nothing.
-    sent.end(method === "GET" || method === "DELETE" ? undefined : '{"no_such_member":true}');
+    sent.end(method === "GET" || method === "DELETE" ? undefined : '{"no_such_field":true}');
   });
 }

@@ -19,7 +19,7 @@ test.before(async () => {
   const second = await TcpNode.start({ join: [first.log.address] });
   nodes = [first, second];
   leader = await startRig({ cluster: first.log });
-  const rejectAsFollower = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader"));
+  const rejectAsFollower = () => Promise.reject(new KronError("KRON_NOT_LEADER", "This node isn't the leader"));
   follower = await startRig({
     cluster: second.log,
     api: { ...leader.api, call: rejectAsFollower, claim: rejectAsFollower },

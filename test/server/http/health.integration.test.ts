@@ -39,7 +39,7 @@ test("a read-only server is live but not ready", async () => {
 
 test("a follower responds with the leader's address", async () => {
   const details = { leaderId: 2, leaderHttp: "10.0.0.2:7379" };
-  const call = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader", { details }));
+  const call = () => Promise.reject(new KronError("KRON_NOT_LEADER", "This node isn't the leader", { details }));
   const rig = await startRig({ api: { ...inner.api, call } });
   await withRig(rig, async () => {
     const { status, json } = await rig.send("POST", "/v1/timers", { token: "operator", body: timer });

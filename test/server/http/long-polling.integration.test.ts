@@ -213,8 +213,8 @@ test("rejects a body that arrives after its token was revoked or restricted", as
 
 test("truncates a streaming list when its token is revoked", async () => {
   await createDueTimer("first");
-  const pages: ServerApi["pages"] = async function* (...requestData) {
-    for await (const { items } of rig.api.pages(...requestData)) {
+  const pages: ServerApi["pages"] = async function* (...args) {
+    for await (const { items } of rig.api.pages(...args)) {
       yield { items, next: "more" };
       token.now = "revoked";
       await clock.advance(1);
@@ -236,14 +236,14 @@ test("a poll counts against the rate limit only once", async () => {
 });
 
 test("the event stream is live, resumes from Last-Event-ID, and ends when the server closes", async () => {
-  const first = await follow(rig.port, "/v1/events?timer_id=told&type=TIMER_CREATED,TIMER_PAUSED");
-  await createDueTimer("told");
+  const first = await follow(rig.port, "/v1/events?timer_id=watched&type=TIMER_CREATED,TIMER_PAUSED");
+  await createDueTimer("watched");
   await createDueTimer("another");
-  await first.until(/event: TIMER_CREATED\ndata: .*"timer_id":"told"/);
+  await first.until(/event: TIMER_CREATED\ndata: .*"timer_id":"watched"/);
   first.response.destroy();
-  await rig.send("POST", "/v1/timers/told/pause", { token: "operator" });
+  await rig.send("POST", "/v1/timers/watched/pause", { token: "operator" });
   const lastId = first.lastId();
-  const second = await follow(rig.port, "/v1/events?timer_id=told", { "last-event-id": lastId });
+  const second = await follow(rig.port, "/v1/events?timer_id=watched", { "last-event-id": lastId });
   await second.until(/event: TIMER_PAUSED/);
   assert.not.match(first.text() + second.text(), /another/);
   assert.not.match(second.text(), /TIMER_CREATED/);

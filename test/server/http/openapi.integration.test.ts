@@ -93,16 +93,16 @@ test("every response matches the document", async () => {
     ),
   );
   const plain = [...operations].filter(([, { operationId }]) => !special.has(operationId));
-  const requests = fc.constantFrom(...plain).chain(([what, operation]) =>
+  const requests = fc.constantFrom(...plain).chain(([endpoint, operation]) =>
     fc.record({
-      what: fc.constant(what),
-      path: pathsOf(what.split(" ", 2)[1] ?? "", operation),
+      endpoint: fc.constant(endpoint),
+      path: pathsOf(endpoint.split(" ", 2)[1] ?? "", operation),
       body: operation.requestBody === undefined ? fc.constant(undefined) : bodiesOf(operation),
     }),
   );
-  const property = fc.asyncProperty(requests, async ({ what, path, body }) => {
-    const response = await rig.send(what.split(" ", 1)[0] ?? "", path, { token: "admin", body });
-    assertDescribed(operations.get(what) as Operation, response);
+  const property = fc.asyncProperty(requests, async ({ endpoint, path, body }) => {
+    const response = await rig.send(endpoint.split(" ", 1)[0] ?? "", path, { token: "admin", body });
+    assertDescribed(operations.get(endpoint) as Operation, response);
     assert.ok(response.status < 500 || response.status === 503, response.text);
   });
   await fc.assert(property, { seed, numRuns: 200 });

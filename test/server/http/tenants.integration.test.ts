@@ -210,15 +210,15 @@ test("a tenant never receives another tenant's events", async () => {
   // Subscribing once turns on buffering, so later subscribers can replay these events.
   rig.api.events({}, () => undefined).close();
   for (const name of ["first", "last"]) {
-    for (const tenant of ["acme", "globex"]) await create(`operator@${tenant}`, `${name}-of-${tenant}`, "send");
+    for (const tenant of ["acme", "globex"]) await create(`operator@${tenant}`, `${name}-for-${tenant}`, "send");
   }
   for (const [tenant, otherTenant] of [
     ["acme", "globex"],
     ["globex", "acme"],
   ] as const) {
-    const received = await eventsUntil(`reader@${tenant}`, `last-of-${tenant}`);
-    assert.match(received, `first-of-${tenant}`);
-    assert.not.match(received, `of-${otherTenant}`);
+    const received = await eventsUntil(`reader@${tenant}`, `last-for-${tenant}`);
+    assert.match(received, `first-for-${tenant}`);
+    assert.not.match(received, `for-${otherTenant}`);
   }
 });
 

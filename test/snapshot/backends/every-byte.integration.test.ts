@@ -12,7 +12,7 @@ import { digest } from "../../../src/core/state/digest.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { decide, endTable, frameTable, sourceTable } from "../../../src/journal/recovery-table.ts";
 import { repairJournal } from "../../../src/journal/repair.ts";
-import { readBase, readDirectory } from "../../../src/runtime/storage/read-directory.ts";
+import { readDirectory, readReplayBase } from "../../../src/runtime/storage/read-directory.ts";
 import { directory, TestClock } from "../../journal/harness.ts";
 import { casesOf } from "../../support/seeded.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
@@ -86,15 +86,15 @@ const digests = [...entries, later].map((_, count) => digest(stateOf(entries.sli
 /** Checks that reading, repair, and startup all retain the first `count` entries. Returns the kinds of notices reported at startup. */
 async function checkRecovered(disk: SimDisk, count: number, label: string): Promise<string[]> {
   const isComplete = count === entries.length;
-  const { state, snapshot, reading } = await readDirectory(directory, disk, clock);
+  const { state, snapshot, journalResult } = await readDirectory(directory, disk, clock);
   await snapshot.file?.backend.close();
-  deepEqual([digest(state), reading.verdict.kind === "corrupt"], [digests[count], !isComplete], label);
+  deepEqual([digest(state), journalResult.verdict.kind === "corrupt"], [digests[count], !isComplete], label);
   if (!isComplete) {
     const before = filesOf(disk);
     await rejects(open(disk), { code: "KRON_JOURNAL_CORRUPT" }, label);
     deepEqual(filesOf(disk), before, label);
   }
-  const base = await readBase(directory, disk, clock);
+  const base = await readReplayBase(directory, disk, clock);
   const acquireLock = () => ({ release: () => undefined });
   const repair = repairJournal(directory, disk, { base, clock, acquireLock, acceptLoss: true });
   const outcome = isComplete ? "nothing to do" : "repaired";

@@ -8,14 +8,14 @@ const test = suite("lmdb damage campaign", 540_000);
 const firstSeed = Number(process.env.KRON_SEED ?? 100);
 
 test("files that pass verification never crash LMDB or return wrong values", async () => {
-  const totals = { refused: 0, accepted: 0 };
+  const totals = { rejected: 0, accepted: 0 };
   for (let seed = firstSeed; seed < firstSeed + 3; seed += 1) {
-    const { refused, accepted, failure } = await runDamageTrial(seed, 1000, 25);
-    totals.refused += refused;
+    const { rejected, accepted, failure } = await runDamageTrial(seed, 1000, 25);
+    totals.rejected += rejected;
     totals.accepted += accepted;
     equal(failure, undefined, `seed ${seed}`);
   }
-  process.stdout.write(`${totals.refused} rejected, ${totals.accepted} accepted, starting at seed ${firstSeed}\n`);
+  process.stdout.write(`${totals.rejected} rejected, ${totals.accepted} accepted, starting at seed ${firstSeed}\n`);
 });
 
 test.run();

@@ -10,9 +10,9 @@ import { runDamageTrial } from "../damage-trial.ts";
 const test = suite("lmdb damage");
 
 test("files that pass verification never crash LMDB or return wrong values", async () => {
-  const { refused, accepted, failure } = await runDamageTrial(1, 300, 6);
+  const { rejected, accepted, failure } = await runDamageTrial(1, 300, 6);
   equal(failure, undefined);
-  ok(refused > 0 && accepted > 0, `${refused} refused, ${accepted} accepted`);
+  ok(rejected > 0 && accepted > 0, `${rejected} rejected, ${accepted} accepted`);
 });
 
 test.run();

@@ -119,8 +119,8 @@ for (const [from, to] of [
       equal(second.kind, from);
       equal(pairsOf(second).length, 900);
       await rejects(
-        second.write(() => Promise.reject(new Error("mine"))),
-        /mine/,
+        second.write(() => Promise.reject(new Error("callback failed"))),
+        /callback failed/,
       );
       equal(second.kind, from);
       await put(second, { k1: "changed", k2: undefined });
@@ -161,7 +161,7 @@ test("uses the newer snapshot when both backends have one, and leaves a single f
   }
 });
 
-test("reports a damaged file's path, and opens once the file is set aside", () =>
+test("reports a damaged file's path, and opens once the file is quarantined", () =>
   inDirectory(async (directory) => {
     const path = join(directory, "kron.snapshot");
     const pages = join(directory, "kron.snapshot.pages");

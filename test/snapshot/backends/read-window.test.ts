@@ -79,7 +79,7 @@ test("bytes() returns the bytes before an unreadable region", () => {
     return into.length;
   });
   for (let page = 0; page < 5; page++) assert.is(window.bytes(page * pageBytes, pageBytes)?.length, pageBytes);
-  assert.throws(() => window.bytes(damagedAt, pageBytes), "EIO");
+  assert.throws(() => window.bytes(damagedAt, pageBytes), /EIO/);
 });
 
 test.run();

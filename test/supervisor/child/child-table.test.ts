@@ -51,51 +51,51 @@ const events: readonly ChildEvent[] = [
 const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind"], string>>>>> = {
   idle: {
     startRequested: "starting: spawn current, arm readyTimeout",
-    stopRequested: "stopped: disarm, tell stopped",
-    forceRequested: "stopped: disarm, killReplaced, tell stopped",
-    reloadRequested: "idle: tell reload-failed",
-    restartRequested: "idle: tell reload-failed",
+    stopRequested: "stopped: disarm, report stopped",
+    forceRequested: "stopped: disarm, killReplaced, report stopped",
+    reloadRequested: "idle: report reload-failed",
+    restartRequested: "idle: report reload-failed",
   },
   starting: {
     stopRequested: "stopping/stop: term, arm stopTimeout",
     forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     reloadRequested: "stopping/start: term, arm stopTimeout",
     restartRequested: "stopping/start: term, arm stopTimeout",
-    ready: "ready: disarm, tell ready",
-    exited: "backoff: disarm, tell exited, tell restarting, arm restartDue",
-    readyTimeout: "stopping/fail: tell not-ready, term, arm stopTimeout",
+    ready: "ready: disarm, report ready",
+    exited: "backoff: disarm, report exited, report restarting, arm restartDue",
+    readyTimeout: "stopping/fail: report not-ready, term, arm stopTimeout",
   },
   ready: {
     stopRequested: "stopping/stop: term, arm stopTimeout",
     forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     reloadRequested: "reloading: spawn next, arm readyTimeout",
     restartRequested: "stopping/start: finish, arm stopTimeout",
-    memoryHigh: "reloading: tell memory-high, spawn next, arm readyTimeout",
-    exited: "backoff: disarm, tell exited, tell restarting, arm restartDue",
+    memoryHigh: "reloading: report memory-high, spawn next, arm readyTimeout",
+    exited: "backoff: disarm, report exited, report restarting, arm restartDue",
   },
   reloading: {
     stopRequested: "stopping/stop: discard, term, arm stopTimeout",
     forceRequested: "stopping/stop: discard, kill, killReplaced, arm stopTimeout",
     reloadRequested: "reloading: discard, spawn next, arm readyTimeout",
     restartRequested: "stopping/start: discard, finish, arm stopTimeout",
-    exited: "starting: tell exited, promote",
-    nextReady: "ready: disarm, promote, tell reloaded",
-    nextExited: "ready: disarm, tell reload-failed",
-    readyTimeout: "ready: disarm, discard, tell reload-failed",
+    exited: "starting: report exited, promote",
+    nextReady: "ready: disarm, promote, report reloaded",
+    nextExited: "ready: disarm, report reload-failed",
+    readyTimeout: "ready: disarm, discard, report reload-failed",
   },
   "stopping/stop": {
     startRequested: "stopping/start",
     forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
-    reloadRequested: "stopping/stop: tell reload-failed",
-    restartRequested: "stopping/stop: tell reload-failed",
-    exited: "stopped: disarm, tell exited, tell stopped",
-    stopTimeout: "stopping/stop: tell killed, kill, arm stopTimeout",
+    reloadRequested: "stopping/stop: report reload-failed",
+    restartRequested: "stopping/stop: report reload-failed",
+    exited: "stopped: disarm, report exited, report stopped",
+    stopTimeout: "stopping/stop: report killed, kill, arm stopTimeout",
   },
   "stopping/start": {
     stopRequested: "stopping/stop",
     forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
-    exited: "starting: disarm, tell exited, spawn current, arm readyTimeout",
-    stopTimeout: "stopping/start: tell killed, kill, arm stopTimeout",
+    exited: "starting: disarm, report exited, spawn current, arm readyTimeout",
+    stopTimeout: "stopping/start: report killed, kill, arm stopTimeout",
   },
   "stopping/fail": {
     startRequested: "stopping/start",
@@ -103,29 +103,29 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
     forceRequested: "stopping/stop: kill, killReplaced, arm stopTimeout",
     reloadRequested: "stopping/start",
     restartRequested: "stopping/start",
-    exited: "backoff: disarm, tell exited, tell restarting, arm restartDue",
-    stopTimeout: "stopping/fail: tell killed, kill, arm stopTimeout",
+    exited: "backoff: disarm, report exited, report restarting, arm restartDue",
+    stopTimeout: "stopping/fail: report killed, kill, arm stopTimeout",
   },
   backoff: {
     startRequested: "starting: disarm, spawn current, arm readyTimeout",
-    stopRequested: "stopped: disarm, tell stopped",
-    forceRequested: "stopped: disarm, killReplaced, tell stopped",
+    stopRequested: "stopped: disarm, report stopped",
+    forceRequested: "stopped: disarm, killReplaced, report stopped",
     reloadRequested: "starting: disarm, spawn current, arm readyTimeout",
     restartRequested: "starting: disarm, spawn current, arm readyTimeout",
     restartDue: "starting: spawn current, arm readyTimeout",
   },
   failed: {
     startRequested: "starting: disarm, spawn current, arm readyTimeout",
-    stopRequested: "stopped: disarm, tell stopped",
-    forceRequested: "stopped: disarm, killReplaced, tell stopped",
+    stopRequested: "stopped: disarm, report stopped",
+    forceRequested: "stopped: disarm, killReplaced, report stopped",
     reloadRequested: "starting: disarm, spawn current, arm readyTimeout",
     restartRequested: "starting: disarm, spawn current, arm readyTimeout",
   },
   stopped: {
     startRequested: "starting: disarm, spawn current, arm readyTimeout",
     forceRequested: "stopped: killReplaced",
-    reloadRequested: "stopped: tell reload-failed",
-    restartRequested: "stopped: tell reload-failed",
+    reloadRequested: "stopped: report reload-failed",
+    restartRequested: "stopped: report reload-failed",
   },
 };
 
@@ -230,7 +230,7 @@ function formatAction(action: ChildAction): string {
     case "arm":
       return `arm ${action.timer}`;
     case "report":
-      return `tell ${action.report.kind}`;
+      return `report ${action.report.kind}`;
     default:
       return action.kind;
   }

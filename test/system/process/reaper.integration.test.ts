@@ -171,7 +171,7 @@ test("does nothing and warns once on a platform without process groups", () => {
   const logger = { debug: noop, info: noop, error: noop, warn: (_: object, text: string) => warnings.push(text) };
   const reaper = new Reaper({ clock: systemClock(), random: systemRandom(), logger }, "win32");
   reaper.watch(4_711)();
-  reaper.expect().drop();
+  reaper.prepareSpawn().drop();
   reaper.watch(4_712)();
   reaper.close();
   assert.is(reaper.pid, undefined);

@@ -56,7 +56,7 @@ test("an app's own signal listener is called once and decides when to exit", asy
       scratchDirectory(),
       `setInterval(() => undefined, 1000);
       process.${method}("SIGTERM", async () => {
-        console.log("asked");
+        console.log("signalled");
         await new Promise((resolve) => process.stdin.once("data", resolve));
         process.exit(7);
       });
@@ -70,7 +70,7 @@ test("an app's own signal listener is called once and decides when to exit", asy
     await running.line(/shut down/);
     running.child.stdin?.write("end");
     equal(await running.exited(), 7);
-    equal(running.lines, ["ready", "asked", "shut down"]);
+    equal(running.lines, ["ready", "signalled", "shut down"]);
   }
 });
 
@@ -85,7 +85,7 @@ test("under Next.js, runs finish before the framework's own listener exits the p
       await new Promise((resolve) => process.stdin.once("data", resolve));
       console.log("finished");
     });
-    // Far beyond the test's deadline, so the shutdown must not wait for the server to close.
+    // With this drain timeout, the test would time out if the shutdown waited for the server to close.
     const { shutdown } = kron;
     kron.shutdown = () => shutdown.call(kron, { drain: "1h" });
     await kron.start({ signals: true });`,
@@ -120,14 +120,14 @@ test("after a signal, requests can enqueue jobs until the app closes its web ser
       for (let job = 0; job < 20; job += 1) await kron.enqueue("mail").then(() => new Promise(setImmediate));
       response.setHeader("connection", "close").end("accepted");
     });
-    process.on("SIGTERM", () => console.log("asked"));
+    process.on("SIGTERM", () => console.log("signalled"));
     await kron.start({ signals: true });
     server.listen(0, "127.0.0.1", () => console.log("port", server.address().port));`,
   );
   await running.line(/port/);
   const url = `http://127.0.0.1:${running.lines[0]?.split(" ")[1]}`;
   running.child.kill("SIGTERM");
-  await running.line(/asked/);
+  await running.line(/signalled/);
   for (const path of ["/first", "/last"]) equal(await (await fetch(url + path)).text(), "accepted");
   equal(await running.exited(), 0);
   equal(running.stderr, "");
@@ -222,8 +222,8 @@ test("signal-exit's passive listener doesn't keep the process alive", async () =
 
 test("an attached process drains its runs even after losing the leader", async () => {
   const dataDir = scratchDirectory();
-  const leader = spawnScript(dataDir, `await kron.start(); console.log("holds");`);
-  await leader.line(/holds/);
+  const leader = spawnScript(dataDir, `await kron.start(); console.log("leading");`);
+  await leader.line(/leading/);
   const attached = app(dataDir, true);
   await attached.line(/started/);
   leader.child.kill("SIGKILL");

@@ -18,11 +18,11 @@ def _request(server, token, method, path, body=None, timeout=30.0):
     )
     with socket.create_connection((host, int(port)), timeout) as connection:
         connection.sendall((head + content).encode())
-        answer = b""
+        response = b""
         while part := connection.recv(65536):
-            answer += part
-    answered, _, text = answer.decode().partition("\r\n\r\n")
-    status = int(answered.split()[1])
+            response += part
+    response_head, _, text = response.decode().partition("\r\n\r\n")
+    status = int(response_head.split()[1])
     result = json.loads(text)
     if not 200 <= status < 300:
         raise RuntimeError(f"HTTP {status} from {server}: {result.get('error') or 'HTTP request failed'}")
@@ -31,26 +31,26 @@ def _request(server, token, method, path, body=None, timeout=30.0):
 
 class Client:
     def __init__(self, server, token):
-        self._way = (server, token)
+        self._endpoint = (server, token)
 
     def schedule(self, name, *, task, payload=None, timezone="UTC", max_attempts=3, **schedule):
         body = {"name": name, "task": task, "payload": payload, "timezone": timezone, "max_attempts": max_attempts}
         body |= {"cron": None, "every": None, "after": None, "at": None} | schedule
-        return _request(*self._way, "POST", "/v1/timers", body)
+        return _request(*self._endpoint, "POST", "/v1/timers", body)
 
     def list(self):
-        return _request(*self._way, "GET", "/v1/timers")
+        return _request(*self._endpoint, "GET", "/v1/timers")
 
     def status(self, name):
-        return _request(*self._way, "GET", f"/v1/timers/{name}")
+        return _request(*self._endpoint, "GET", f"/v1/timers/{name}")
 
     def history(self, name):
-        return _request(*self._way, "GET", f"/v1/timers/{name}/history")
+        return _request(*self._endpoint, "GET", f"/v1/timers/{name}/history")
 
 
 class Worker:
     def __init__(self, server, token, worker_id):
-        self._way = (server, token)
+        self._endpoint = (server, token)
         self._id = worker_id
         self._tasks = {}
 
@@ -59,8 +59,8 @@ class Worker:
 
     def run_once(self, timeout=20.0):
         me = {"worker_id": self._id, "tasks": list(self._tasks)}
-        _request(*self._way, "POST", "/v1/workers/register", me | {"lease_seconds": 30})
-        run = _request(*self._way, "POST", "/v1/workers/poll", me, timeout)
+        _request(*self._endpoint, "POST", "/v1/workers/register", me | {"lease_seconds": 30})
+        run = _request(*self._endpoint, "POST", "/v1/workers/poll", me, timeout)
         if run is None:
             return False
         report = {"worker_id": self._id, "fencing_token": run["fencing_token"]}
@@ -68,7 +68,7 @@ class Worker:
             self._tasks[run["task"]](run["payload"])
         except Exception as error:
             failure = report | {"error": f"{type(error).__name__}: {error}"}
-            _request(*self._way, "POST", f"/v1/runs/{run['run_id']}/fail", failure)
+            _request(*self._endpoint, "POST", f"/v1/runs/{run['run_id']}/fail", failure)
         else:
-            _request(*self._way, "POST", f"/v1/runs/{run['run_id']}/succeed", report)
+            _request(*self._endpoint, "POST", f"/v1/runs/{run['run_id']}/succeed", report)
         return True

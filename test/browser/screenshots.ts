@@ -1,4 +1,4 @@
-/** Takes the dashboard's screenshots for the docs, from a real Kron. Run `node dist/test/browser/picture.js`. */
+/** Takes the dashboard's screenshots for the docs, from a real Kron. Run `node dist/test/browser/screenshots.js`. */
 
 import { removeDirectories } from "../support/runtimes.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -6,7 +6,7 @@ import { inBerlin, startChromium } from "./chromium.ts";
 import { Shop } from "./shop.ts";
 
 /** Each screenshot waits for the `ready` elements, and is cropped below `last`. */
-const pictures = [
+const screenshots = [
   { name: "overview", query: "?range=24h", ready: [".issues", ".sparkline .ran", ".lane"], last: ".activity" },
   { name: "timeline", query: "", ready: [".count", ".timeline li"], last: ".legend" },
 ];
@@ -18,7 +18,7 @@ await shop.grow(1_284);
 const browser = await startChromium();
 const page = await browser.newPage({ ...inBerlin, viewport: { width: 1_280, height: 1_200 }, deviceScaleFactor: 1.5 });
 page.setDefaultTimeout(120_000);
-for (const { name, query, ready, last } of pictures) {
+for (const { name, query, ready, last } of screenshots) {
   await page.goto(`${shop.url}#/${name}${query}`);
   for (const selector of ready) await page.locator(selector).first().waitFor({ state: "attached" });
   await page

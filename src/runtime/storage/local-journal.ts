@@ -18,13 +18,13 @@ export const lockLocalJournal: LockRuntimeJournal = (options) => {
     ...locked,
     recover: (base, replay) => {
       const journal = locked.recover(base, replay);
-      const begin = async ({ engine, runtimeId, lead }: JournalStartContext): Promise<void> => {
+      const startEngine = async ({ engine, runtimeId, lead }: JournalStartContext): Promise<void> => {
         const skipped = mayHaveLostEntries(options, engine.data) ? maxLostRecordNumbers : 0;
         journal.start(engine.logWriter);
         engine.open({ log: journal, runtimeId, skipped });
         lead();
       };
-      return Object.assign(journal, { begin });
+      return Object.assign(journal, { startEngine });
     },
   };
 };

@@ -1,6 +1,6 @@
 import { rejects } from "node:assert/strict";
 import { equal, is } from "uvu/assert";
-import { LeaderGuard } from "../../../src/api/handlers/leader-handlers.ts";
+import { LeaderGuard } from "../../../src/api/handlers/leader-guard.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 

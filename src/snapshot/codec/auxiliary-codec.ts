@@ -1,5 +1,5 @@
 /**
- * Encodes the state other than timers and runs, as a single msgpack value:
+ * Encodes the auxiliary state (workers, handled requests, pauses, and so on) as a single msgpack value:
  *
  *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), queues or null?, process or null?, tags?]
  *     [request, …]  [id, atMs, [run, token, …]]
@@ -40,8 +40,8 @@ import { ByteReader } from "./byte-codec.ts";
 import { keyRangeOf, numberOfKey, tombstoneGroupKeyOf, tombstoneHeaderKey } from "./keys.ts";
 import type { SnapshotMeta } from "./meta.ts";
 
-/** A point-in-time copy of the state other than timers and runs. */
-export interface FrozenWork {
+/** A point-in-time copy of the auxiliary state. */
+export interface FrozenAuxiliaryState {
   readonly workers: readonly Readonly<Worker>[];
   readonly requests: readonly (readonly [id: string, request: AppliedRequest])[];
   readonly spans: readonly Span[];
@@ -54,8 +54,8 @@ export interface FrozenWork {
   readonly queueLists: QueueLists | undefined;
 }
 
-/** Copies that state, so it can be encoded later while the engine keeps running. */
-export function freezeWork(state: State): FrozenWork {
+/** Copies the auxiliary state, so it can be encoded later while the engine keeps running. */
+export function freezeAuxiliaryState(state: State): FrozenAuxiliaryState {
   const { workers, requests, clockHistory, queueStarts, pauses, alerts, restarts, untrustedClock } = state;
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
@@ -74,7 +74,7 @@ export function freezeWork(state: State): FrozenWork {
 }
 
 /** Returns the encoded value, or undefined if there's nothing to store. */
-export function encodeWork({
+export function encodeAuxiliaryState({
   workers,
   requests,
   spans,
@@ -85,7 +85,7 @@ export function encodeWork({
   untrustedClock,
   admin,
   queueLists,
-}: FrozenWork): Uint8Array | undefined {
+}: FrozenAuxiliaryState): Uint8Array | undefined {
   const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
   if (listedCount === 0 && (alerts ?? untrustedClock ?? admin ?? queueLists) === undefined) return undefined;
   const lists = [
@@ -123,8 +123,8 @@ type WorkerFields = [
 ];
 type RequestFields = [string, number, readonly number[]];
 
-/** The inverse of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if the counts don't match `meta`. */
-export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
+/** The inverse of `encodeAuxiliaryState`. Throws `KRON_SNAPSHOT_CORRUPT` if the counts don't match `meta`. */
+export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum matched, so we can trust the value's shape.
   const [
     workers,

@@ -5,7 +5,7 @@ import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { currentPath, eventOf, openLog, readAll } from "./audit-rig.ts";
 
-const test = suite("condensed audit");
+const test = suite("throttled audit log");
 const unauthorized: AuditEvent = {
   action: "timer.list",
   outcome: "unauthorized",
@@ -19,17 +19,17 @@ const unauthorized: AuditEvent = {
 test("counts every unauthenticated request in about a megabyte of log per day", async () => {
   const disk = new SimDisk();
   const { log, clock } = openLog(disk);
-  const condensed = new ThrottledAuditLog(log, clock);
+  const throttled = new ThrottledAuditLog(log, clock);
   const minutes = 120;
   let firstBytes = 0;
   for (let minute = 0; minute < minutes; minute += 1) {
-    for (let count = 0; count < 200; count += 1) condensed.record(unauthorized);
+    for (let count = 0; count < 200; count += 1) throttled.record(unauthorized);
     await clock.advance(60_000);
     if (minute === 0) firstBytes = disk.contents(currentPath).length;
   }
-  condensed.record(eventOf("known"));
-  await condensed.flushed();
-  await condensed.close();
+  throttled.record(eventOf("known"));
+  await throttled.flushed();
+  await throttled.close();
   assert.ok(disk.contents(currentPath).length - firstBytes < (1_200_000 * minutes) / (24 * 60));
   const { records } = readAll(disk);
   const counted = records.filter(({ action }) => action === "audit.unauthenticated");
@@ -39,15 +39,15 @@ test("counts every unauthenticated request in about a megabyte of log per day", 
   assert.is(records.at(-1)?.reason, "known");
 });
 
-test("flushes pending counts on close and never condenses authenticated requests", async () => {
+test("flushes pending counts on close and never throttles authenticated requests", async () => {
   const disk = new SimDisk();
   const { log, clock } = openLog(disk);
-  const condensed = new ThrottledAuditLog(log, clock);
+  const throttled = new ThrottledAuditLog(log, clock);
   for (let count = 0; count < 150; count += 1) {
-    condensed.record(unauthorized);
-    condensed.record({ ...eventOf("admin"), outcome: "forbidden" });
+    throttled.record(unauthorized);
+    throttled.record({ ...eventOf("admin"), outcome: "forbidden" });
   }
-  await condensed.close();
+  await throttled.close();
   const reasons = readAll(disk).records.map(({ reason }) => reason);
   assert.is(reasons.filter((reason) => reason === "admin").length, 150);
   assert.is(reasons.at(-1), "50 more requests without a valid token");
