@@ -36,7 +36,7 @@ export interface JobRow {
   readonly maxAttempts: number;
   /** Whether its latest attempt ended in a snooze. */
   readonly isSnoozed: boolean;
-  /** Its latest error, without the stack. Absent once it has completed. */
+  /** Its latest error, without the stack or any details except `noRetry`. Absent once it has completed. */
   readonly error?: ErrorInfo | undefined;
   /** What's blocking a waiting job, as in `TimerView`. */
   readonly delayedBy?: string | undefined;

@@ -3,6 +3,7 @@
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { LoggedError } from "../../core/model/record.ts";
+import { isNonRetriable } from "../../core/model/retry.ts";
 import { attemptLimitOf } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
@@ -82,7 +83,12 @@ function lastRunOf({ finishedAtMs, attempts, process, detail, startedAtMs, durat
 function summarizeError(state: JobState, error: LoggedError | undefined): ErrorInfo | undefined {
   if (error === undefined || state === "completed") return undefined;
   const { name, message, code } = errorInfo(error);
-  return { name, message, ...(code !== undefined && { code }) };
+  return {
+    name,
+    message,
+    ...(code !== undefined && { code }),
+    ...(isNonRetriable(error) && { details: { noRetry: true } }),
+  };
 }
 
 /** Names live processes by their worker numbers, in the same order. Processes that share a name also get their PID. */

@@ -3,9 +3,11 @@
 import { equal, is, not, ok } from "uvu/assert";
 import type { JobRow, JobState } from "../../../src/api/contract/job-views.ts";
 import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
+import { explainJob } from "../../../src/api/dashboard/job-text.ts";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { Kind } from "../../../src/core/model/record.ts";
+import { NonRetriableError } from "../../../src/core/model/retry.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
@@ -427,6 +429,20 @@ test("a missed job stays a health issue, no matter how many other jobs complete"
   await shop.enqueue(names("done", 1_100), {}, "acme");
   ok(shop.rig.engine.data.tombstones.size > 0);
   equal(await kinds(), before);
+});
+
+test("job.get explains that a dead job's error isn't retried, even after eviction", async () => {
+  const shop = new Shop();
+  shop.rig.task("charge", () => Promise.reject(new NonRetriableError("Card declined")));
+  await shop.enqueue("declined", { task: "charge", retry: undefined });
+  await shop.enqueue("exhausted", { payload: "Mailbox full" });
+  const times = { nowMs: 0, when: () => "02:00", at: () => "at 02:00" };
+  const explain = async (id: string) => explainJob(await shop.call("job.get", { id }), times);
+  for (const stage of ["in memory", "evicted"]) {
+    ok((await explain("declined")).includes("isn't retried"), stage);
+    not((await explain("exhausted")).includes("isn't retried"), stage);
+    await shop.evict();
+  }
 });
 
 test.run();
