@@ -220,4 +220,18 @@ test("changes requested before shutdown are applied, even if they're queued behi
   await restarted.shutdown();
 });
 
+test("a storage failure is logged under err, which pino serializes", async () => {
+  const { faults, disk } = faultyDisk();
+  const logged: { kind?: string; err?: unknown }[] = [];
+  const kron = createKron({ disk, logger: { ...quiet, warn: (fields) => void logged.push(fields) } });
+  await kron.start();
+  faults.isFull = true;
+  await codeOf(() => kron.schedule("t", { after: "1h" }, noop));
+  await codeOf(() => kron.checkpoint());
+  faults.isFull = false;
+  await kron.shutdown();
+  for (const kind of ["write-failed", "checkpoint-failed"])
+    assert.instance(logged.find((fields) => fields.kind === kind)?.err, Error, kind);
+});
+
 test.run();

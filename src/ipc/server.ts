@@ -114,7 +114,7 @@ export class IpcServer {
     const { logger, keepAlive = true } = this.#options;
     const access = { ...this.#access, port: endpoint.kind === "tcp" ? endpoint.port : 0 };
     server.on("connection", (socket) => this.#connections.accept(socket, access));
-    server.on("error", (error) => logger.error({ error }, "Control socket error"));
+    server.on("error", (err) => logger.error({ err }, "Control socket error"));
     if (!keepAlive) server.unref();
   }
 
@@ -360,7 +360,7 @@ class ServerConnections {
     const session = new ServerSession({
       limits,
       now: () => clock.monotonicMs(),
-      report: (error, message) => logger.error({ error }, message),
+      report: (err, message) => logger.error({ err }, message),
       identity: { ...identity, pid: process.pid },
       random,
       ...access,
@@ -370,7 +370,7 @@ class ServerConnections {
     const onClosed = (): void => {
       this.#clients.delete(client);
       const { endError } = session;
-      if (endError !== undefined) logger.debug({ error: endError }, "Control socket connection closed");
+      if (endError !== undefined) logger.debug({ err: endError }, "Control socket connection closed");
       if (this.#clients.size === 0) this.#whenEmpty();
     };
     const connection = new Connection(socket, session, { clock, closeTimeoutMs: limits.closeTimeoutMs, onClosed });

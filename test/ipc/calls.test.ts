@@ -62,7 +62,11 @@ test("a call returns its method's sync or async result, or its error with all fi
   );
   const crashed = (await rejection(client.call("crash"))) as KronError;
   equal([crashed.code, crashed.message], ["KRON_INTERNAL", "oops"]);
-  is(rig.log.lines.filter(({ level }) => level === "error").length, 1);
+  const logged = rig.log.lines.filter(({ level }) => level === "error");
+  equal(
+    logged.map(({ fields }) => String((fields as { err?: unknown }).err)),
+    ["TypeError: oops"],
+  );
   const unknown = (await rejection(client.call("nothing"))) as KronError;
   is(unknown.code, "KRON_IPC_METHOD_UNKNOWN");
   await rig.stop();

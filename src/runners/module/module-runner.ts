@@ -20,7 +20,7 @@ import type {
 import { KronError } from "../../primitives/errors.ts";
 import type { ContextSpec, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import { type ExecutionPool, type ExecutionResult, type PoolMessage } from "./module-protocol.ts";
+import type { ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";
 
 /** Dependencies for `ModuleRunner`. */
 export interface RunnerDeps {
@@ -136,7 +136,7 @@ export class ModuleRunner implements TargetRunner {
     if (message.kind === "stray-output") {
       logger.info({ runId: message.runId, output: message.text }, "Module output from outside an attempt");
     } else if (message.kind === "uncaught-error") {
-      const fields = { runId: message.runId, error: fromLoggedError(message.error) };
+      const fields = { runId: message.runId, err: fromLoggedError(message.error) };
       logger.warn(fields, "Replaced a thread after a finished attempt caused an uncaught error");
     } else this.#onExecutionMessage(message);
   }

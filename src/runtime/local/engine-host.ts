@@ -446,10 +446,10 @@ function createDirectorySettings(
   return {
     ...deps.settings,
     reportJournal: (notice) => {
-      logger.warn({ ...notice }, noticeMessages[notice.kind]);
+      logNotice(logger, notice);
       if (lowSpaceNotices.has(notice.kind)) listeners.onLowSpace?.();
     },
-    reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
+    reportSnapshot: (notice) => logNotice(logger, notice),
     isTemporary: deps.isTemporary,
     // A cluster node's directory isn't recreated. Its peers have the log, and it rejoins as a new member.
     reportDirectory: deps.lockJournal === undefined || deps.isTemporary === true ? reportDirectory : undefined,
@@ -470,6 +470,12 @@ function startupLogFields({ engine, journal, snapshot }: EngineComponents): obje
   // In a cluster, the runs belong to the leader, which may still be alive.
   if (journal.cluster !== undefined) return fields;
   return { ...fields, afterCrash: isRunning, interruptedRuns: engine.localRunCount };
+}
+
+/** Logs the notice's error as `err`, the only field in which pino serializes an error's message and stack. */
+function logNotice(logger: Logger, notice: JournalNotice | SnapshotNotice): void {
+  const { error, cause: err = error, ...fields } = notice as { readonly error?: unknown; readonly cause?: unknown };
+  logger.warn(err === undefined ? fields : { ...fields, err }, noticeMessages[notice.kind]);
 }
 
 function logDirectoryEvent(logger: Logger, dataDir: string, event: DirectoryEvent): void {

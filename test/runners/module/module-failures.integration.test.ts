@@ -63,6 +63,8 @@ test("logs an error thrown after an attempt returns, without affecting other att
   assert.is(formatResult(await late.outcome), 'succeeded "returned"');
   assert.is(formatResult(await waiting.outcome), 'succeeded "undisturbed"');
   await files.waitForLog("a finished attempt caused an uncaught error");
+  const fields = files.logged.find(([kind, level]) => kind === "log" && level === "warn")?.[3] as { err?: Error };
+  assert.is(fields.err?.message, "too late");
   assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).outcome), 'succeeded "fine"');
 });
 
