@@ -404,7 +404,7 @@ export class Commands {
     const originalRun = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
     if (originalRun !== undefined) return this.#triggerResult(id, originalRun);
     // Yielding when there's nothing to wait for would let later calls overtake this one.
-    const unlocked = this.#locks.whenUnlocked(id);
+    const unlocked = this.#locks.waitFor(id);
     if (unlocked !== undefined) await unlocked;
     const restoring = this.#engine.finishedTimers.restore(id);
     if (restoring !== undefined) await restoring;
@@ -511,9 +511,7 @@ export class Commands {
    */
   async changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
     const ids = [...plans.keys()];
-    const result = Promise.all(ids.map((id) => this.#locks.whenUnlocked(id))).then(() =>
-      this.#changeMany(plans, requestId),
-    );
+    const result = Promise.all(ids.map((id) => this.#locks.waitFor(id))).then(() => this.#changeMany(plans, requestId));
     for (const id of ids) {
       this.#pendingSchedules.delete(id);
       this.#locks.hold(id, result);

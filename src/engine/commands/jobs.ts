@@ -137,7 +137,11 @@ export class Jobs {
       intent === "coalesce" || locks.whenUnlocked(id) !== undefined || data.timers.indexOf(id) !== undefined;
     // Only requests with the same priority share the lock, because each is compared with the job's stored priority.
     const modes = new Map(jobs.filter(mayChangeTimer).map(({ id, definition }) => [id, definition.priority]));
-    return locks.share(modes, enqueue);
+    try {
+      return locks.share(modes, enqueue);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   #enqueue(

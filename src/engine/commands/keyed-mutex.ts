@@ -19,11 +19,18 @@ export class KeyedMutex {
     return this.#tails.get(id);
   }
 
+  /** Like `whenUnlocked`, but counts the caller toward the limit on waiters. Throws `KRON_BACKLOG_FULL`. */
+  waitFor(id: string): Promise<unknown> | undefined {
+    const tail = this.#tails.get(id);
+    return tail && this.#countWaiter(tail);
+  }
+
   /** Whether no ID is locked. */
   get isIdle(): boolean {
     return this.#tails.size === 0;
   }
 
+  /** Whether a `run` call is waiting for `id`. Ignores other waiters, because only `run` callers release a timer that `Commands` holds back. */
   hasWaiters(id: string): boolean {
     return this.#waiters.get(id) !== undefined;
   }
@@ -47,7 +54,7 @@ export class KeyedMutex {
       return { id, mode, tail, after: shared !== undefined && shared.mode === mode ? shared.after : tail };
     });
     const earlier = locks.flatMap(({ after }) => after ?? []);
-    const result = earlier.length === 0 ? change() : Promise.all(earlier).then(change);
+    const result = earlier.length === 0 ? change() : this.#countWaiter(Promise.all(earlier)).then(change);
     for (const { id, mode, tail, after } of locks) {
       this.hold(id, tail?.then(() => result) ?? result);
       this.#shared.set(this.#tails.get(id) as Promise<unknown>, { mode, after });
@@ -69,15 +76,23 @@ export class KeyedMutex {
     await Promise.all(this.#tails.values());
   }
 
-  #enqueue<Result>(id: string, previous: Promise<unknown>, change: () => Promise<Result>): Promise<Result> {
+  /** Counts one waiter until `unlocked` resolves, and returns it. */
+  #countWaiter(unlocked: Promise<unknown>): Promise<unknown> {
     if (this.#totalWaiters >= maxWaiters) {
       const message = `Too many changes are waiting for earlier changes to the same timers (limit: ${maxWaiters})`;
       throw new KronError("KRON_BACKLOG_FULL", message, { hint: "Await earlier calls before making more" });
     }
     this.#totalWaiters += 1;
-    this.#waiters.set(id, (this.#waiters.get(id) ?? 0) + 1);
-    return previous.then(() => {
+    void unlocked.then(() => {
       this.#totalWaiters -= 1;
+    });
+    return unlocked;
+  }
+
+  #enqueue<Result>(id: string, previous: Promise<unknown>, change: () => Promise<Result>): Promise<Result> {
+    const unlocked = this.#countWaiter(previous);
+    this.#waiters.set(id, (this.#waiters.get(id) ?? 0) + 1);
+    return unlocked.then(() => {
       const count = (this.#waiters.get(id) ?? 1) - 1;
       if (count === 0) this.#waiters.delete(id);
       else this.#waiters.set(id, count);

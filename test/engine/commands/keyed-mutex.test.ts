@@ -1,6 +1,10 @@
 import * as assert from "uvu/assert";
+import { executeOperation } from "../../../src/api/handlers/handlers.ts";
 import { KeyedMutex } from "../../../src/engine/commands/keyed-mutex.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("keyed mutex");
@@ -39,6 +43,31 @@ test("limits the number of waiters, and never runs a rejected task", async () =>
   assert.is(count, 100_000);
   await mutex.run("a", change);
   assert.is(count, 100_001);
+});
+
+test("enqueues, triggers, and bulk changes share the limit on waiters", async () => {
+  const rig = new EngineRig();
+  const { engine, commands, runHistory: history } = rig;
+  const { locks } = engine;
+  const context = { engine, commands, history, events: new EventHub({ has: () => false, emit: () => undefined }) };
+  const enqueue = () => executeOperation(context, "job.enqueue", { jobs: [{ task: "mail", id: "a" }] });
+  let unlock: () => void = () => undefined;
+  locks.hold("a", new Promise<void>((resolve) => (unlock = resolve)));
+  const modes = new Map([["a", "mode"]]);
+  for (let left = 100_000; left > 0; left -= 1) void locks.share(modes, async () => undefined);
+  const codes = Promise.all([
+    codeOf(enqueue),
+    codeOf(() => commands.trigger("a", undefined, 0)),
+    codeOf(() => commands.changeMany(new Map([["a", () => []]]))),
+    codeOf(() => commands.pause("a")),
+  ]);
+  await rig.clock.settle();
+  unlock();
+  assert.equal(await rig.settle(codes), Array(4).fill("KRON_BACKLOG_FULL"));
+  await locks.settled();
+  // The backlog has drained, so calls can wait again.
+  locks.hold("a", Promise.resolve());
+  assert.is(await rig.settle(codeOf(enqueue)), "none");
 });
 
 test.run();
