@@ -64,4 +64,16 @@ test("the documented privileges are enough for an app that uses tenants and tran
   await server.remove();
 });
 
+test("store check works before Kron's tables exist, and doesn't create them", async () => {
+  const server = await PostgresServer.start("fsync=off");
+  try {
+    const { exitCode, stdout } = command(["store", "check", "--store", server.url]);
+    is(exitCode, 6);
+    match(stdout, /^fsync:/m);
+    match(command(["store", "status", "--store", server.url]).stderr, "No Kron tables");
+  } finally {
+    await server.remove();
+  }
+});
+
 test.run();

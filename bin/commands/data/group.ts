@@ -131,7 +131,7 @@ function addStoreCommands(program: KronCommand): void {
   store
     .command("check")
     .description("Check the database's durability settings (exits with 6 if they're unsafe)")
-    .example(`kron store check ${storeUrl}`, "Check a database after creating Kron's tables")
+    .example(`kron store check ${storeUrl}`, "Check a database before you first start Kron")
     .withoutServiceDetection()
     .handler(loadStore, "storeCheck");
   store

@@ -29,7 +29,9 @@ export function storeStatus(context: CommandContext): Promise<void> {
 
 /** Checks the database server's settings. Exits with 6 if any problem is serious. */
 export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
-  return withStore(context, async (database) => {
+  return withDatabase(context, async (database, { schema }) => {
+    // The tables don't have to exist yet, but this rejects if they're inaccessible or from another version.
+    await readSecret(database, schema);
     const problems = await findProblems(database);
     const { output } = context;
     printStoreResult(context, { problems }, () => {
