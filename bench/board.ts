@@ -46,14 +46,14 @@ async function compare(): Promise<void> {
   const bareBytes = Number(execFileSync(process.execPath, ["-e", script], { encoding: "utf8" }));
   console.log(`bare Node.js: ${megabytes(bareBytes)}`);
   // The processes are mostly idle, so they can run concurrently.
-  const all = settings.map((_, role) => {
+  const measurements = settings.map((_, role) => {
     const child = fork(fileURLToPath(import.meta.url), ["--role", String(role), "--minutes", values.minutes]);
     return new Promise<Measurement>((resolve) => child.once("message", resolve as (message: unknown) => void));
   });
-  for (const [at, result] of (await Promise.all(all)).entries()) {
+  for (const [index, result] of (await Promise.all(measurements)).entries()) {
     const dayBytes = result.minuteBytes * minutesPerDay + result.checkpointBytes * checkpointsPerDay;
     console.log(
-      `${settings[at]?.[0]}: ${megabytes(result.rssBytes - bareBytes)} over bare Node.js, ${megabytes(dayBytes)} written per day ` +
+      `${settings[index]?.[0]}: ${megabytes(result.rssBytes - bareBytes)} over bare Node.js, ${megabytes(dayBytes)} written per day ` +
         `(${kilobytes(result.minuteBytes)} per minute, ${kilobytes(result.checkpointBytes)} per checkpoint)`,
     );
   }
@@ -67,13 +67,13 @@ async function measure(options: KronOptions): Promise<Measurement> {
   const { disk, writtenBytes } = countingDisk();
   const kron = new Kron({ ...options, dataDir, logger, disk, ipc: true });
   await kron.start();
-  const beginMs = Date.now() + 3_000;
+  const startMs = Date.now() + 3_000;
   for (let number = 0; number < timers; number++) {
-    const anchor = new Date(beginMs + (number * 60_000) / timers);
-    await kron.schedule(`timer-${number}`, { cron: cronOf(anchor), overlap: "skip" }, ignore);
+    const anchor = new Date(startMs + (number * 60_000) / timers);
+    await kron.schedule(`timer-${number}`, { cron: everyMinuteAt(anchor), overlap: "skip" }, ignore);
   }
   await kron.checkpoint();
-  await sleep(beginMs - Date.now());
+  await sleep(startMs - Date.now());
   const before = writtenBytes();
   const minutes = Number(values.minutes);
   await sleep(minutes * 60_000);
@@ -87,7 +87,7 @@ async function measure(options: KronOptions): Promise<Measurement> {
 }
 
 /** Returns a cron expression that fires once a minute, on the same second as `at`. */
-function cronOf(at: Date): string {
+function everyMinuteAt(at: Date): string {
   return `${at.getUTCSeconds()} * * * * *`;
 }
 

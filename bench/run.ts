@@ -3,7 +3,7 @@
  *
  *     npm run bench -- [--quick] [--render] [workload …]
  *
- * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or only `--render` the report.
+ * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or just `--render` the report.
  * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
  */
 
@@ -77,7 +77,7 @@ async function run(selected: readonly Workload[]): Promise<void> {
   console.log(`Wrote ${join(root, "bench/RESULTS.md")} in ${Math.round((performance.now() - startMs) / 1_000)} s`);
 }
 
-/** Measures every row once per round, so that a slow spell on the machine affects them all. A row that times out isn't tried again. */
+/** Measures every row once per round, so that a slow spell on the machine affects them all. A row that times out isn't retried. */
 async function runRounds(
   workload: Workload,
   deadlineMs: number,
@@ -100,7 +100,7 @@ async function runRounds(
         console.log(`${workload.name} ${round} ${row} (${(durationMs / 1_000).toFixed(1)} s): ${values}`);
       } catch (error) {
         console.error(`${workload.name} ${round} ${row} FAILED: ${error}`);
-        result.error = summarize(error);
+        result.error = summarizeError(error);
         process.exitCode = 1;
       }
     }
@@ -146,7 +146,7 @@ function killGroup(pid: number): void {
 }
 
 /** Returns the line that names the error, without this machine's paths or addresses. */
-function summarize(error: unknown): string {
+function summarizeError(error: unknown): string {
   const lines = (error as Error).message.split("\n");
   const line = lines.find((candidate) => /^\w*error\b/i.test(candidate)) ?? lines[0] ?? "";
   return line.replace(/\S*\/\S+/g, "…").slice(0, 200);

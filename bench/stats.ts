@@ -19,9 +19,9 @@ export function formatNumber(value: number, digits = 0): string {
 
 /** Formats a Markdown table. The first `textColumns` columns are left-aligned, and the rest are right-aligned. */
 export function formatTable(columns: readonly string[], rows: readonly (readonly string[])[], textColumns = 1): string {
-  const widths = columns.map((title, at) => Math.max(3, title.length, ...rows.map((row) => row[at]?.length ?? 0)));
-  const rule = widths.map((width, at) => "-".repeat(width - 1) + (at < textColumns ? "-" : ":"));
-  const pad = (cell: string, at: number): string => cell[at < textColumns ? "padEnd" : "padStart"](widths[at] ?? 0);
+  const widths = columns.map((title, i) => Math.max(3, title.length, ...rows.map((row) => row[i]?.length ?? 0)));
+  const rule = widths.map((width, i) => "-".repeat(width - 1) + (i < textColumns ? "-" : ":"));
+  const pad = (cell: string, i: number): string => cell[i < textColumns ? "padEnd" : "padStart"](widths[i] ?? 0);
   return [columns, rule, ...rows].map((row) => `| ${row.map(pad).join(" | ")} |`).join("\n");
 }
 

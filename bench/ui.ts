@@ -24,7 +24,7 @@ import { chromiumPath, startChromium } from "../test/browser/chromium.ts";
 import { formatNumber, median, printTable } from "./stats.ts";
 
 const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);
-const busy = Array.from({ length: 2_000 }, (_, n) => `busy:${n}`);
+const busyTimerIds = Array.from({ length: 2_000 }, (_, n) => `busy:${n}`);
 /** Maps each screen's route to its operation. */
 const screens = { overview: "overview", timeline: "timeline", timers: "timer.table", failures: "failure.list" };
 const sliceMs = 5_000;
@@ -54,16 +54,16 @@ async function start(dataDir: string): Promise<Kron> {
 async function fill(dataDir: string): Promise<void> {
   const kron = await start(dataDir);
   for (let first = 0; first < timers; first += 10_000) {
-    const numbers = Array.from({ length: Math.min(10_000, timers - first) }, (_, at) => first + at);
+    const numbers = Array.from({ length: Math.min(10_000, timers - first) }, (_, i) => first + i);
     const schedule = (n: number) =>
       n % 2 === 0
         ? kron.schedule(`sync:${n}`, { every: "5h", task: "work" })
         : kron.schedule(`renew:${n}`, { cron: `${n % 60} 3 1 * *`, task: "work" });
     await Promise.all(numbers.map(schedule));
   }
-  await Promise.all(busy.map((id) => kron.schedule(id, { every: "10ms", task: "work" })));
+  await Promise.all(busyTimerIds.map((id) => kron.schedule(id, { every: "10ms", task: "work" })));
   while (count < runs) await wait(100);
-  await Promise.all(busy.map((id) => kron.pause(id)));
+  await Promise.all(busyTimerIds.map((id) => kron.pause(id)));
   await kron.checkpoint();
   await kron.shutdown();
 }
@@ -81,7 +81,7 @@ async function serve(dataDir: string): Promise<void> {
     loopDelay.reset();
   };
   process.on("message", async (command) => {
-    if (command === "resume" || command === "pause") await kron.changeSelection(command, { ids: busy });
+    if (command === "resume" || command === "pause") await kron.changeSelection(command, { ids: busyTimerIds });
     report();
   });
   process.on("disconnect", () => void kron.shutdown().then(() => process.exit(0)));
@@ -89,13 +89,16 @@ async function serve(dataDir: string): Promise<void> {
 }
 
 /** A child process that serves the dashboard. */
-interface Served {
+interface DashboardProcess {
   readonly url: string;
   command(action: "stats" | "resume" | "pause"): Promise<Stats>;
   query(name: string): Promise<{ readonly durationMs: number; readonly isComplete: boolean }>;
 }
 
-async function withRuntime<Result>(dataDir: string, use: (served: Served) => Promise<Result>): Promise<Result> {
+async function withRuntime<Result>(
+  dataDir: string,
+  use: (served: DashboardProcess) => Promise<Result>,
+): Promise<Result> {
   const child = fork(new URL(import.meta.url), { env: { ...process.env, KRON_BENCH_RUNTIME: dataDir } });
   const [{ port }] = (await once(child, "message")) as [Stats];
   const url = `http://127.0.0.1:${port}/`;
@@ -120,21 +123,21 @@ async function withRuntime<Result>(dataDir: string, use: (served: Served) => Pro
 }
 
 /** Runs in the page. Records the time from navigation until the first frame with content has been painted. */
-const watchFirstView = `window.firstViewMs = new Promise((resolve) => new MutationObserver((_, observer) => {
+const watchFirstRender = `window.firstRenderMs = new Promise((resolve) => new MutationObserver((_, observer) => {
   if (document.querySelector("main:not([aria-busy=true]) h1") === null) return;
   observer.disconnect();
   requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));
 }).observe(document, { childList: true, subtree: true, attributes: true }))`;
 
-async function measureViews(dataDir: string): Promise<void> {
+async function measureFirstRenders(dataDir: string): Promise<void> {
   const browser = await startChromium();
   const rows = [];
   for (const screen of Object.keys(screens)) {
     const page = await browser.newPage({ viewport: { width: 1_440, height: 900 } });
-    await page.addInitScript(watchFirstView);
+    await page.addInitScript(watchFirstRender);
     const durationMs = await withRuntime(dataDir, async ({ url }) => {
       await page.goto(`${url}#/${screen}`);
-      return page.evaluate<number>("firstViewMs").finally(() => page.close());
+      return page.evaluate<number>("firstRenderMs").finally(() => page.close());
     });
     rows.push([screen, formatNumber(durationMs)]);
   }
@@ -142,7 +145,7 @@ async function measureViews(dataDir: string): Promise<void> {
   printTable("Time to first render in Chromium", ["screen", "ms"], rows);
 }
 
-async function measureQueries(name: string, { command, query }: Served): Promise<string[]> {
+async function measureQueries(name: string, { command, query }: DashboardProcess): Promise<string[]> {
   await command("stats");
   const responses = [await query(name)];
   while (responses.at(-1)?.isComplete === false) responses.push(await query(name));
@@ -157,7 +160,7 @@ async function measureQueries(name: string, { command, query }: Served): Promise
   ];
 }
 
-async function measureThroughput({ command, query }: Served): Promise<void> {
+async function measureThroughput({ command, query }: DashboardProcess): Promise<void> {
   await command("resume");
   const runsPerSecond = async (screen?: string): Promise<number> => {
     // Leave out the first query, which scans all timers.
@@ -183,7 +186,7 @@ async function measureThroughput({ command, query }: Served): Promise<void> {
 async function measure(dataDir: string): Promise<void> {
   if (!existsSync(dataDir)) await fill(dataDir);
   if (chromiumPath === undefined) console.log("Skipping render times: Chromium isn't installed.");
-  else await measureViews(dataDir);
+  else await measureFirstRenders(dataDir);
   const rows = [];
   for (const name of Object.values(screens))
     rows.push(await withRuntime(dataDir, (served) => measureQueries(name, served)));
@@ -192,9 +195,9 @@ async function measure(dataDir: string): Promise<void> {
   if (pairs > 0) await withRuntime(dataDir, measureThroughput);
 }
 
-const { KRON_BENCH_RUNTIME: served } = process.env;
-if (served === undefined) {
+const { KRON_BENCH_RUNTIME: childDataDir } = process.env;
+if (childDataDir === undefined) {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   process.on("exit", () => rmSync(directory, { recursive: true }));
   await measure(process.argv[5] ?? join(directory, "data"));
-} else await serve(served);
+} else await serve(childDataDir);

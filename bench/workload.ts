@@ -1,4 +1,4 @@
-/** What a workload declares. Each one is a table in the report, and each of its rows is measured in a fresh process. */
+/** Types and helpers for workloads. Each workload is a table in the report, and each of its rows is measured in a fresh process. */
 
 /** One measurement of a row, keyed by column. */
 export type Sample = Readonly<Record<string, number>>;
@@ -9,7 +9,7 @@ export interface Column {
   readonly unit: "/s" | "ms" | "MB" | "";
 }
 
-/** What a measurement is given. The directory, the database, and both Redis servers start out empty. */
+/** The environment for one measurement. The directory, the database, and both Redis servers start out empty. */
 export interface Context {
   readonly directory: string;
   readonly postgresUrl: string;
@@ -19,7 +19,7 @@ export interface Context {
 }
 
 export interface Workload {
-  /** Its name on the command line, and its file's name in `workloads/`. */
+  /** Its name on the command line, and its file name in `workloads/`. */
   readonly name: string;
   readonly title: string;
   /** Markdown that explains the method. */

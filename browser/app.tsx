@@ -100,7 +100,7 @@ function Page({ route }: { readonly route: Route }): VNode {
   const isMissing = live.key !== hash && apiError?.code !== undefined;
   const shown = isMissing ? { ...errorScreen(apiError), screenKey: "" } : live.value;
   const isLoaded = live.key === hash || isMissing;
-  // Data for the header waits for the first screen, so that it doesn't slow that down.
+  // Defer the header's requests so they don't delay the first screen.
   const canFetch = shown !== undefined || apiError !== undefined;
   const health = useHealthPoll(canFetch || route.screen === "overview");
 
@@ -231,7 +231,7 @@ function handleKey(event: KeyboardEvent): void {
   }
   if (key === "j" || key === "k") {
     const rows = [...document.querySelectorAll("main :is(ul > li, tbody > tr):has(a)")];
-    const at = rows.findIndex((row) => row.contains(document.activeElement));
-    rows[Math.max(0, at + (key === "j" ? 1 : -1))]?.querySelector("a")?.focus();
+    const index = rows.findIndex((row) => row.contains(document.activeElement));
+    rows[Math.max(0, index + (key === "j" ? 1 : -1))]?.querySelector("a")?.focus();
   }
 }

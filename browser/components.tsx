@@ -282,7 +282,7 @@ export function StableList<Row>(props: {
   );
 }
 
-/** Takes the place of a section that couldn't load. `subject` completes "Couldn't load". */
+/** Shown in place of a section that couldn't load. `subject` completes "Couldn't load". */
 export function LoadError({ subject, apiError }: { readonly subject: string; readonly apiError: ApiError }): VNode {
   return (
     <div class="load-error">

@@ -42,7 +42,7 @@ const pulseTimeoutMs = 8_000;
 /** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
 const streamTimeoutMs = 3_000;
 const pollMs = 1_000;
-/** There's no backoff, because a visible tab makes a request this often even when all is well, and a hidden one makes none. */
+/** There's no backoff, because this is no more often than a visible tab may poll anyway, and a hidden tab doesn't reconnect. */
 const retryMs = 1_000;
 
 /** Emits `change` whenever a public field changes. `refreshAfter()` also dispatches `useraction` on it. */
@@ -50,7 +50,7 @@ class Connection extends EventTarget {
   session: Session | undefined;
   /** The most recent pulse. Retained while offline. */
   pulse: Pulse | undefined;
-  /** Why the connection was lost, until it's back. */
+  /** Why the connection was lost. Cleared on reconnect. */
   disconnection: ApiError | undefined;
   /** Set while the user needs to log in. */
   login: LoginPrompt | undefined;

@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
-import { DialogButton } from "./changes.tsx";
+import { DialogButton } from "./actions.tsx";
 import { Icon } from "./components.tsx";
 import { callApi, connection } from "./connection.ts";
 import { useHealth } from "./health.tsx";

@@ -1,4 +1,4 @@
-/** The page's one poll of the `health` operation, shared by the header's badge and every screen. */
+/** Polls the `health` operation once for the whole page. The header's badge and every screen share the result. */
 
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";

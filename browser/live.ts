@@ -76,7 +76,7 @@ export function useLive<Value extends object>(
         if (isActive) setLive({ value, key });
       } catch (error) {
         if (error !== toApiError(error)) reportError(error);
-        if (isActive) setLive((before) => ({ ...before, error: { key, apiError: toApiError(error) } }));
+        if (isActive) setLive((previous) => ({ ...previous, error: { key, apiError: toApiError(error) } }));
       }
       isLoading = false;
       // Don't back off after the first load, which is slow only because the server's caches are cold.
@@ -107,8 +107,8 @@ export function useLive<Value extends object>(
 }
 
 /** Awaits a user action, then refreshes all live data immediately. */
-export async function refreshAfter<Value>(change: Promise<Value>): Promise<Value> {
-  const value = await change;
+export async function refreshAfter<Value>(action: Promise<Value>): Promise<Value> {
+  const value = await action;
   connection.dispatchEvent(new Event("useraction"));
   return value;
 }

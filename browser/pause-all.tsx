@@ -7,7 +7,7 @@ import type { Pause } from "../src/core/state/pauses.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import { formatCount } from "../src/text/format.ts";
 import { bidiIsolate, pluralize, sentence, sentences } from "../src/text/prose.ts";
-import { ConfirmDialog, DialogButton, type DialogProps } from "./changes.tsx";
+import { ConfirmDialog, DialogButton, type DialogProps } from "./actions.tsx";
 import { formatApiError } from "./components.tsx";
 import { callApi } from "./connection.ts";
 import { type Live, useLive, usePageState } from "./live.ts";

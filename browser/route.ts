@@ -12,7 +12,7 @@ export interface Route {
 /** Query parameters. Empty and undefined values are omitted. */
 export type Query = Readonly<Record<string, string | undefined>>;
 
-/** Parses the current URL. `#/now` is the Overview's former address. */
+/** Parses the current URL. `#/now` is a legacy alias for `#/overview`. */
 export function currentRoute(): Route {
   const [, screen = "", id = "", query] = /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
   // Unlike `decodeURIComponent()`, this tolerates a URL that was truncated in the middle of an escape sequence.

@@ -136,8 +136,8 @@ export interface Attempt {
 const minAttemptWidth = 20;
 
 /**
- * A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched. Only the last attempt of
- * a dead run is red.
+ * A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched. Only a dead run's last
+ * attempt is red.
  */
 export function Attempts({
   attempts,
@@ -201,7 +201,7 @@ export function Attempts({
   );
 }
 
-/** How long a job has waited, hatched, followed by the estimated wait up to `untilMs`. */
+/** A hatched bar for the time a job has waited so far, then a dotted line to its estimated start at `untilMs`. */
 export function WaitingTime({ sinceMs, untilMs }: { readonly sinceMs: number; readonly untilMs: number }): VNode {
   const { times } = usePageState();
   const waitedMs = Math.max(0, times.nowMs - sinceMs);

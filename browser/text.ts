@@ -27,7 +27,7 @@ export function describeStart({ kind, name }: ProcessStart): string {
   return `${kind === "runtime" ? "Kron" : bidiIsolate(name ?? "an app")} started`;
 }
 
-/** Labels for outcomes, which double as CSS classes and icon names. The dashboard says "failed" where the API says dead. */
+/** Labels for outcomes, which double as CSS classes and icon names. A dead run is labeled "failed". */
 export const outcomeLabels = {
   SUCCEEDED: "succeeded",
   DEAD: "failed",

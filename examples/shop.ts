@@ -21,7 +21,7 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   kron.task("receipt", { queue: "mail" }, ({ signal }) => work(500, signal));
   kron.task("newsletter", { queue: "mail", priority: 10 }, ({ signal }) => work(500, signal));
 
-  // Groups: however many photos one seller uploads, they only get two of the four slots.
+  // Groups: no matter how many photos a seller uploads, they get at most two of the four slots.
   kron.queue("media", { concurrency: 4, groupConcurrency: 2 });
   kron.task("thumbnail", { queue: "media", timeout: "30s" }, ({ signal }) => work(2_000, signal));
 
@@ -81,7 +81,7 @@ export async function uploadPhotos(kron: Kron, seller: string, count: number): P
   );
 }
 
-/** Returns `count` values, passing `create` the numbers from 1 up. */
+/** Returns `count` values, calling `create` with 1 through `count`. */
 export function times<Value>(count: number, create: (n: number) => Value): Value[] {
   return Array.from({ length: count }, (_, index) => create(index + 1));
 }

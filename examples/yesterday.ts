@@ -11,7 +11,7 @@ export async function simulateYesterday(): Promise<void> {
   const nowMs = Date.now();
   const clock = new VirtualClock(nowMs - 24 * 60 * minuteMs, { idleTurns: 1 });
   const kron = new Kron({ clock, durability: "everysec", checkpoint: { every: "30d" }, ipc: false, logger: false });
-  // The clock stops at every timeout, so jobs that finish at the same time share one.
+  // The clock stops at every timeout, so save time by sharing one between jobs that finish at the same instant.
   const timeouts = new Map<number, Promise<void>>();
   await defineShop(kron, (ms) => {
     const dueMs = clock.nowMs() + ms;

@@ -17,18 +17,18 @@ const compiledCommonJs = {
 };
 
 /**
- * Kron only reads the fields that cron-parser parses, and finds due times itself. These stand in for the parts that do date arithmetic, which
- * would be a quarter of the script. cron-parser is pinned, and the cron tester's browser test fails if it starts to need them.
+ * Kron only uses cron-parser for parsing, and computes due times itself, so we stub out its date arithmetic, which would be a quarter of
+ * the bundle. cron-parser is pinned, and the cron tester's browser test fails if an upgrade needs the stubbed modules.
  */
-const standIns = {
+const stubs = {
   luxon: "",
   "./CronExpression": "exports.CronExpression = class { constructor(fields) { this.fields = fields; } };",
 };
 const parserOnly = {
   name: "parser-only",
   setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^(luxon|\.\/CronExpression)$/ }, ({ path }) => ({ path, namespace: "stand-in" }));
-    onLoad({ filter: /./, namespace: "stand-in" }, ({ path }) => ({ contents: standIns[path] }));
+    onResolve({ filter: /^(luxon|\.\/CronExpression)$/ }, ({ path }) => ({ path, namespace: "stub" }));
+    onLoad({ filter: /./, namespace: "stub" }, ({ path }) => ({ contents: stubs[path] }));
   },
 };
 

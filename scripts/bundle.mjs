@@ -89,7 +89,7 @@ writeFileSync(
   "lib/traced-files.cjs",
   `// Never loaded. Tells file tracers what Kron needs at run time.\n${traceHints.join("")}`,
 );
-// Tracers disregard `webpackIgnore`, but it stops a bundler from pulling the CLI and native binaries into an app that bundles Kron.
+// Tracers ignore `webpackIgnore`, but it stops a bundler from pulling the CLI and native binaries into an app that bundles Kron.
 appendFileSync(
   "lib/index.js",
   'const forFileTracers = () => import(/* webpackIgnore: true */ "./traced-files.cjs");\n',

@@ -26,21 +26,21 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
-/** `withoutLmdb` is the reason for skipping the LMDB tests. On those systems, Kron writes plain snapshot files. */
+/** On systems with an `lmdbSkipReason`, the LMDB tests are skipped and Kron writes plain snapshot files. */
 const systems = {
   riscv64: {
     debian: "riscv64",
     cpu: "riscv64",
     libc: "glibc",
     emulator: "qemu-riscv64",
-    withoutLmdb: "LMDB has no binary for this platform",
+    lmdbSkipReason: "LMDB has no binary for this platform",
   },
   armhf: {
     debian: "armhf",
     cpu: "arm",
     libc: "glibc",
     emulator: "qemu-arm",
-    withoutLmdb: "LMDB uses a different file format on 32-bit machines",
+    lmdbSkipReason: "LMDB uses a different file format on 32-bit machines",
   },
   musl: { debian: "amd64", cpu: "x64", libc: "musl" },
 };
@@ -68,16 +68,16 @@ const { values, positionals } = parseArgs({
   options: { tests: { type: "string", default: "" } },
 });
 const repository = resolve(import.meta.dirname, "..");
-const home = process.env.KRON_EDGE_DIR ?? join(tmpdir(), "kron-edge");
+const cacheDirectory = process.env.KRON_EDGE_DIR ?? join(tmpdir(), "kron-edge");
 const names = positionals.length > 0 ? positionals : Object.keys(systems);
 const unknown = names.find((name) => !Object.hasOwn(systems, name));
 if (unknown !== undefined)
   throw new Error(`Unknown system: ${unknown}. Choose from ${Object.keys(systems).join(", ")}.`);
 
-const outcomes = names.map((name) => `${name}: ${outcomeOn(name)}`);
+const outcomes = names.map((name) => `${name}: ${testSystem(name)}`);
 console.log(outcomes.join("\n"));
 
-function outcomeOn(name) {
+function testSystem(name) {
   const missing = findMissingPrerequisite(systems[name]);
   if (missing !== undefined) return `skipped (${missing})`;
   console.log(`On ${name}:`);
@@ -104,7 +104,7 @@ function findMissingPrerequisite({ emulator }) {
   return spawnSync("pip", ["--version"]).status === 0 ? undefined : "requires pip, to download Node.js";
 }
 
-function testsFor({ withoutLmdb }) {
+function testsFor({ lmdbSkipReason }) {
   if (values.tests !== "") return values.tests.split(",");
   const quick = ["journal", "snapshot", "runners"].flatMap((directory) =>
     readdirSync(join(repository, "test", directory), { recursive: true })
@@ -112,9 +112,9 @@ function testsFor({ withoutLmdb }) {
       .map((name) => `${directory}/${name}`),
   );
   const skipped = quick.filter(
-    (file) => withoutLmdb && /lmdb/i.test(readFileSync(join(repository, "test", file), "utf8")),
+    (file) => lmdbSkipReason && /lmdb/i.test(readFileSync(join(repository, "test", file), "utf8")),
   );
-  if (skipped.length > 0) console.log(`Skipping ${skipped.join(", ")}: ${withoutLmdb}`);
+  if (skipped.length > 0) console.log(`Skipping ${skipped.join(", ")}: ${lmdbSkipReason}`);
   return [
     "docs/readme",
     "cluster/embedded-failover",
@@ -125,9 +125,9 @@ function testsFor({ withoutLmdb }) {
 /** Unpacks Debian and Node.js, unless they're cached. We don't configure the packages, which would take minutes under emulation. */
 function prepareRoot(name) {
   const { debian, libc } = systems[name];
-  const root = join(home, name);
+  const root = join(cacheDirectory, name);
   if (existsSync(root)) return;
-  mkdirSync(home, { recursive: true });
+  mkdirSync(cacheDirectory, { recursive: true });
   const unfinished = `${root}.unfinished`;
   const packages = ["--include=?essential", `--include=${libc === "musl" ? "musl" : "nodejs"}`];
   const options = [`--architectures=${debian}`, "--variant=extract", '--aptopt=Apt::Install-Recommends "false"'];
@@ -169,22 +169,22 @@ function addMuslNode(root) {
     const standardName = file.replace(/-\w+(\.so\.\d+).*/, "$1");
     symlinkSync(`/${libraries}/${file}`, join(root, "lib/x86_64-linux-musl", standardName));
   }
-  // Packages read ldd to detect the C library, and this one would say glibc.
+  // Packages read ldd to detect the C library, and Debian's would report glibc.
   rmSync(join(root, "usr/bin/ldd"));
 }
 
 /** Installs the target system's packages next to its root, if the lockfile has changed. */
 function installPackages(name) {
-  const directory = join(home, `${name}-packages`);
+  const directory = join(cacheDirectory, `${name}-packages`);
   const lock = "package-lock.json";
-  const done = join(directory, "installed.json");
-  if (existsSync(done) && readFileSync(done, "utf8") === readFileSync(join(repository, lock), "utf8")) return;
+  const marker = join(directory, "installed.json");
+  if (existsSync(marker) && readFileSync(marker, "utf8") === readFileSync(join(repository, lock), "utf8")) return;
   mkdirSync(directory, { recursive: true });
   for (const file of ["package.json", lock]) copyFileSync(join(repository, file), join(directory, file));
   const target = ["--os=linux", `--cpu=${systems[name].cpu}`, `--libc=${systems[name].libc}`];
   const code = run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", ...target], directory);
   if (code !== 0) throw new Error(`npm ci exited with code ${code}`);
-  copyFileSync(join(directory, lock), done);
+  copyFileSync(join(directory, lock), marker);
 }
 
 /** Runs the tests in a chroot. A private mount namespace ensures that nothing stays mounted afterward. */
@@ -199,7 +199,7 @@ function runTests(name, tests) {
     shift 2
     chroot "$0" /usr/bin/env -i PATH=/usr/local/bin:/usr/bin:/bin HOME=/root LANG=C.UTF-8 \\
       sh -c 'cd /kron && exec node dist/test/run.js --jobs 2 "$@"' sh "$@"`;
-  const root = join(home, name);
+  const root = join(cacheDirectory, name);
   // `--pdeathsig` kills everything if this process dies. On its own, `unshare` would keep running.
   const namespaceArgs = [
     "--pdeathsig",
@@ -212,7 +212,7 @@ function runTests(name, tests) {
     "--propagation",
     "private",
   ];
-  // The `exit` keeps the shell as PID 1. That process ignores fatal signals, so a crash there would look like a hang.
+  // The `exit` keeps the shell as PID 1. PID 1 ignores fatal signals, so if Node.js were PID 1, a crash would look like a hang.
   return run("setpriv", [...namespaceArgs, "bash", "-c", `${script}\nexit $?`, root, root, repository, ...tests]);
 }
 

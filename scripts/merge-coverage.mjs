@@ -6,14 +6,14 @@ import { join } from "node:path";
 import { mergeProcessCovs } from "@bcoe/v8-coverage";
 
 /** How many files to hold in memory at once. */
-const batchFiles = 100;
+const batchSize = 100;
 
 /** Replaces the coverage files in `directory` with one merged file, keeping only scripts whose URL starts with one of `prefixes`. */
 export function mergeCoverage(directory, prefixes) {
   const names = readdirSync(directory);
   let merged = { result: [] };
-  for (let at = 0; at < names.length; at += batchFiles) {
-    const batch = names.slice(at, at + batchFiles).map((name) => readCoverage(join(directory, name), prefixes));
+  for (let start = 0; start < names.length; start += batchSize) {
+    const batch = names.slice(start, start + batchSize).map((name) => readCoverage(join(directory, name), prefixes));
     merged = mergeProcessCovs([merged, ...batch]);
   }
   for (const name of names) rmSync(join(directory, name));

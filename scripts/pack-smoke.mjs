@@ -80,8 +80,8 @@ function checkThreads() {
     await kron.shutdown();
     console.log(JSON.stringify(results));
   `;
-  assert.equal(run(process.execPath, ["--input-type=module", "--eval", script]).trim(), "[2,2]", "runs of modules");
-  assert.ok(readdirSync(join(directory, "data")).includes("kron.snapshot"), "a snapshot in LMDB");
+  assert.equal(run(process.execPath, ["--input-type=module", "--eval", script]).trim(), "[2,2]", "module results");
+  assert.ok(readdirSync(join(directory, "data")).includes("kron.snapshot"), "kron.snapshot is missing");
   console.log("Modules ran in a thread and in a process, and a snapshot was written");
 }
 
@@ -99,7 +99,7 @@ function checkEntry(entry) {
   console.log(`${specifier}: ${imported.join(", ")}`);
 }
 
-/** The installed packages are the code that runs, so Kron must fail without them. This breaks the installation, so call it last. */
+/** Dependencies aren't bundled, so Kron must fail without them. This breaks the installation, so call it last. */
 function checkMissingPackages() {
   const kron = (...args) =>
     spawnSync("npx", ["--no", "--", "kron", ...args], { cwd: directory, encoding: "utf8", timeout: 60_000 });
@@ -114,5 +114,5 @@ function checkMissingPackages() {
     assert.notEqual(status, 0, `kron ${args[0]} without ${name}`);
     assert.ok(stderr.includes(name), stderr);
   }
-  console.log("Fails without cron-parser and msgpackr, as it should");
+  console.log("Fails without cron-parser and msgpackr, as expected");
 }

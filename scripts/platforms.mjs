@@ -41,21 +41,21 @@ if (names.length === 0 || !names.every((name) => Object.hasOwn(platforms, name))
   throw new Error(`Expected one or more of ${Object.keys(platforms).join(", ")}, got "${names.join(" ")}"`);
 }
 const repository = resolve(import.meta.dirname, "..");
-const home = process.env.KRON_PLATFORMS_DIR ?? join(tmpdir(), "kron-platforms");
+const cacheDirectory = process.env.KRON_PLATFORMS_DIR ?? join(tmpdir(), "kron-platforms");
 const tour = "test/platforms/tour.js";
 
-mkdirSync(home, { recursive: true });
-const tarball = join(home, npm(repository, "pack", "--silent", "--pack-destination", home).trim());
+mkdirSync(cacheDirectory, { recursive: true });
+const tarball = join(cacheDirectory, npm(repository, "pack", "--silent", "--pack-destination", cacheDirectory).trim());
 // These spend most of their time waiting, so run them concurrently.
-const outcomes = await Promise.all(names.map((name) => (name === "windows" ? tryWindows() : tryRuntime(name))));
+const outcomes = await Promise.all(names.map((name) => (name === "windows" ? testWindows() : testRuntime(name))));
 if (outcomes.includes(false)) process.exitCode = 1;
 
 /** The tour itself runs on Node.js, and spawns Bun or Deno. */
-function tryRuntime(name) {
-  const program = [programOf(name), ...platforms[name].args];
-  const directory = installPackage(join(home, `${name} app`), []);
+function testRuntime(name) {
+  const program = [ensureExecutable(name), ...platforms[name].args];
+  const directory = installPackage(join(cacheDirectory, `${name} app`), []);
   const env = { TEST_PLATFORM_PROGRAM: JSON.stringify(program) };
-  return passes(
+  return runTestFile(
     `${name} ${platforms[name].version}`,
     [process.execPath, join(repository, "dist", tour)],
     directory,
@@ -63,8 +63,9 @@ function tryRuntime(name) {
   );
 }
 
-async function tryWindows() {
-  const { node, drive, env } = platform === "win32" ? { node: [process.execPath], drive: home, env: {} } : startWine();
+async function testWindows() {
+  const { node, drive, env } =
+    platform === "win32" ? { node: [process.execPath], drive: cacheDirectory, env: {} } : startWine();
   const target = ["--os=win32", "--cpu=x64"];
   const directory = installPackage(join(drive, "my app"), target);
   // Use a copy, because this clone's native dependencies are for another platform.
@@ -93,7 +94,7 @@ async function tryWindows() {
   const work = async () => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
       const cwd = file === tour ? directory : clone;
-      if (!(await passes(`windows ${file}`, [...node, `../my clone/dist/${file}`], cwd, env))) failedCount += 1;
+      if (!(await runTestFile(`windows ${file}`, [...node, `../my clone/dist/${file}`], cwd, env))) failedCount += 1;
     }
   };
   await Promise.all([work(), work()]);
@@ -105,7 +106,7 @@ function startWine() {
   if (spawnSync("wine", ["--version"]).status !== 0) {
     throw new Error("Cannot find Wine. On Debian, run: apt-get install --no-install-recommends wine wine64");
   }
-  const prefix = join(home, "wine");
+  const prefix = join(cacheDirectory, "wine");
   const env = {
     WINEPREFIX: prefix,
     WINEARCH: "win64",
@@ -117,23 +118,23 @@ function startWine() {
   if (!existsSync(prefix)) {
     spawnSync("wine", ["winecfg", "-v", "win10"], { env: { ...process.env, ...env }, stdio: "ignore" });
   }
-  return { node: ["wine", programOf("windows")], drive: join(prefix, "drive_c"), env };
+  return { node: ["wine", ensureExecutable("windows")], drive: join(prefix, "drive_c"), env };
 }
 
 /** Returns the path to a runtime's executable, downloading it if needed. */
-function programOf(name) {
+function ensureExecutable(name) {
   const { package: packageName, version, file } = platforms[name];
-  const directory = join(home, `${name}-${version}`);
+  const directory = join(cacheDirectory, `${name}-${version}`);
   const path = join(directory, "node_modules", packageName, file);
   // Without --force, npm rejects a package for another platform.
-  if (!existsSync(path)) npm(home, "install", "--force", "--prefix", directory, `${packageName}@${version}`);
+  if (!existsSync(path)) npm(cacheDirectory, "install", "--force", "--prefix", directory, `${packageName}@${version}`);
   return path;
 }
 
 /** Installs Kron into a fresh directory, as a user would. */
 function installPackage(directory, target) {
   rmSync(directory, { recursive: true, force: true });
-  npm(home, "install", "--prefer-offline", ...target, "--prefix", directory, tarball);
+  npm(cacheDirectory, "install", "--prefer-offline", ...target, "--prefix", directory, tarball);
   return directory;
 }
 
@@ -148,9 +149,9 @@ function npm(cwd, ...args) {
 }
 
 /** Runs one test file. Output goes to a file, because Node.js under Wine can't write to a Linux pipe. */
-async function passes(title, [program, ...args], cwd, env) {
+async function runTestFile(title, [program, ...args], cwd, env) {
   const startedMs = performance.now();
-  const path = join(home, `${title.replace(/\W/g, "-")}.txt`);
+  const path = join(cacheDirectory, `${title.replace(/\W/g, "-")}.txt`);
   const output = openSync(path, "w");
   const stdio = ["ignore", output, output];
   const child = spawn(program, args, {

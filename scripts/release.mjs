@@ -59,8 +59,9 @@ function release(version, isDryRun) {
 /** Returns the problems we can detect before the slow checks. A dry run doesn't need a remote or a repository URL. */
 function findProblems(version, isDryRun) {
   const manifest = JSON.parse(readFileSync("package.json", "utf8"));
-  const numbersOf = (text) => text.split("-")[0];
-  const isOlder = numbersOf(version).localeCompare(numbersOf(manifest.version), "en", { numeric: true }) < 0;
+  const stripPrerelease = (text) => text.split("-")[0];
+  const isOlder =
+    stripPrerelease(version).localeCompare(stripPrerelease(manifest.version), "en", { numeric: true }) < 0;
   const branch = capture("git", "branch", "--show-current");
   return [
     /^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version)

@@ -9,7 +9,7 @@ body:
     id: problem
     attributes:
       label: What happened?
-      description: Say what you expected, too. Include the error's code, such as `KRON_DIR_LOCKED`, if there is one.
+      description: Tell us what you expected, too. Include the error code, such as `KRON_DIR_LOCKED`, if there is one.
     validations:
       required: true
   - type: textarea

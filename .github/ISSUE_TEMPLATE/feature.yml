@@ -12,5 +12,5 @@ body:
   - type: textarea
     id: proposal
     attributes:
-      label: What would you like to write?
+      label: What should the API look like?
       description: Sketch the code or command, or point to a scheduler that does it well.

@@ -31,7 +31,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: ${{ matrix.node }}
-      # Root installs the test tools, and mounts the small file systems for the full-disk tests.
+      # Needs root to install the test tools and to mount the small file systems for the full-disk tests.
       - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" bash .ci/run
 
   macos:

@@ -35,7 +35,7 @@ export function createPayload(number: number): Payload {
 /** Enqueues `count` jobs in batches of 1,000. */
 export async function fill(peer: Peer, count: number, dueMs?: number): Promise<void> {
   for (let first = 0; first < count; first += 1_000) {
-    const payloads = Array.from({ length: Math.min(1_000, count - first) }, (_, at) => createPayload(first + at));
+    const payloads = Array.from({ length: Math.min(1_000, count - first) }, (_, i) => createPayload(first + i));
     await peer.addMany(payloads, dueMs);
   }
 }

@@ -86,7 +86,7 @@ export const peers: Readonly<Record<string, PeerSpec>> = {
   plainjob: {
     title: "plainjob",
     isSynced: false,
-    durability: "A power failure can lose the jobs since SQLite's last checkpoint",
+    durability: "A power failure can lose jobs added since SQLite's last checkpoint",
     settings: "None",
     packages: plainjobPackages,
     load: async () => (await import("./plainjob.ts")).openPlainjob("NORMAL"),
@@ -94,8 +94,8 @@ export const peers: Readonly<Record<string, PeerSpec>> = {
   bunqueue: {
     title: "bunqueue",
     isSynced: false,
-    durability: "As plainjob, and a process crash can lose its 10 ms write buffer",
-    settings: "Embedded mode. It requires Bun",
+    durability: "Same as plainjob, and a process crash can lose its 10 ms write buffer",
+    settings: "Embedded mode, which requires Bun",
     packages: ["bunqueue@2.9.5", `${bunPackage}@1.5.0`],
     load: async () => (await import("./bunqueue.ts")).openBunqueue,
   },
@@ -108,7 +108,7 @@ export function peerRows(...omitted: readonly string[]): Record<string, string> 
   );
 }
 
-/** Installs a peer's packages unless they're cached. Returns the program that runs it if that isn't Node.js, or the installation error. */
+/** Installs a peer's packages unless they're cached. Returns the executable to use instead of Node.js, if any, or the install error. */
 export function preparePeer(id: string): string | Error | undefined {
   const packages = peers[id]?.packages ?? [];
   const directory = directoryOf(packages);

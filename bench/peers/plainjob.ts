@@ -18,7 +18,7 @@ interface Plainjob {
 
 type Sqlite = new (path: string) => { pragma(statement: string): unknown };
 
-/** `NORMAL` is plainjob's own setting. */
+/** `NORMAL` is plainjob's default. */
 export function openPlainjob(synchronous: "NORMAL" | "FULL"): OpenPeer {
   return async ({ directory }, load) => {
     const { better, defineQueue, defineWorker } = load<Plainjob>("plainjob");

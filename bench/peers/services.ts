@@ -44,7 +44,7 @@ export class Services {
     await until(() => isListening(port), `Redis on port ${port}`);
   }
 
-  /** Deletes the previous measurement's data, so that its upkeep doesn't slow down the next one. */
+  /** Deletes the previous measurement's data, so that background maintenance doesn't slow down the next one. */
   async reset(): Promise<Omit<Context, "scale">> {
     const directory = join(this.#directory, "scratch");
     rmSync(directory, { recursive: true, force: true });

@@ -37,7 +37,7 @@ export function drawChart(title: string, peerIds: readonly string[], panels: rea
     `<rect class="page" width="${width}" height="${height}" rx="6"/>`,
     drawText(margin, 26, title, "bold"),
     ...peerIds.map((id, row) => drawText(margin, middleOf(row) + 4, peers[id]?.title ?? id)),
-    ...panels.flatMap((panel, at) => drawPanel(panel, peerIds, margin + labelWidth + at * panelWidth, panelWidth)),
+    ...panels.flatMap((panel, i) => drawPanel(panel, peerIds, margin + labelWidth + i * panelWidth, panelWidth)),
     drawText(margin, height - margin, legend, "muted"),
     "</svg>\n",
   ].join("\n");

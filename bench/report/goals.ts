@@ -12,24 +12,37 @@ type Goal = readonly [
 ];
 
 export function renderGoals(results: Results | undefined): string {
-  const of = (workload: string, row: string, column: string): number =>
+  const medianOf = (workload: string, row: string, column: string): number =>
     summarize(results, workload, row, column)?.median ?? Number.NaN;
   const percentOf = (row: string, base: string): number =>
-    (100 * of("queues", row, "rate")) / of("queues", base, "rate");
+    (100 * medianOf("queues", row, "rate")) / medianOf("queues", base, "rate");
   const serverQueues = ["bullmq", "bullmq-everysec", "graphile-worker", "pg-boss"];
-  const lead = of("drain", "kron", "empty") / Math.max(...serverQueues.map((peer) => of("drain", peer, "empty")));
-  const slowdown = of("backlog", "group", "roundTrip") / of("backlog", "none", "roundTrip");
+  const speedup =
+    medianOf("drain", "kron", "empty") / Math.max(...serverQueues.map((peer) => medianOf("drain", peer, "empty")));
+  const slowdown = medianOf("backlog", "group", "roundTrip") / medianOf("backlog", "none", "roundTrip");
   const goals: readonly Goal[] = [
-    ["Draining, relative to the best of BullMQ, Graphile Worker, and pg-boss", "at least", 2.5, "×", lead],
+    ["Draining, relative to the best of BullMQ, Graphile Worker, and pg-boss", "at least", 2.5, "×", speedup],
     ["Draining with priorities and groups, relative to plain jobs", "at least", 70, "%", percentOf("mixed", "plain")],
     ["10 ms jobs in a limited queue, relative to bare timers", "at least", 90, "%", percentOf("limited", "bare")],
-    ["A round trip behind a full group, relative to an empty queue", "at most", 1, "×", slowdown],
-    ["`counts()` with a million waiting jobs", "at most", 1, " ms", of("backlog", "million", "counts")],
-    ["`clear()` of 100,000 jobs", "at most", 1_000, " ms", of("backlog", "group", "clear")],
-    ["Memory with a million waiting jobs in 100,000 groups", "at most", 300, " MB", of("backlog", "million", "memory")],
-    ["Cluster failover after `kill -9`", "at most", 1_000, " ms", of("failover", "killed", "failover")],
-    ["Cluster failover after a silent failure", "at most", 3_000, " ms", of("failover", "suspended", "failover")],
-    ["An idle node's memory above Node.js alone", "at most", 40, " MB", of("idle-cluster", "node", "memory")],
+    ["Round trip behind a saturated group, relative to an empty queue", "at most", 1, "×", slowdown],
+    ["`counts()` with a million waiting jobs", "at most", 1, " ms", medianOf("backlog", "million", "counts")],
+    ["`clear()` of 100,000 jobs", "at most", 1_000, " ms", medianOf("backlog", "group", "clear")],
+    [
+      "Memory with a million waiting jobs in 100,000 groups",
+      "at most",
+      300,
+      " MB",
+      medianOf("backlog", "million", "memory"),
+    ],
+    ["Cluster failover after `kill -9`", "at most", 1_000, " ms", medianOf("failover", "killed", "failover")],
+    [
+      "Cluster failover with a suspended leader",
+      "at most",
+      3_000,
+      " ms",
+      medianOf("failover", "suspended", "failover"),
+    ],
+    ["An idle node's memory above Node.js alone", "at most", 40, " MB", medianOf("idle-cluster", "node", "memory")],
     [
       "Files written by an idle node",
       "at most",

@@ -65,7 +65,7 @@ export function summarize(
     : { median: median(values), min: Math.min(...values), max: Math.max(...values) };
 }
 
-/** Formats a value to three significant digits, since the rest is noise. */
+/** Formats a value to three significant digits (two if it's below 10), since the rest is noise. */
 export function formatValue(value: number, unit: Column["unit"] = ""): string {
   const number = value.toLocaleString("en-US", { maximumSignificantDigits: value < 10 ? 2 : 3 });
   return unit === "" || unit === "/s" ? number + unit : `${number} ${unit}`;
@@ -87,12 +87,12 @@ function versionOf(program: string): string | undefined {
 
 function measureSyncMs(path: string): number {
   const file = openSync(path, "w");
-  const durationMs = Array.from({ length: 201 }, () => {
+  const durationsMs = Array.from({ length: 201 }, () => {
     const startMs = performance.now();
     writeSync(file, new Uint8Array(512), 0, 512, 0);
     fdatasyncSync(file);
     return performance.now() - startMs;
   });
   closeSync(file);
-  return median(durationMs);
+  return median(durationsMs);
 }

@@ -7,7 +7,7 @@ export const workload: Workload = {
   name: "backlog",
   title: "Large backlogs",
   description: `**Round trip** is the time from enqueuing a job to getting its result, while every waiting job belongs to another group that's at
-its limit. Each sample of that and of \`counts()\` is itself a median of many calls.`,
+its limit. Each sample for round trip and \`counts()\` is itself a median of many calls.`,
   columns: {
     roundTrip: { title: "Round trip", unit: "ms" },
     counts: { title: "`counts()`", unit: "ms" },
@@ -44,7 +44,7 @@ async function measureFullGroup(context: Context, count: number): Promise<Sample
 }
 
 async function medianMs(count: number, action: () => Promise<unknown>): Promise<number> {
-  const durationMs: number[] = [];
-  while (durationMs.length < count) durationMs.push(await timeMs(action));
-  return median(durationMs);
+  const durationsMs: number[] = [];
+  while (durationsMs.length < count) durationsMs.push(await timeMs(action));
+  return median(durationsMs);
 }

@@ -8,7 +8,7 @@ export const workload: Workload = {
   title: "Draining a backlog",
   description: `50,000 jobs are waiting when the worker starts, with a concurrency of 64. At first, each handler awaits a 10 ms timer, as a
 stand-in for I/O, so no queue can exceed 6,400 per second. Then handlers return immediately. We count handler calls, after a warm-up.
-Memory is the app's resident set at the end, and leaves out Redis and PostgreSQL.`,
+Memory is the app's RSS at the end, excluding Redis and PostgreSQL.`,
   columns: {
     empty: { title: "Empty jobs", unit: "/s" },
     io: { title: "10 ms jobs", unit: "/s" },

@@ -5,7 +5,7 @@ import { timeMs, type Workload } from "../workload.ts";
 export const workload: Workload = {
   name: "enqueue",
   title: "Enqueuing",
-  description: `Each caller enqueues a job, waits for the acknowledgment, and repeats, for a second after a warm-up. No worker is running.
+  description: `Each caller enqueues a job, waits for the acknowledgment, and repeats. We measure one second after a warm-up. No worker is running.
 One caller is limited by the disk's sync time, while 64 can share each sync.`,
   columns: {
     one: { title: "1 caller", unit: "/s" },

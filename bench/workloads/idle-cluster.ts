@@ -12,7 +12,7 @@ const idleMs = 10_000;
 export const workload: Workload = {
   name: "idle-cluster",
   title: "An idle cluster",
-  description: "Three apps with `new Kron({ cluster })` have nothing to do for 10 seconds. Each node is one sample.",
+  description: "Three apps with `new Kron({ cluster })` sit idle for 10 seconds. Each node is one sample.",
   columns: {
     memory: { title: "Memory above Node.js alone", unit: "MB" },
     files: { title: "Files written", unit: "" },

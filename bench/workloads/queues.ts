@@ -12,7 +12,7 @@ const mixed: JobOptions = (n) => ({ priority: Math.floor(n / 1_000) % 10, group:
 export const workload: Workload = {
   name: "queues",
   title: "Priorities, groups, and limits",
-  description: `The time to drain a whole backlog from a cold start, with a concurrency of 64: 100,000 empty jobs, or 10,000 that await a timer.`,
+  description: `Throughput when draining a whole backlog from a cold start, with a concurrency of 64: 100,000 empty jobs, or 10,000 that await a timer.`,
   columns: { rate: { title: "Jobs", unit: "/s" } },
   rows: {
     plain: "Empty jobs",
@@ -40,13 +40,13 @@ export const workload: Workload = {
   },
 };
 
-/** Starts Kron with `count` waiting jobs of the task `work`, which it has no handler for. */
+/** Starts Kron with `count` waiting `work` jobs and no handler for them. */
 export async function startWithBacklog({ directory }: Context, count: number, optionsOf: JobOptions): Promise<Kron> {
   const kron = new Kron({ dataDir: join(directory, "data") });
   await kron.start();
   for (let first = 0; first < count; first += 1_000) {
     const length = Math.min(1_000, count - first);
-    await kron.enqueue(Array.from({ length }, (_, at) => ({ task: "work", ...optionsOf(first + at) })));
+    await kron.enqueue(Array.from({ length }, (_, i) => ({ task: "work", ...optionsOf(first + i) })));
   }
   return kron;
 }

@@ -20,8 +20,8 @@ const app = `const { Kron } = await import(${JSON.stringify(pathToFileURL(librar
 export const workload: Workload = {
   name: "startup",
   title: "Startup and memory",
-  description: `An app restarts on a data directory of recurring timers, half of them cron. Startup is the time from launching Node.js until
-\`start()\` resolves, with the files in the page cache. Memory is the resident set just after that.`,
+  description: `An app restarts with a data directory full of recurring timers, half of them cron. Startup is the time from launching Node.js until
+\`start()\` resolves, with the files in the page cache. Memory is the RSS shortly afterward.`,
   columns: {
     start: { title: "Startup", unit: "ms" },
     memory: { title: "Memory", unit: "MB" },
@@ -48,6 +48,6 @@ async function createTimers(dataDir: string, count: number): Promise<void> {
   const schedule = (n: number): Promise<unknown> =>
     kron.schedule(`timer:${n}`, { task: "work", ...(n % 2 === 0 ? { every: "5h" } : { cron: `${n % 60} 3 1 1 *` }) });
   for (let first = 0; first < count; first += 5_000)
-    await Promise.all(Array.from({ length: Math.min(5_000, count - first) }, (_, at) => schedule(first + at)));
+    await Promise.all(Array.from({ length: Math.min(5_000, count - first) }, (_, i) => schedule(first + i)));
   await kron.shutdown();
 }

@@ -27,9 +27,9 @@ const rangeLabels: Readonly<Record<ActivityRange, readonly [choice: string, peri
   "7d": ["7 days", "the last 7 days"],
 };
 
-/** Below this width, each lane's figures go above it instead of beside it. */
+/** Below this width, each lane's stats go above it instead of beside it. */
 const narrowWidth = 600;
-const figuresWidth = 200;
+const statsWidth = 200;
 const scaleWidth = 52;
 const axisHeight = 44;
 const laneHeight = 80;
@@ -69,7 +69,7 @@ export function ActivityChart({ queue }: { readonly queue?: string | undefined }
   );
 }
 
-/** Maps times and buckets to x positions. The right edge is the time of the data. */
+/** Maps times and buckets to x positions. The right edge is the time the data was collected. */
 class Axis {
   readonly left: number;
   readonly right: number;
@@ -82,10 +82,10 @@ class Axis {
     const { fromMs, stepMs, buckets } = activity;
     this.#activity = activity;
     this.isNarrow = width < narrowWidth;
-    this.left = this.isNarrow ? 0 : figuresWidth;
+    this.left = this.isNarrow ? 0 : statsWidth;
     this.right = width - scaleWidth;
     // The bucket in progress keeps a sliver of width, so that it's visible from its first run.
-    const starts = buckets.map((_, at) => Math.min(this.right - 2, this.x(fromMs + at * stepMs)));
+    const starts = buckets.map((_, index) => Math.min(this.right - 2, this.x(fromMs + index * stepMs)));
     this.edges = [...starts, this.right];
   }
 
@@ -115,7 +115,7 @@ function Lanes({
   readonly width: number;
 }): VNode {
   const { times } = usePageState();
-  const [pointedAt, setPointedAt] = useState<number>();
+  const [activeIndex, setActiveIndex] = useState<number>();
   const { buckets, recent, fromMs, stepMs, isComplete } = activity;
   const axis = new Axis(activity, width);
   const ticks = axis.ticks(times);
@@ -139,40 +139,40 @@ function Lanes({
   );
 
   const known = buckets.flatMap((bucket) => bucket ?? []);
-  const covered = pointedAt === undefined ? known : [buckets[pointedAt] ?? []].flat();
-  const total = (name: keyof ActivityBucket): number => covered.reduce((sum, bucket) => sum + bucket[name], 0);
-  const pointedMs = pointedAt === undefined ? undefined : fromMs + pointedAt * stepMs;
+  const shownBuckets = activeIndex === undefined ? known : [buckets[activeIndex] ?? []].flat();
+  const total = (name: keyof ActivityBucket): number => shownBuckets.reduce((sum, bucket) => sum + bucket[name], 0);
+  const activeStartMs = activeIndex === undefined ? undefined : fromMs + activeIndex * stepMs;
   const wholePeriod = isComplete ? `in ${rangeLabels[activity.range][1]}` : "counted so far";
-  const period = pointedMs === undefined ? wholePeriod : formatBucket(pointedMs, stepMs, times);
+  const period = activeStartMs === undefined ? wholePeriod : formatBucket(activeStartMs, stepMs, times);
   const describeTotal = (name: keyof ActivityBucket): string =>
-    `${covered.length === 0 ? "No data" : formatCount(total(name))} ${period}`;
+    `${shownBuckets.length === 0 ? "No data" : formatCount(total(name))} ${period}`;
   const rateOf = (rates: readonly (number | undefined)[], average: number | undefined): string => {
-    const rate = pointedAt === undefined ? average : rates[pointedAt];
+    const rate = activeIndex === undefined ? average : rates[activeIndex];
     return rate === undefined ? "–" : formatRate(rate);
   };
-  const level = buckets.at(pointedAt ?? -1) ?? undefined;
-  const backlogCount = level === undefined ? undefined : level.waiting + level.retrying;
-  const lane = { axis, ticks, activity, width, pointedAt };
+  const backlogBucket = buckets.at(activeIndex ?? -1) ?? undefined;
+  const backlogCount = backlogBucket === undefined ? undefined : backlogBucket.waiting + backlogBucket.retrying;
+  const lane = { axis, ticks, activity, width, activeIndex };
 
-  const point = ({ clientX, currentTarget }: PointerEvent): void => {
+  const onPointerMove = ({ clientX, currentTarget }: PointerEvent): void => {
     const x = clientX - (currentTarget as Element).getBoundingClientRect().left;
-    setPointedAt(x < axis.left || x >= axis.right ? undefined : axis.edges.findLastIndex((edge) => edge <= x));
+    setActiveIndex(x < axis.left || x >= axis.right ? undefined : axis.edges.findLastIndex((edge) => edge <= x));
   };
-  const step = (event: KeyboardEvent): void => {
-    const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
-    if (by === undefined || event.altKey || event.metaKey) return;
+  const onKeyDown = (event: KeyboardEvent): void => {
+    const delta = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+    if (delta === undefined || event.altKey || event.metaKey) return;
     event.preventDefault();
-    const next = Math.max(0, (pointedAt ?? buckets.length) + by);
-    setPointedAt(next < buckets.length ? next : undefined);
+    const next = Math.max(0, (activeIndex ?? buckets.length) + delta);
+    setActiveIndex(next < buckets.length ? next : undefined);
   };
   return (
     <figure
       aria-label="Activity chart. Use the left and right arrow keys to step through time."
       tabIndex={0}
-      onPointerMove={point}
-      onPointerLeave={() => setPointedAt(undefined)}
-      onBlur={() => setPointedAt(undefined)}
-      onKeyDown={step}
+      onPointerMove={onPointerMove}
+      onPointerLeave={() => setActiveIndex(undefined)}
+      onBlur={() => setActiveIndex(undefined)}
+      onKeyDown={onKeyDown}
     >
       <TimeAxis {...lane} />
       <Lane
@@ -208,7 +208,7 @@ function Lanes({
         name="Backlog"
         value={backlogCount === undefined ? "–" : formatCount(backlogCount)}
         unit={backlogCount === 1 ? " job" : " jobs"}
-        note={describeBacklog(level)}
+        note={describeBacklog(backlogBucket)}
         max={backlogMax}
       >
         <path class="waiting" d={pathsOf(backlog, backlogMax).area} />
@@ -224,17 +224,17 @@ interface LaneProps {
   readonly axis: Axis;
   readonly ticks: readonly number[];
   readonly width: number;
-  readonly pointedAt: number | undefined;
+  readonly activeIndex: number | undefined;
 }
 
-function TimeAxis({ activity, axis, ticks, width, pointedAt }: LaneProps): VNode {
+function TimeAxis({ activity, axis, ticks, width, activeIndex }: LaneProps): VNode {
   const { times, isOffline } = usePageState();
   const { atMs, fromMs, stepMs } = activity;
-  // Show the newest labels that fit, or else just the ones under the pointer.
-  const pointed = activity.events.filter((event) => Math.floor((event.atMs - fromMs) / stepMs) === pointedAt);
+  // Label the active bucket's events if it has any, otherwise all events. The newest win when labels overlap.
+  const activeEvents = activity.events.filter((event) => Math.floor((event.atMs - fromMs) / stepMs) === activeIndex);
   const labels: { readonly x: number; readonly anchor: "start" | "end"; readonly text: string }[] = [];
   let limit = axis.right - 6;
-  for (const event of (pointed.length > 0 ? pointed : activity.events).toReversed()) {
+  for (const event of (activeEvents.length > 0 ? activeEvents : activity.events).toReversed()) {
     const text = describeEvent(event);
     const [eventX, textWidth] = [axis.x(event.atMs), text.length * characterWidth];
     const x = [eventX + 6, eventX - 6 - textWidth].find((left) => left >= 0 && left + textWidth <= limit);
@@ -280,12 +280,12 @@ function Lane(
   },
 ): VNode {
   const { isOffline } = usePageState();
-  const { activity, axis, ticks, width, pointedAt, max } = props;
+  const { activity, axis, ticks, width, activeIndex, max } = props;
   const { left, right, edges } = axis;
-  const fill = (isFilled: (at: number) => boolean): string =>
+  const fill = (isFilled: (index: number) => boolean): string =>
     stepPaths(
       edges,
-      activity.buckets.map((_, at) => (isFilled(at) ? 0 : undefined)),
+      activity.buckets.map((_, index) => (isFilled(index) ? 0 : undefined)),
       laneHeight,
     ).area;
   return (
@@ -299,14 +299,14 @@ function Lane(
         <small>{props.note}</small>
       </p>
       <svg class="chart" width={width} height={laneHeight} aria-hidden="true">
-        <path class="gap" d={fill((at) => activity.buckets[at] === null)} />
+        <path class="gap" d={fill((index) => activity.buckets[index] === null)} />
         <path class="grid" d={ticks.map((tickMs) => `M${axis.x(tickMs)} 0V${laneHeight}`).join("")} />
         <line class="grid limit" x1={left} x2={right} y1={laneMargin} y2={laneMargin} />
         <text class="faint" x={width} y={laneMargin + 4} text-anchor="end">
           {max < 1 ? max : max < 1e6 ? formatCount(max) : `${max / 1e6}M`}
         </text>
         {props.children}
-        <path class="pointed" d={fill((at) => at === pointedAt)} />
+        <path class="pointed" d={fill((index) => index === activeIndex)} />
         <EventLines activity={activity} axis={axis} top={0} bottom={laneHeight} />
         <g class={isOffline ? "now lost" : "now"}>
           <line x1={right} x2={right} y2={laneHeight + 1} />
@@ -329,13 +329,13 @@ function FailureBars(props: {
 }): VNode {
   const { buckets, rates, axis, max } = props;
   const paths = { quiet: "", retried: "", failed: "" };
-  for (const [at, bucket] of buckets.entries()) {
+  for (const [index, bucket] of buckets.entries()) {
     if (bucket === null || bucket.failed + bucket.dead === 0) continue;
     const { completed, failed, dead } = bucket;
-    const [left = 0, right = 0] = axis.edges.slice(at, at + 2);
+    const [left = 0, right = 0] = axis.edges.slice(index, index + 2);
     const bar = (height: number): string =>
       `M${left} ${laneHeight}v${-height}h${Math.max(2, right - left - (right - left > 6 ? 2 : 1))}v${height}Z`;
-    const height = Math.max(2, laneHeight - laneY(rates[at] ?? 0, max));
+    const height = Math.max(2, laneHeight - laneY(rates[index] ?? 0, max));
     paths[failed < notableFailureShare * (completed + failed) ? "quiet" : "retried"] += bar(height);
     // A single dead job has to be visible at any scale.
     if (dead > 0) paths.failed += bar(Math.max(5, height * Math.min(1, dead / failed)));
@@ -354,8 +354,8 @@ function ratesOf(activity: Activity, countOf: (bucket: ActivityBucket) => number
   const { buckets, stepMs, atMs } = activity;
   const counts = countsOf(buckets, countOf);
   const carriedOver = (counts.at(-2) ?? 0) * (1 - (atMs % stepMs) / stepMs);
-  return counts.map((count, at) =>
-    count === undefined ? undefined : ((count + (at === counts.length - 1 ? carriedOver : 0)) * minuteMs) / stepMs,
+  return counts.map((count, index) =>
+    count === undefined ? undefined : ((count + (index === counts.length - 1 ? carriedOver : 0)) * minuteMs) / stepMs,
   );
 }
 

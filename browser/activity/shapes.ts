@@ -34,12 +34,12 @@ export function stepPaths(
   baseY: number,
 ): { readonly line: string; readonly area: string } {
   let [line, area] = ["", ""];
-  for (const [at, y] of ys.entries()) {
+  for (const [index, y] of ys.entries()) {
     if (y === undefined) continue;
-    const step = `V${y.toFixed(1)}H${edges[at + 1]}`;
-    const isFirst = ys[at - 1] === undefined;
-    line += (isFirst ? `M${edges[at]} ${y.toFixed(1)}` : "") + step;
-    area += (isFirst ? `M${edges[at]} ${baseY}` : "") + step + (ys[at + 1] === undefined ? `V${baseY}Z` : "");
+    const step = `V${y.toFixed(1)}H${edges[index + 1]}`;
+    const isFirst = ys[index - 1] === undefined;
+    line += (isFirst ? `M${edges[index]} ${y.toFixed(1)}` : "") + step;
+    area += (isFirst ? `M${edges[index]} ${baseY}` : "") + step + (ys[index + 1] === undefined ? `V${baseY}Z` : "");
   }
   return { line, area };
 }

@@ -14,7 +14,7 @@ import {
   DialogButton,
   type TriggeredRun,
   useTriggeredRun,
-} from "../changes.tsx";
+} from "../actions.tsx";
 import { Icon, LoadError, Section, StableList, Time } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { issueIcon, useHealth } from "../health.tsx";
@@ -23,7 +23,7 @@ import { JobActionDialog, ResultMessage } from "../queues/job-actions.tsx";
 import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
 import { href, queueHref, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
 
-/** The issues beyond this many are behind a button, so that the chart stays within reach. */
+/** Any further issues are collapsed behind a button, so they don't push the chart far down the page. */
 const maxInitialIssues = 10;
 
 const pendingChecks = healthCheckNames.map((name): HealthCheck => ({ name, status: "pending" }));
@@ -142,7 +142,7 @@ function IssueRow(props: IssueProps & { readonly asOfMs: number; readonly isOpen
 
 /** Renders the parts of a sentence that are in backticks as code. */
 function withCode(text: string): readonly (VNode | string)[] {
-  return text.split("`").map((part, at) => (at % 2 === 0 ? part : <code key={part}>{part}</code>));
+  return text.split("`").map((part, index) => (index % 2 === 0 ? part : <code key={part}>{part}</code>));
 }
 
 /** Returns the page that has an issue's details. */
@@ -191,7 +191,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
         {triggered.isBusy ? "Running…" : kind === "dead-timer" ? "Retry" : "Run now"}
       </ActionButton>
     );
-    // A late run is still on its way, so starting another would do the work twice.
+    // A late run is still pending, so starting another would do the work twice.
     return kind === "late" ? [dismiss] : [dismiss, run];
   }
   if (kind === "hung" && issue.count === 1) {

@@ -13,7 +13,7 @@ import { type TimeFormatter, zoneCity } from "../text.ts";
 export interface Notice {
   readonly atMs: number;
   readonly text: string;
-  readonly link: string;
+  readonly linkText: string;
   readonly url: string;
 }
 
@@ -24,10 +24,10 @@ const effects = {
 
 /** Returns the notices, soonest first. */
 export function findNotices({ peak, zones }: Overview, times: TimeFormatter): Notice[] {
-  const all: Notice[] = [];
+  const notices: Notice[] = [];
   if (peak !== undefined) {
     const text = `${formatCount(peak.count)} ${peak.prefix ? `${bidiIsolate(peak.prefix)}* ` : ""}timers are due in the same minute. Add jitter to spread them out.`;
-    all.push({ atMs: peak.atMs, text, link: "View timers", url: href("timers", { q: peak.prefix }) });
+    notices.push({ atMs: peak.atMs, text, linkText: "View timers", url: href("timers", { q: peak.prefix }) });
   }
   for (const { timezone, timers } of zones) {
     const zone = findZone(timezone);
@@ -49,7 +49,7 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
       `Clocks${timezone === times.zone.name ? "" : ` in ${zoneCity(timezone)}`} ${describeZoneChange(change)}.`,
       ...effectSentences,
     );
-    all.push({ atMs: change.atMs, text, link: "Timeline", url: href("timeline") });
+    notices.push({ atMs: change.atMs, text, linkText: "Timeline", url: href("timeline") });
   }
-  return all.sort((a, b) => a.atMs - b.atMs);
+  return notices.sort((a, b) => a.atMs - b.atMs);
 }

@@ -40,9 +40,11 @@ export async function overviewScreen(): Promise<ScreenView> {
     callApi("queue.list", {}).catch(toApiError),
     callApi("process.list", {}).catch(toApiError),
   ]);
-  // If the connection is at fault, fail as a whole, which leaves the previous data on screen.
-  const lost = [overview, queues, processes].find((result) => result instanceof ApiError && result.code === undefined);
-  if (lost !== undefined) throw lost;
+  // A connection error fails the whole load, which leaves the previous data on screen.
+  const connectionError = [overview, queues, processes].find(
+    (result) => result instanceof ApiError && result.code === undefined,
+  );
+  if (connectionError !== undefined) throw connectionError;
   return {
     title: "Overview",
     isComplete: overview instanceof ApiError || overview.isComplete,
@@ -66,8 +68,8 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
         <div>
           <HealthSection queues={knownQueues} />
           <ActivityChart />
-          {!(overview instanceof ApiError) && <NextDay overview={overview} />}
-          <LastDay queues={knownQueues} starts={processes instanceof ApiError ? [] : processes.starts} />
+          {!(overview instanceof ApiError) && <Next24Hours overview={overview} />}
+          <Last24Hours queues={knownQueues} starts={processes instanceof ApiError ? [] : processes.starts} />
         </div>
         <div>
           <QueuesSection queues={queues} />
@@ -92,14 +94,14 @@ function describeStatus({ pulse, times, isOffline }: PageState, state: HealthSta
   return [untilMs === undefined ? "Everything is paused." : `Paused until ${times.when(untilMs)}.`, verdict];
 }
 
-function NextDay({ overview }: { readonly overview: Overview }): VNode | null {
+function Next24Hours({ overview }: { readonly overview: Overview }): VNode | null {
   const { times } = usePageState();
   const notices = findNotices(overview, times);
   if (notices.length === 0) return null;
   return (
     <Section name="Next 24 hours">
       <ul class="lines timed">
-        {notices.map(({ atMs, text, link, url }) => (
+        {notices.map(({ atMs, text, linkText, url }) => (
           <li key={text}>
             <span class="soft nowrap">
               {/* A clock change is labeled with the time that the clock shows just before it. */}
@@ -107,7 +109,7 @@ function NextDay({ overview }: { readonly overview: Overview }): VNode | null {
             </span>
             <span class="rest">{text}</span>
             <a class="link soft nowrap" href={url}>
-              {link}
+              {linkText}
             </a>
           </li>
         ))}
@@ -117,7 +119,7 @@ function NextDay({ overview }: { readonly overview: Overview }): VNode | null {
 }
 
 /** Recoveries, restarts, and operator actions. */
-function LastDay({
+function Last24Hours({
   queues,
   starts,
 }: { readonly queues: readonly QueueView[] } & Pick<ProcessList, "starts">): VNode | null {

@@ -47,7 +47,7 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
             {shown.map((queue) => {
               const { label, issue } = queueStatus(queue, health);
               const series = activity?.queues.find(({ name }) => name === queue.name);
-              // A queue without activity has no series, but the total still tells zero from unknown.
+              // An idle queue has no series. Its rate is zero if the overall rate is known, and unknown otherwise.
               const rate =
                 series === undefined ? activity?.recent.completedPerMinute && 0 : series.recent.completedPerMinute;
               return (

@@ -1,4 +1,4 @@
-/** Actions on one job or many, and their confirmation. */
+/** Single and bulk job actions, and their confirmation dialog. */
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -12,7 +12,7 @@ import {
 } from "../../src/api/dashboard/job-text.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
 import { capitalize } from "../../src/text/prose.ts";
-import { ConfirmDialog, type DialogProps } from "../changes.tsx";
+import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import { DescriptionList, formatApiError } from "../components.tsx";
 import { callApi, connection, newRequestId, toApiError } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
@@ -50,7 +50,7 @@ export function JobActionDialog(
   const { action, close, onResult } = props;
   const { times } = usePageState();
   const timezone = times.zone.name;
-  // The request is fixed when the dialog opens, so the change is the one that was confirmed, and is safe to submit again after an error.
+  // Capture the request when the dialog opens, so we apply exactly what the user confirmed and can safely resubmit after an error.
   const [{ selection, requestId }] = useState(() => ({
     selection: { ...props.selection, asOfMs: props.selection.asOfMs ?? connection.nowMs() },
     requestId: newRequestId(),
@@ -132,7 +132,7 @@ function StartNote({ queue, action }: { readonly queue: string; readonly action:
   );
 }
 
-/** Announces an action's result. It takes the focus, because the button that had it is usually gone. */
+/** Announces an action's result. It takes focus, because the button that had it is usually gone. */
 export function ResultMessage({ children }: { readonly children: VNode | string | undefined }): VNode {
   const element = useRef<HTMLSpanElement>(null);
   useEffect(() => {

@@ -12,7 +12,7 @@ import {
 } from "../../src/api/dashboard/job-text.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { capitalize } from "../../src/text/prose.ts";
-import { ActionButton } from "../changes.tsx";
+import { ActionButton } from "../actions.tsx";
 import { formatApiError, LoadError, StableList, useQueryParam } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
@@ -186,7 +186,7 @@ function SelectionSummary({ page, selected, select }: SelectionProps): VNode {
   );
 }
 
-/** Has checkboxes if `select` is set. A recurring timer has none, and links to its own screen, which has the actions that suit it. */
+/** Rows have checkboxes if `select` is set. Recurring timers can't be selected, and link to the Timer screen instead. */
 function JobTable(props: {
   readonly page: LoadedPage;
   readonly rows: readonly JobRow[];
@@ -277,7 +277,7 @@ function EmptyList({ page: { state, query, cursor, next } }: { readonly page: Lo
   );
 }
 
-/** Cursors only lead forward, so this records the way back. After a reload or from a shared link, it can only offer the first page. */
+/** Cursors are forward-only, so this tracks visited pages for "Previous". After a reload or from a shared link, it offers "First page". */
 function Pager({ page }: { readonly page: LoadedPage }): VNode | null {
   const { state, cursor, next, rows } = page;
   const [visited] = useState(() => new Map<string, { readonly previous: string; readonly offset: number }>());

@@ -16,7 +16,7 @@ import type { QueueChanges } from "../../src/core/options/queue-options.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { pluralize, sentence, sentences, shortId } from "../../src/text/prose.ts";
-import { ConfirmDialog, DialogButton, type DialogProps } from "../changes.tsx";
+import { ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import { ApiError, callApi } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
 import { usePauseFields } from "../pause-all.tsx";

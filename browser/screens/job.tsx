@@ -18,7 +18,7 @@ import {
 } from "../../src/api/dashboard/job-text.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import { capitalize, formatDurationLabel, formatRoughDuration, pluralize, shortId } from "../../src/text/prose.ts";
-import { ActionButton, ConfirmDialog, DialogButton, type DialogProps } from "../changes.tsx";
+import { ActionButton, ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import {
   Breadcrumbs,
   Code,
@@ -175,7 +175,7 @@ function Actions({ job, onResult }: ActionProps): VNode {
   const { times } = usePageState();
   const { id, queue, state, task } = job;
   const [isBusy, setBusy] = useState(false);
-  // Held here rather than by its button, which disappears if the job's state changes while the dialog is open.
+  // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is open.
   const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
   const finish = (message: VNode | string): void => {
     setRequest(undefined);
@@ -233,7 +233,7 @@ function CopyDialog({ job: { id, task }, onResult, close }: ActionProps & Dialog
   return <ConfirmDialog {...confirmCopy(id)} close={close} onConfirm={copy} />;
 }
 
-/** Lists every start condition, and puts the fix next to the first one that the dashboard can lift. */
+/** Lists every start condition, with a button next to the first blocking one that can be fixed from the dashboard. */
 function Conditions({ details: { job, conditions } }: { readonly details: JobDetails }): VNode {
   const { times } = usePageState();
   const fixable = conditions.find(

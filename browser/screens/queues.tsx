@@ -116,7 +116,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
       ) : (
         <p class="faint below wide">
           Sparklines cover the last hour. Latency is the age of the oldest waiting job. Error rate is the share of
-          attempts that failed in the last 10 minutes. Drain time assumes the net rate of the last 5 minutes.
+          attempts that failed in the last 10 minutes. “Drains in” is estimated from the last 5 minutes.
         </p>
       )}
     </>
@@ -232,7 +232,7 @@ function Zero(): VNode {
   return <span class="zero" role="img" aria-label="None" />;
 }
 
-/** Returns the CSS class for a verdict's color, if it has one. */
+/** Returns the CSS class for a status's color, if it has one. */
 export function toneOf({ severity }: StatusLabel): string | undefined {
   return severity && { critical: "bad", warning: "warn" }[severity];
 }

@@ -14,7 +14,6 @@ import {
   sentences,
   shortId,
 } from "../../src/text/prose.ts";
-import { describeAfterStart, otherTimerGroups } from "../causes.ts";
 import {
   ActionButton,
   ActionResult,
@@ -25,7 +24,8 @@ import {
   RunAgainButton,
   type TriggeredRun,
   useTriggeredRun,
-} from "../changes.tsx";
+} from "../actions.tsx";
+import { describeAfterStart, otherTimerGroups } from "../causes.ts";
 import {
   Breadcrumbs,
   Code,
@@ -218,7 +218,7 @@ function EditPayloadDialog({
 }: DialogProps & { readonly details: RunExplanation; readonly triggered: TriggeredRun }): VNode {
   const [text, setText] = useState(formatJson(details.payload ?? {}));
   const isJob = (details.timer?.options.after ?? details.timer?.options.at) !== undefined;
-  const change = async (): Promise<void> => {
+  const submit = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
     pinRunInUrl(details);
     triggered.track(
@@ -235,7 +235,7 @@ function EditPayloadDialog({
       }
       confirmLabel="Run"
       close={close}
-      onConfirm={change}
+      onConfirm={submit}
     >
       <label class="field">
         <span>Payload (JSON)</span>
@@ -293,7 +293,7 @@ export function RunOutput({
   );
 }
 
-/** Shows the last error with its stack trace, plus any earlier errors with a different message. `children` follow its summary. */
+/** Shows the last error with its stack trace, plus any earlier errors with a different message. `children` extend the summary line. */
 export function Errors({
   failures,
   hasRecovered,
@@ -309,7 +309,7 @@ export function Errors({
   const { error, attempt } = last;
   const { noRetry: _, ...details } = error.details ?? {};
   const others = failures.filter((other) => other.error.message !== error.message);
-  const where =
+  const attemptLabel =
     others.length === 0 && failures.length > 1
       ? `same error on ${hasRecovered ? "" : "all "}${failures.length} attempts`
       : `attempt ${attempt}`;
@@ -324,7 +324,7 @@ export function Errors({
             error.name !== "Error" && error.name,
             !error.message.includes(error.code ?? "") && error.code,
           ).replace(/\.$/, ". ")}
-          {capitalize(where)}. {children}
+          {capitalize(attemptLabel)}. {children}
         </p>
       </div>
       <Stack error={error} />
@@ -434,7 +434,7 @@ function detailRows(
   const [first, last] = [attempts[0], attempts.at(-1)];
   const totalMs = (last?.toMs ?? 0) - (first?.fromMs ?? 0);
   const waitMs = totalMs - attempts.reduce((sum, { fromMs, toMs }) => sum + toMs - fromMs, 0);
-  const hasAll = attempts.length === last?.attempt;
+  const hasAllAttempts = attempts.length === last?.attempt;
   return [
     [
       "Trigger",
@@ -450,7 +450,7 @@ function detailRows(
     [
       "Duration",
       first &&
-        `${formatDurationLabel(totalMs)}${hasAll && attempts.length > 1 ? `, including ${formatDurationLabel(waitMs)} of backoff` : ""}`,
+        `${formatDurationLabel(totalMs)}${hasAllAttempts && attempts.length > 1 ? `, including ${formatDurationLabel(waitMs)} of backoff` : ""}`,
     ],
     ["Progress", formatProgress(progress)],
     ["Process", process ? `${process.name}${process.host ? ` on ${process.host}` : ""}` : workerId],

@@ -26,12 +26,12 @@ const excerptChars = 140;
 
 /** Route: `#/search?q=4711+is:failed&after=…`. */
 export async function searchScreen({ query }: Route, timezone: string): Promise<ScreenView> {
-  const words = query.get("q") ?? "";
+  const searchText = query.get("q") ?? "";
   const after = query.get("after") ?? "";
   let page: SearchPage = { items: [], next: after };
   for (let count = 0; count < maxCallsPerPage && page.next !== undefined && page.items.length < pageSize; count++) {
     const more = await callApi("search", {
-      query: words,
+      query: searchText,
       timezone,
       limit: pageSize - page.items.length,
       ...(page.next && { cursor: page.next }),
@@ -39,22 +39,22 @@ export async function searchScreen({ query }: Route, timezone: string): Promise<
     page = { ...more, items: [...page.items, ...more.items] };
   }
   return {
-    title: words === "" ? "Search" : `Search: ${words}`,
-    content: <Search key={`${words} ${after}`} words={words} page={page} isLaterPage={after !== ""} />,
+    title: searchText === "" ? "Search" : `Search: ${searchText}`,
+    content: <Search key={`${searchText} ${after}`} searchText={searchText} page={page} isLaterPage={after !== ""} />,
   };
 }
 
 function Search({
-  words,
+  searchText,
   page: { items, next, searchedToMs, prunedUntilMs, isDamaged },
   isLaterPage,
 }: {
-  readonly words: string;
+  readonly searchText: string;
   readonly page: SearchPage;
   readonly isLaterPage: boolean;
 }): VNode {
   const { times } = usePageState();
-  const filter = parseSearchQuery(words, { nowMs: times.nowMs, zone: times.zone });
+  const filter = parseSearchQuery(searchText, { nowMs: times.nowMs, zone: times.zone });
   const { text: texts = [] } = filter;
   // A retried job has several runs.
   const jobIds = new Set(items.flatMap(({ task, timerId }) => (task === undefined ? [] : timerId)));
@@ -67,13 +67,13 @@ function Search({
       ? `${isPartial ? "So far, no" : "No"} ${more}runs`
       : `${isPartial ? "At least " : ""}${pluralize(items.length, `${more}${noun}`)}`;
   const isSingular = items.length === 1;
-  const isPlain = texts.length > 0 && Object.keys(filter).length === 1;
-  const name = isPlain
+  const isTextOnly = texts.length > 0 && Object.keys(filter).length === 1;
+  const name = isTextOnly
     ? `${countLabel} ${isSingular ? "mentions" : "mention"} ${formatList(texts.map(bidiIsolate))}`
-    : words === ""
+    : searchText === ""
       ? "Recent runs"
       : `${countLabel} ${isSingular ? "matches" : "match"}`;
-  const count = (isCounted: (item: SearchItem) => boolean): number => items.filter(isCounted).length;
+  const count = (predicate: (item: SearchItem) => boolean): number => items.filter(predicate).length;
   const failedCount = count(({ outcome }) => outcome === "DEAD");
   const waitingCount = count(({ state }) => state === "waiting" || state === "retrying");
   const coverage =
@@ -89,7 +89,7 @@ function Search({
       waitingCount > 0 && `${formatCount(waitingCount)} waiting`,
     ),
     `Searched ${coverage}${texts.length > 0 ? " (IDs, tags, payloads, errors, and logs)" : ""}.`,
-    prunedUntilMs !== undefined && `Runs up to ${times.when(prunedUntilMs)} may have been pruned.`,
+    prunedUntilMs !== undefined && `History before ${times.when(prunedUntilMs)} may have been pruned.`,
     isDamaged === true && "Some history is damaged or missing; run kron doctor.",
   );
   const { task, tags: [tag] = [] } = items[0] ?? {};
@@ -126,7 +126,7 @@ function Search({
         <Section name="Refine">
           <div class="actions">
             {hints.map((hint) => (
-              <a key={hint} class="button" href={searchHref(words, hint)}>
+              <a key={hint} class="button" href={searchHref(searchText, hint)}>
                 <code class="truncate">{hint}</code>
               </a>
             ))}
@@ -136,8 +136,8 @@ function Search({
       {items.length === 0 && (
         <p class="soft">
           Search for any text, or use filters like <code>is:failed</code>, <code>task:mail</code>,{" "}
-          <code>tag:billing</code>, <code>id:renew:*</code>, <code>error:timeout</code> and <code>since:yesterday</code>
-          . Results match every term.
+          <code>tag:billing</code>, <code>id:renew:*</code>, <code>error:timeout</code>, and{" "}
+          <code>since:yesterday</code>. Results match every term.
         </p>
       )}
     </>
@@ -203,7 +203,7 @@ function describeState({ state, outcome, error, delayedBy, entry }: SearchItem):
   return state === "running" || state === "paused" ? [state, capitalize(state)] : ["scheduled", "Due"];
 }
 
-/** Keys a row so that a job keeps it from creation to completion. */
+/** Returns a row key that stays the same from a job's creation to its completion. */
 function keyOf({ timerId, runId, atMs, entry, run }: SearchItem): string {
   return `${timerId} ${(entry ?? run)?.isManual ? runId : ((entry ?? run)?.dueAtMs ?? atMs)} ${entry?.runId === undefined ? (entry?.outcome ?? "") : ""}`;
 }

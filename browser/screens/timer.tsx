@@ -13,7 +13,7 @@ import {
   type DialogProps,
   RunAgainButton,
   useTriggeredRun,
-} from "../changes.tsx";
+} from "../actions.tsx";
 import {
   Breadcrumbs,
   Code,
@@ -36,7 +36,7 @@ import { outcomeLabels } from "../text.ts";
 import { CronField, NextRuns, nextDueTimes, tryParseCron } from "./cron.tsx";
 
 const historyCount = 30;
-const nextCount = 7;
+const nextRunCount = 7;
 
 interface TimerData {
   readonly row: TimerRow;
@@ -46,13 +46,13 @@ interface TimerData {
   readonly dueMs: readonly number[];
 }
 
-/** Route: `#/timer/report?cron=…`. Redirects a task's job to its own screen. */
+/** Route: `#/timer/report?cron=…`. A one-time timer that targets a task redirects to the Job screen. */
 export async function timerScreen({ id }: Route): Promise<ScreenView> {
   const [row, history, runs, dueMs] = await Promise.all([
     callApi("timer.get", { id }),
     callApi("timer.history", { id, limit: historyCount }),
     callApi("run.list", { timerId: id, limit: 1 }),
-    callApi("timer.next", { id, count: nextCount }),
+    callApi("timer.next", { id, count: nextRunCount }),
   ]);
   if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
   const { target, schedule } = row.definition;
@@ -163,7 +163,7 @@ function Timer(data: TimerData): VNode {
             <DescriptionList
               items={[
                 ["Target", <Target key="" target={target} />],
-                ["Jitter", jitterMs > 0 && `up to ${formatDurationLabel(jitterMs)} later`],
+                ["Jitter", jitterMs > 0 && `up to ${formatDurationLabel(jitterMs)}`],
                 [
                   "Tags",
                   tags.length > 0 &&
@@ -291,7 +291,7 @@ function SchedulePreview({
         {isUnchanged || cron === undefined ? (
           <NextRuns dueMs={dueMs} schedule={schedule} id={id} times={times} />
         ) : (
-          <NextRuns dueMs={nextDueTimes(cron, times.nowMs, nextCount)} schedule={preview} id={id} times={times} />
+          <NextRuns dueMs={nextDueTimes(cron, times.nowMs, nextRunCount)} schedule={preview} id={id} times={times} />
         )}
       </Section>
     </>
@@ -373,7 +373,7 @@ function PauseDialog({
 function CancelDialog({ timer: { id, options }, close }: DialogProps & { readonly timer: TimerView }): VNode {
   const isJob = (options.after ?? options.at) !== undefined;
   const description = isJob
-    ? "The job starts no more attempts. An attempt that's already running can finish."
+    ? "Kron won't start any more attempts, but one that's already running can finish."
     : "The timer won't run again, but its history stays. If it's defined in code, it returns when your app restarts.";
   return (
     <ConfirmDialog

@@ -58,8 +58,8 @@ function Timers({
     `${pluralize(counts.all, "timer")}.`,
     sentence(
       counts.dead > 0 && `${formatCount(counts.dead)} failed`,
-      counts.running > 0 && pluralize(counts.running, "is running", "are running"),
-      counts.paused > 0 && pluralize(counts.paused, "is paused", "are paused"),
+      counts.running > 0 && `${formatCount(counts.running)} running`,
+      counts.paused > 0 && `${formatCount(counts.paused)} paused`,
     ),
     match !== "" && `${pluralize(total, "matches", "match")} the filter.`,
   );

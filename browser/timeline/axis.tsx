@@ -1,4 +1,4 @@
-/** The parts of the timeline that span all rows: the time axis, total starts, downtime, restarts, DST changes, and the "now" line. */
+/** The parts of the timeline that span all rows: the time axis, run totals, downtime, restarts, DST changes, and the "now" line. */
 
 import type { VNode } from "preact";
 import type { TimelineView } from "../../src/api/dashboard/responses.ts";
@@ -20,8 +20,8 @@ const tickChoicesMs = [1, 2, 5, 15, 30, 60, 120, 180, 360, 720].map((minutes) =>
 export function Axis({ context }: { readonly context: ChartContext }): VNode {
   const { view, scale, times } = context;
   const { succeeded, dead, due } = view.all;
-  const past = scale.steps(view, "past", succeeded, dead);
-  const future = scale.steps(view, "future", due);
+  const past = scale.buckets(view, "past", succeeded, dead);
+  const future = scale.buckets(view, "future", due);
   const size = { maxCount: largestCount([...past, ...future], 4), bottom: axisHeight, height: 30 };
   const ticks = axisTicks(context).filter(
     ({ x }) => Math.abs(x - scale.middle) > 44 && x > scale.left + 16 && x < scale.right - 16,
@@ -42,7 +42,7 @@ export function Axis({ context }: { readonly context: ChartContext }): VNode {
         ))}
         {!scale.isNarrow && (
           <text class="faint" y={axisHeight - 6}>
-            All starts
+            All runs
           </text>
         )}
         {steppedArea({ className: "past", steps: past, ...size }, scale)}
@@ -126,7 +126,10 @@ export function zoneChangesInView(
 }
 
 /** Returns the visible instants whose local time is a multiple of `everyMs`. */
-function roundTimes({ scale, times }: ChartContext, everyMs: number): { readonly x: number; readonly atMs: number }[] {
+function alignedTimes(
+  { scale, times }: ChartContext,
+  everyMs: number,
+): { readonly x: number; readonly atMs: number }[] {
   const ticks = [];
   // Every UTC offset is a multiple of 15 minutes.
   const stepMs = Math.min(everyMs, 15 * minuteMs);
@@ -136,9 +139,9 @@ function roundTimes({ scale, times }: ChartContext, everyMs: number): { readonly
   return ticks;
 }
 
-function axisTicks(context: ChartContext): ReturnType<typeof roundTimes> {
+function axisTicks(context: ChartContext): ReturnType<typeof alignedTimes> {
   const { scale } = context;
-  return roundTimes(
+  return alignedTimes(
     context,
     tickChoicesMs.find((everyMs) => scale.pixels(everyMs) > (scale.isNarrow ? 40 : 52)) ?? dayMs,
   );
@@ -151,7 +154,7 @@ interface Label {
 
 function dayLabels(context: ChartContext): Label[] {
   const { scale, times } = context;
-  const days = [{ x: scale.left - 6, atMs: Math.ceil(scale.fromMs) }, ...roundTimes(context, dayMs)];
+  const days = [{ x: scale.left - 6, atMs: Math.ceil(scale.fromMs) }, ...alignedTimes(context, dayMs)];
   return days.flatMap(({ x, atMs }, index) => {
     const availableWidth = (days[index + 1]?.x ?? scale.right) - x - 10;
     const texts = [
@@ -184,7 +187,7 @@ function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
     const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
     candidates.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, "DST"] });
   }
-  const peak = findPeak(scale.steps(view, "future", view.all.due));
+  const peak = findPeak(scale.buckets(view, "future", view.all.due));
   if (peak !== undefined) {
     const count = formatCount(peak.count);
     candidates.push({ ...peak, texts: [`${count} due at ${times.clock(peak.fromMs)}`, count] });

@@ -198,7 +198,8 @@ function drawDueTimes(drawing: Drawing): void {
   const gap = ticks === undefined ? 1 : medianGap(ticks.map(({ left }) => left));
   if (ticks === undefined || gap < minRunGap) {
     const spans =
-      ticks?.map((tick) => ({ ...tick, fromMs: 0, toMs: 0, count: 1 })) ?? scale.steps(view, "future", row.counts.due);
+      ticks?.map((tick) => ({ ...tick, fromMs: 0, toMs: 0, count: 1 })) ??
+      scale.buckets(view, "future", row.counts.due);
     for (const { left, right } of mergeSpans(spans, gap * 1.5 + 1)) {
       const [from, to] = [
         left - scale.middle < gap + 4 ? scale.middle + 4 : left,
@@ -237,10 +238,10 @@ function drawDueTimes(drawing: Drawing): void {
 function drawCounts(drawing: Drawing): void {
   const { row, view, scale, times, shapes, hotspots } = drawing;
   const { succeeded, dead, missed, due } = row.counts;
-  const past = scale.steps(view, "past", succeeded, dead, missed);
-  const future = scale.steps(view, "future", due);
+  const past = scale.buckets(view, "past", succeeded, dead, missed);
+  const future = scale.buckets(view, "future", due);
   const size = { maxCount: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
-  const ran = scale.steps(view, "past", succeeded, dead);
+  const ran = scale.buckets(view, "past", succeeded, dead);
   shapes.push(
     steppedArea({ className: "ran", steps: ran, ...size }, scale),
     steppedArea({ className: "later", steps: future, ...size }, scale),
@@ -294,7 +295,7 @@ function offscreenLabel(atMs: number, { scale, times }: ChartContext): VNode {
   return label("faint", scale.right - 6, `${times.when(atMs) === clock ? "" : `${day} `}${clock} →`, "end");
 }
 
-/** Draws the runs that are running or waiting right now. */
+/** Draws what's running or waiting right now. */
 function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
   const { typicalMs, waitingCount, waitingSinceMs = times.nowMs } = row;
   for (const { timerId, runId, fromMs } of row.kind === "timer"
@@ -343,7 +344,9 @@ function spansFor(
   list: "succeeded" | "dead" | "missed",
   matches: (mark: Mark) => boolean,
 ): Span[] {
-  return row.hasAllMarks ? marksToSpans(row.marks.filter(matches), scale) : scale.steps(view, "past", row.counts[list]);
+  return row.hasAllMarks
+    ? marksToSpans(row.marks.filter(matches), scale)
+    : scale.buckets(view, "past", row.counts[list]);
 }
 
 function marksToSpans(marks: readonly Mark[], scale: Scale): Span[] {

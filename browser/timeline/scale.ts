@@ -7,7 +7,7 @@ import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 const narrowWidth = 640;
 const namesWidth = 196;
 const minBucketWidth = 5;
-/** Bucket sizes are round numbers, because others would alias with regular schedules and make them look irregular. */
+/** Round numbers only. Other sizes would cause aliasing, making regular schedules look irregular. */
 const bucketSizesMs = [
   ...[2, 5, 10, 15, 30].map((seconds) => seconds * 1_000),
   ...[1, 2, 5, 10, 15, 30].map((minutes) => minutes * minuteMs),
@@ -65,7 +65,7 @@ export class Scale {
   }
 
   /** Returns the visible buckets on one side of now for which the sum of `lists` is nonzero. */
-  steps(view: TimelineView, side: "past" | "future", ...lists: readonly (readonly number[] | undefined)[]): Bucket[] {
+  buckets(view: TimelineView, side: "past" | "future", ...lists: readonly (readonly number[] | undefined)[]): Bucket[] {
     const steps: Bucket[] = [];
     const [minLeft, maxRight] = side === "past" ? [this.left, this.middle] : [this.middle, this.right];
     for (let index = 0; index < view.steps; index++) {

@@ -272,7 +272,7 @@ function groupName({ needsAttention, kind, tag }: TimelineRow, hasTags: boolean)
 function summary(view: TimelineView, scale: Scale, spanLabel: string, times: TimeFormatter): string {
   const { succeeded, dead, missed } = view.all;
   const sum = (...lists: readonly (readonly number[] | undefined)[]): number =>
-    scale.steps(view, "past", ...lists).reduce((total, { count }) => total + count, 0);
+    scale.buckets(view, "past", ...lists).reduce((total, { count }) => total + count, 0);
   const [failedCount, missedCount] = [sum(dead), sum(missed)];
   const problems = [
     failedCount > 0 && `${pluralize(failedCount, "run")} failed`,

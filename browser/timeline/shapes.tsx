@@ -28,7 +28,7 @@ export function blockWidth(count: number): number {
   return Math.max(16, 8 + 6.5 * formatCount(count).length);
 }
 
-/** A red block, showing a cross for one failed run or a count for several. */
+/** A red block, showing an X for one failed run or a count for several. */
 export function failedBlock(left: number, width: number, count: number): VNode {
   const middle = left + width / 2;
   return (
@@ -67,23 +67,23 @@ export function steppedArea({ className, steps, maxCount, bottom, height }: Area
   if (steps.length === 0) return null;
   const isAtEdge = (x: number): boolean =>
     [scale.left, scale.middle, scale.right].some((edge) => Math.abs(edge - x) < 1);
-  let body = "";
+  let areaPath = "";
   let outline = "";
   steps.forEach(({ index, left, right, count }, at) => {
     const top = (bottom - Math.max(2, Math.sqrt(count / maxCount) * height)).toFixed(1);
     if (steps[at - 1]?.index !== index - 1) {
-      body += `M${left} ${bottom}`;
+      areaPath += `M${left} ${bottom}`;
       outline += `M${left} ${isAtEdge(left) ? top : bottom}`;
     }
-    body += `V${top}H${right}`;
+    areaPath += `V${top}H${right}`;
     outline += `V${top}H${right}`;
     if (steps[at + 1]?.index === index + 1) return;
-    body += `V${bottom}Z`;
+    areaPath += `V${bottom}Z`;
     if (!isAtEdge(right)) outline += `V${bottom}`;
   });
   return (
     <g class={className}>
-      <path class="area" d={body} />
+      <path class="area" d={areaPath} />
       <path class="outline" d={outline} />
     </g>
   );

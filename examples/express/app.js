@@ -42,7 +42,7 @@ app.get("/emails/:id", async (request, response) => {
   else response.sendStatus(404);
 });
 
-// This lets everyone in. Check your own login here before you listen on a public address.
+// This lets everyone in. Add your own auth check here before you listen on a public address.
 app.use("/kron", dashboard(kron, { authorize: () => "operator" }));
 
 const port = Number(process.env.PORT ?? 3000);

@@ -10,7 +10,7 @@ import { Kron } from "kron-scheduler";
 if (!process.env.DATABASE_URL) throw new Error("Set DATABASE_URL to a PostgreSQL connection string");
 const kron = new Kron({ store: process.env.DATABASE_URL });
 
-// Each replica sends two invoices at a time, and all of them together at most five.
+// Send at most two invoices concurrently per replica, and five across all replicas.
 kron.queue("invoices", { concurrency: 2, globalConcurrency: 5 });
 
 const sendInvoice = kron.task("send-invoice", { queue: "invoices" }, async ({ payload, signal }) => {

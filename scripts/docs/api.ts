@@ -6,7 +6,7 @@ import { checker, docsOf, entryPoints, exportsOf, isOurs, resolveAlias } from ".
 
 const { Class, Function: FunctionFlag, Method, Variable, TypeAlias, Optional } = ts.SymbolFlags;
 
-/** Each export goes in the first section that accepts it. */
+/** Each export goes in the first section that matches it. */
 const sections: Readonly<Record<string, (symbol: ts.Symbol) => boolean>> = {
   Classes: ({ flags, name }) => (flags & Class) !== 0 && !name.endsWith("Error"),
   "Functions and constants": ({ flags }) => (flags & (FunctionFlag | Variable)) !== 0,

@@ -17,7 +17,7 @@ export type RuntimeStats = Omit<RuntimeView, "state" | "dataDir">;
 export interface TaskHandler {
   readonly callback: Callback;
   /** Validated default options, for timers and jobs that don't set their own. */
-  readonly attempts: RawOptions;
+  readonly defaults: RawOptions;
 }
 
 /** The calls that also work before `start()`. */

@@ -106,10 +106,10 @@ export class Tasks {
     const settings = parseTaskOptions(options);
     const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
     const handler = withMiddleware(this.#settings.middleware, task, callback as Callback);
-    const { options: attempts, callback: withRetry } = extractRetryWhen(withDefaults, handler);
+    const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);
     // Validate them as timer options now, so that errors point at this call.
-    parseScheduleOptions("task", { ...attempts, task, after: 0 }, () => undefined);
-    const entry = { ...settings, attempts, callback: withSchema(settings.schema, task, withRetry) };
+    parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
+    const entry = { ...settings, defaults, callback: withSchema(settings.schema, task, withRetry) };
     const declaration = this.queues.addTask(task, settings.placement);
     this.#tasks.set(task, entry);
     if (declaration !== undefined) runtime?.queue(declaration);

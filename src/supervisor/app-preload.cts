@@ -419,7 +419,7 @@ function drainServer(server: NetServer, sessions: ReadonlySet<Http2Session>): Pr
   const closed = new Promise<void>((resolve) => server.once("close", resolve));
   // Bypass the HTTP server's `close`, which drops idle connections immediately even though a request may be on its way.
   net.Server.prototype.close.call(server);
-  // The app will also close the server when it's told to stop, and that second `close` must not fail.
+  // The app will also close the server when it shuts down, and that second `close` must not fail.
   server.close = (done) => {
     closeIdle();
     void closed.then(() => done?.());

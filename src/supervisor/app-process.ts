@@ -315,7 +315,7 @@ export class AppProcess implements ChildProcessHandle {
         else this.checkReady();
         break;
       default:
-        // If the process was told to drain, a replacement will want the socket.
+        // If the process is draining, its replacement will need the socket.
         this.#releaseSocket(peer, this.#drained === undefined ? "closed" : "ended");
     }
   }

@@ -32,11 +32,11 @@ const intervalMs: Readonly<Record<QueryName, number>> = {
   runs: 1_000,
   tasks: 1_000,
   detail: 1_000,
-  // Effectively never, so search results hold still while they're being read.
+  // Effectively never, so search results don't change while they're being read.
   search: 86_400_000,
 };
 
-/** These only change when the user opens something, so a change needn't wait for the previous request's cooldown. */
+/** These queries change only when the user navigates, so a new one skips the previous request's cooldown. */
 const navigationQueries: ReadonlySet<QueryName> = new Set(["jobs", "job", "queueDetails"]);
 
 /** Owns the connection, and turns responses into `TuiEvent`s. */

@@ -11,7 +11,7 @@ import type { Health } from "../core/health/health.ts";
 import type { RunOutcome } from "../core/model/outcome.ts";
 import type { RunView, TimerState, TimerView } from "../core/views/views.ts";
 
-/** A user action. `kind` is the name of the API operation, except for the two that change jobs. */
+/** A user action. `kind` is the name of the API operation, except for `job.change` and `jobs.change`. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "selection.change"; readonly input: InputOf<"selection.change"> }

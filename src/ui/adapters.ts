@@ -50,7 +50,7 @@ export async function handleNodeRequest<Native>(
     response.writeHead(status, headers);
     if (typeof body === "string" || body instanceof Uint8Array) return void response.end(body);
     // A pipelined response never emits `close` if its connection drops, so its stream would stay open forever. Over TLS, Node notices only
-    // later in this turn that the previous response is complete.
+    // later in this event loop iteration that the previous response is complete, so yield and check again.
     if (response.socket === null) await yieldToEventLoop();
     if (response.socket === null) return void response.end();
     const { socket } = request;

@@ -98,7 +98,7 @@ export interface Backend<Native, ViewerType extends Viewer = Viewer> {
 }
 
 const maxBodyBytes = 1024 * 1024;
-/** The only body that is read before authentication. */
+/** Kept small because the login body is read before authentication. */
 const maxLoginBytes = 1024;
 const maxConcurrentCalls = 64;
 const maxPulseStreams = 500;
@@ -219,7 +219,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     viewerTenant: Tenant,
   ): AsyncGenerator<string, void> {
     const { signal } = request;
-    // Acquired here because `finally` never runs if the generator isn't started. When this loses a race, the browser reconnects.
+    // Acquired here because `finally` never runs if the generator isn't started. If the quota has since filled, the browser reconnects.
     if (!this.#streams.tryAcquire(viewerTenant)) return;
     try {
       for (let count = 1; !signal.aborted; count++) {

@@ -64,7 +64,7 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
     "Mon 16:05 →",
     "renew:*",
   ],
-  ["timers", "1,000 timers. 1 failed, 1 is running, 1 is paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
+  ["timers", "1,000 timers. 1 failed, 1 running, 1 paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
   ["failures", "(3 distinct errors). 3 are unresolved.", "price-sync has since recovered, but stock-import hasn't."],
   [
     "timer/stock-import",

@@ -185,7 +185,7 @@ export class AppConnection implements AppCalls {
     queues = [...this.#options.handlers.queues.values()],
   ): Promise<void> {
     if (tasks.length + queues.length === 0) return;
-    const options = tasks.map(([, { attempts }]) => attempts);
+    const options = tasks.map(([, task]) => task.defaults);
     await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), queues, options });
   }
 

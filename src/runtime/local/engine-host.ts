@@ -295,9 +295,9 @@ export class EngineHost {
   }
 
   /** Registers a task's handler in this process. */
-  task(name: string, { callback, attempts }: TaskHandler): void {
-    this.engine.taskDefaults.set(name, attempts);
-    this.#opened.callbacks.registerTask(name, callback);
+  task(name: string, task: TaskHandler): void {
+    this.engine.taskDefaults.set(name, task.defaults);
+    this.#opened.callbacks.registerTask(name, task.callback);
     this.engine.onTasksChanged();
   }
 

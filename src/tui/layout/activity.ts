@@ -30,10 +30,10 @@ export function activityRows(
   const last = buckets.at(-1);
   const lane = (label: string, value: string, floor: number, measure: Measure, toneOf: ToneOf): Row[] =>
     barRows(resample(buckets, width, measure), laneRows, floor, measure, toneOf).map((bars, at) => {
-      const [name, figure] = at === laneRows - 1 ? [label, value] : ["", ""];
-      return row([`  ${cell(name, labelWidth)}`, "dim"], `${cell(figure, valueWidth, "right")}  `, ...bars);
+      const [name, valueText] = at === laneRows - 1 ? [label, value] : ["", ""];
+      return row([`  ${cell(name, labelWidth)}`, "dim"], `${cell(valueText, valueWidth, "right")}  `, ...bars);
     });
-  // The floors keep noise flat, as in the web dashboard.
+  // As in the web dashboard, each lane has a minimum scale so that noise doesn't look like a spike.
   const minutesPerBucket = (activity?.stepMs ?? 60_000) / 60_000;
   return [
     heading("Activity", columns, `${rangeTitles[range]}${activity?.isComplete === true ? "" : ", loading…"}`),
@@ -90,7 +90,7 @@ function resample(buckets: ActivitySeries["buckets"], width: number, measure: Me
   });
 }
 
-/** Returns each line's spans, top line first. On the bottom line, zero is a rule, and time without data is blank. */
+/** Returns each line's spans, top line first. On the bottom line, zero is drawn as an underscore. Periods with no data are blank. */
 function barRows(
   buckets: readonly (ActivityBucket | undefined)[],
   rows: number,

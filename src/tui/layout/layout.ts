@@ -15,7 +15,7 @@ import { keyHints, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
 import { formatTotal, queueRows, queuesRows } from "./queues.ts";
-import { clockTime, fitRow, type Row, row, rowText, type Span, span, type TabLabel, tabsRow } from "./row.ts";
+import { clockTime, fitRow, type Row, row, rowText, type Span, shortDuration, type TabLabel, tabsRow } from "./row.ts";
 import { timelineRows } from "./timeline.ts";
 
 /** Renders a frame of exactly `rows` by `columns` cells. */
@@ -74,7 +74,7 @@ function header(model: Model, columns: number): Row {
     const details =
       connection.kind === "files"
         ? []
-        : [`  pid ${status.pid}`, `  up ${span(nowMs - status.startedAtMs)}`, `  ${status.mode}`];
+        : [`  pid ${status.pid}`, `  up ${shortDuration(nowMs - status.startedAtMs)}`, `  ${status.mode}`];
     const available = width - 6;
     // Drop whole details that don't fit, and keep the end of a long path, since that's the most useful part.
     while (details.length > 0 && displayWidth(status.dataDir + details.join("")) > available) details.pop();
@@ -98,14 +98,14 @@ function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   if (connection.kind === "files" && connection.holder !== undefined) return ["✗ unresponsive", "bad"];
   if (connection.kind === "lost" || connection.kind === "files") return ["✗ not running", "bad"];
   const sinceStatsMs = nowMs - statsAtMs;
-  if (sinceStatsMs >= unresponsiveAfterMs) return [`✗ no response for ${span(sinceStatsMs)}`, "bad"];
+  if (sinceStatsMs >= unresponsiveAfterMs) return [`✗ no response for ${shortDuration(sinceStatsMs)}`, "bad"];
   if (stats?.status.isWritable === false) return ["✗ disk full", "bad"];
   if (stats?.status.pauses.some(({ tenant }) => tenant === null)) return ["● paused", "warn"];
   const state = stats?.status.state ?? "running";
   return state === "running" ? ["● live", "good"] : [`● ${state}`, "warn"];
 }
 
-/** A view without a tab of its own adds one at the end. A queue and its jobs stay under Queues. */
+/** The search and timer detail views add a temporary tab at the end. The queue and job views highlight the Queues tab. */
 function viewTabs(model: Model, columns: number): Row {
   const current = model.view === "queue" || model.view === "job" ? "queues" : model.view;
   const tabs = visibleTabs(model).map(
@@ -136,7 +136,7 @@ function messageRow(model: Model): Row {
     return row(["/", "accent"], [`${overlay.text}▏`, "strong"], [example, "dim"]);
   }
   if (connection.kind === "lost") {
-    const since = `since ${clockTime(connection.sinceMs, zone)} (${span(nowMs - connection.sinceMs)})`;
+    const since = `since ${clockTime(connection.sinceMs, zone)} (${shortDuration(nowMs - connection.sinceMs)})`;
     const shown = model.stats === undefined ? "" : "Showing last known state. ";
     return row([` Disconnected ${since}. ${shown}Retrying. ${connection.reason}`, "bad"]);
   }
@@ -149,7 +149,7 @@ function messageRow(model: Model): Row {
   if (connection.kind === "connecting") return row([" Connecting…", "info"]);
   const [pause] = model.stats?.status.pauses ?? [];
   if (pause !== undefined)
-    return row([` ${formatPause(pause, (ms) => `${clockTime(ms, zone)} (in ${span(ms - nowMs)})`)}`, "warn"]);
+    return row([` ${formatPause(pause, (ms) => `${clockTime(ms, zone)} (in ${shortDuration(ms - nowMs)})`)}`, "warn"]);
   const item = selectedItem(model);
   if (item?.kind === "issue") return row([` ${describeIssue(item.issue, nowMs).nextStep}`, "dim"]);
   if (item?.kind === "queue") {
@@ -169,7 +169,7 @@ function positionRow({ health }: Model, pane: QueuePane): Row {
   const position = formatCount((pages.at(-1)?.offset ?? 0) + cursor + 1);
   const { order, primary, secondary } = jobStateText[state];
   const bulkKeys = [primary && "R", secondary && "X"].filter(Boolean).join("/");
-  // "No tenant" would only puzzle someone who doesn't use tenants.
+  // "No tenant" would only confuse someone who doesn't use tenants.
   const hasTenants = health?.data.issues.some((issue) => issue.tenant !== null);
   const scope = tenant ? `tenant ${tenant}` : tenant === "" && hasTenants && "no tenant";
   const hasJobs = page !== undefined && page.rows.length > 0;

@@ -5,7 +5,19 @@ import { displayWidth, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { type Model, runKey, timerRows } from "../model/model.ts";
 import type { RunInfo, TimerInfo } from "../source.ts";
-import { bar, cell, clockTime, countdown, dayTime, listRow, type Row, row, rowText, type Span, span } from "./row.ts";
+import {
+  bar,
+  cell,
+  clockTime,
+  countdown,
+  dayTime,
+  listRow,
+  type Row,
+  row,
+  rowText,
+  type Span,
+  shortDuration,
+} from "./row.ts";
 
 interface TimerWidths {
   readonly id: number;
@@ -123,7 +135,7 @@ function formatNextRun(
 
 function formatLastRun({ nowMs }: Model, { lastFinishedAtMs, lastOutcome }: TimerInfo): string {
   if (lastFinishedAtMs === undefined || lastOutcome === undefined) return "";
-  return `${lastOutcome} ${span(nowMs - lastFinishedAtMs)} ago`;
+  return `${lastOutcome} ${shortDuration(nowMs - lastFinishedAtMs)} ago`;
 }
 
 const outcomeIcons: Readonly<Record<RunOutcome, string>> = {
@@ -201,7 +213,7 @@ function runRow(model: Model, run: RunInfo, index: number, widths: RunWidths): R
 /** Returns how long the run has been running or waiting, or a countdown to its retry. */
 function formatAge({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: RunInfo): string {
   if (state !== "waiting" && retryAtMs !== undefined) return countdown(retryAtMs, nowMs);
-  return span(nowMs - (state === "running" && startedAtMs !== undefined ? startedAtMs : dueAtMs));
+  return shortDuration(nowMs - (state === "running" && startedAtMs !== undefined ? startedAtMs : dueAtMs));
 }
 
 /** Renders the search results. */

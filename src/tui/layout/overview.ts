@@ -1,4 +1,4 @@
-/** The Overview view: the health checks' verdict and issues, the queues, recent activity, and upcoming timers. */
+/** The Overview view: overall health, open issues, queues, recent activity, and upcoming timers. */
 
 import { describeCheck, describeHealth, describeIssue, describeResolved } from "../../core/health/describe.ts";
 import type { Health, HealthCheck, HealthIssue } from "../../core/health/health.ts";
@@ -33,7 +33,7 @@ export function overviewRows(model: Model, columns: number, height: number): Row
     row(),
   ];
   let spare = height - top.length - minActivityRows;
-  /** Takes a heading, as many of `lines` as fit, and a blank line. */
+  /** Returns the heading, as many of `lines` as fit, and a blank line, and deducts them from `spare`. */
   const section = (title: Row, lines: readonly Row[]): Row[] => {
     const rows = lines.length === 0 || spare < 3 ? [] : [title, ...lines.slice(0, spare - 2), row()];
     spare -= rows.length;
@@ -56,7 +56,7 @@ export function overviewRows(model: Model, columns: number, height: number): Row
     ...section(heading("Resolved", columns, "last 24 hours"), resolvedRows(model, health)),
   ];
   const laneRows = Math.max(1, Math.min(maxLaneRows, 1 + Math.floor(spare / 3)));
-  // Each section ends with a blank line, which the last one passes on to the chart.
+  // The last section's trailing blank line can be cut off, which leaves room for the one after the chart.
   return [...top, ...queueRows, ...activityRows(model, model.activity, columns, laneRows), row(), ...bottom];
 }
 
@@ -94,7 +94,7 @@ function issueRows(
       [cell(title, columns - displayWidth(since) - 5), "strong"],
       [` ${since}`, "dim"],
     );
-    // The error is the part that helps, so the cause gives way to it.
+    // The error is more useful than the cause, so truncate the cause first.
     const room = Math.max(Math.floor(columns / 2), columns - 5 - displayWidth(error ?? ""));
     const lead = error === undefined ? cause : cell(cause, room).trimEnd();
     return [first, { ...row([`    ${lead} `, "dim"], error ?? ""), hits: first.hits ?? [] }];

@@ -5,7 +5,7 @@ import { formatBytes, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import type { NodeInfo, TaskInfo } from "../source.ts";
-import { cell, clockTime, heading, type Row, row, type Span, span } from "./row.ts";
+import { cell, clockTime, heading, type Row, row, type Span, shortDuration } from "./row.ts";
 
 /** Renders the Apps view. */
 export function appsRows(model: Model, columns: number): Row[] {
@@ -24,9 +24,9 @@ export function appsRows(model: Model, columns: number): Row[] {
 }
 
 function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBytes, clock }: RuntimeStats): Row[] {
-  const line = (facts: Readonly<Record<string, Span | string | false>>): Row =>
+  const line = (fields: Readonly<Record<string, Span | string | false>>): Row =>
     row(
-      ...Object.entries(facts).flatMap(([label, value]): (Span | string)[] =>
+      ...Object.entries(fields).flatMap(([label, value]): (Span | string)[] =>
         value ? [[`  ${label} `, "dim"], value] : [],
       ),
     );
@@ -37,7 +37,7 @@ function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBy
       pid: String(status.pid),
       state: [status.state, toneOf(status.state)],
       memory: formatBytes(status.rssBytes),
-      up: span(nowMs - status.startedAtMs),
+      up: shortDuration(nowMs - status.startedAtMs),
       runs: `${formatCount(status.running)} of ${formatCount(status.concurrency)}`,
       abandoned: status.abandoned > 0 && [formatCount(status.abandoned), "warn"],
     }),
@@ -96,7 +96,7 @@ const processColumns: readonly ProcessColumn[] = [
   ["CALLBACKS", 9, ({ callbacks }) => callbacks],
   ["RUNNING", 7, ({ running }) => running],
   ["MEMORY", 10, ({ rssBytes }) => rssBytes && formatBytes(rssBytes)],
-  ["ATTACHED", 9, ({ attachedAtMs }, _at, nowMs) => attachedAtMs && span(nowMs - attachedAtMs)],
+  ["ATTACHED", 9, ({ attachedAtMs }, _at, nowMs) => attachedAtMs && shortDuration(nowMs - attachedAtMs)],
 ];
 
 /** A process table. Columns that are empty for every process are omitted. */

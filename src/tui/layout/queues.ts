@@ -1,4 +1,4 @@
-/** Renders the Queues view, and the view of one queue with its jobs. */
+/** Renders the Queues view and the queue view, which lists one queue's jobs. */
 
 import type { JobRow, JobState, QueueDetails } from "../../api/contract/job-views.ts";
 import type { QueueView } from "../../api/contract/queue-schemas.ts";
@@ -11,7 +11,18 @@ import { formatDurationLabel, pluralize } from "../../text/prose.ts";
 import type { Model, QueuePane } from "../model/model.ts";
 import { currentHealth, jobId, listedItems, selectedIndex, selectedQueue, stateTabs } from "../model/queues.ts";
 import { activityOf, activityRows, sparkline } from "./activity.ts";
-import { cell, formatRate, heading, type Row, row, type Span, sideBySide, span, tabsRow, timesOf } from "./row.ts";
+import {
+  cell,
+  formatRate,
+  heading,
+  type Row,
+  row,
+  type Span,
+  shortDuration,
+  sideBySide,
+  tabsRow,
+  timesOf,
+} from "./row.ts";
 import { type Column, table, type Viewport } from "./table.ts";
 
 /** Red means critical, and amber means warning. */
@@ -23,7 +34,7 @@ export function severityTone(severity: StatusLabel["severity"]): Tone {
 export function queuesRows(model: Model, columns: number, height: number): Row[] {
   if (model.queues === undefined) return [row(["  …", "dim"])];
   const items = listedItems(model);
-  if (items.length === 0) return [row(), row(["  No queues yet. Each task that you define gets one.", "dim"])];
+  if (items.length === 0) return [row(), row(["  No queues yet. Define a task to create one.", "dim"])];
   const cursor = selectedIndex(model, items);
   const queues = items.flatMap((item) => (item.kind === "queue" ? [item.queue] : []));
   return [
@@ -57,7 +68,8 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
       title: "LATENCY",
       align: "right",
       minColumns: 68,
-      value: ({ waiting, oldestWaitingMs }) => (waiting === 0 ? ["-", "dim"] : [span(oldestWaitingMs), "plain"]),
+      value: ({ waiting, oldestWaitingMs }) =>
+        waiting === 0 ? ["-", "dim"] : [shortDuration(oldestWaitingMs), "plain"],
     },
     {
       title: "DRAINS IN",
@@ -159,15 +171,15 @@ function detailRows(model: Model, { name, details }: QueuePane, columns: number,
       ]),
     );
   const none = [row([details === undefined ? "  …" : "  None", "dim"])];
-  const facts = [
+  const sections = [
     ...sideBySide([heading("Busiest groups", left), ...(groups.length > 0 ? groupLines : none)], left, [
       heading("Tasks", columns - left - 2),
       ...(tasks.length > 0 ? taskLines : none),
     ]),
     ...(errors.length === 0 ? [] : [heading("Top errors", columns), ...errors.map(errorRow)]),
   ];
-  const chart = activityRows(model, activityOf(model, name), columns, maxRows - facts.length >= 24 ? 2 : 1);
-  return [...(facts.length + chart.length <= maxRows ? chart : []), ...facts].slice(0, Math.max(0, maxRows));
+  const chart = activityRows(model, activityOf(model, name), columns, maxRows - sections.length >= 24 ? 2 : 1);
+  return [...(sections.length + chart.length <= maxRows ? chart : []), ...sections].slice(0, Math.max(0, maxRows));
 }
 
 function errorRow({ name, message, retryingCount, deadCount }: QueueDetails["errors"][number]): Row {

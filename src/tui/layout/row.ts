@@ -51,7 +51,7 @@ export function fitRow(line: Row, width: number, isCovered = false): Row {
   return { ...line, spans };
 }
 
-/** Replaces control characters. The bidi isolates in shared sentences are meant for browsers, so they're dropped. */
+/** Replaces control characters. Also strips bidi isolates, which text shared with the web dashboard includes for browsers. */
 function sanitize(text: string): string {
   return text.replace(/[\u2068\u2069]/g, "").replace(unsafeOnTerminal, "·");
 }
@@ -86,13 +86,13 @@ export function heading(title: string, width: number, caption: Span | string = "
 /** One tab in a `tabsRow`. */
 export interface TabLabel {
   readonly text: string;
-  /** Its tone unless it's active. */
+  /** The tone when inactive. */
   readonly tone: Tone;
   readonly isActive: boolean;
   readonly hit?: ClickTarget;
 }
 
-/** A row of clickable tabs. If they don't fit, they move closer together, and then scroll to keep the active one in view. */
+/** A row of clickable tabs. If they don't fit, the padding shrinks, and then the row scrolls to keep the active tab in view. */
 export function tabsRow(tabs: readonly TabLabel[], columns: number): Row {
   const isTight = tabs.reduce((sum, { text }) => sum + displayWidth(text) + 2, 0) > columns;
   const labels = tabs.map(({ text, isActive }) => {
@@ -140,7 +140,7 @@ export function dayTime(ms: number, zone: Zone): string {
   return local(ms, zone).slice(5, 19).replace("T", " ");
 }
 
-/** Formats times for the sentences shared with the web dashboard. Dates are only included for other days. */
+/** Returns the time formatters for text shared with the web dashboard. They omit the date if it's today. */
 export function timesOf({ nowMs, zone }: Pick<Model, "nowMs" | "zone">): Times {
   const format = (ms: number, today: string, separator: string, prefix = ""): string => {
     const [date = "", time = ""] = local(ms, zone).slice(0, 16).split("T");
@@ -155,15 +155,15 @@ function local(ms: number, zone: Zone): string {
 }
 
 /** Formats a duration using its two largest units: `2d 4h`, `3m 02s`, `45s`. */
-export function span(ms: number): string {
+export function shortDuration(ms: number): string {
   return formatShortDuration(ms, true);
 }
 
 /** Formats the time until an instant: `in 3m 02s`, `now`, `4s late`. */
 export function countdown(ms: number, nowMs: number): string {
   const remainingMs = ms - nowMs;
-  if (remainingMs >= 1_000) return `in ${span(remainingMs)}`;
-  return remainingMs > -2_000 ? "now" : `${span(-remainingMs)} late`;
+  if (remainingMs >= 1_000) return `in ${shortDuration(remainingMs)}`;
+  return remainingMs > -2_000 ? "now" : `${shortDuration(-remainingMs)} late`;
 }
 
 /** Formats a rate compactly: `0`, `0.4`, `12.3`, `9,876`. */

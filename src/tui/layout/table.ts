@@ -1,4 +1,4 @@
-/** A list with columns that fit themselves to their content and to the terminal. */
+/** A table whose columns are sized to fit their content and the terminal. */
 
 import { displayWidth } from "../../text/format.ts";
 import { cell, listRow, type Row, row, type Span } from "./row.ts";
@@ -8,9 +8,9 @@ export interface Column<Item> {
   readonly title: string;
   readonly value: (item: Item) => Span;
   readonly align?: "right";
-  /** Keeps a column of changing numbers from changing its width. */
+  /** Keeps the width stable as the values change. */
   readonly minWidth?: number;
-  /** Marks a column of text that's truncated if space runs out. Each gets at least this many columns, if it needs them. */
+  /** Lets the column be truncated, down to this width, if space runs out. */
   readonly shrinksTo?: number;
   /** The column is hidden in terminals narrower than this. */
   readonly minColumns?: number;

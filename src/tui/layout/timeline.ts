@@ -2,7 +2,18 @@
 
 import { displayWidth, formatCount } from "../../text/format.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
-import { cell, chartLines, clockTime, countdown, dayTime, heading, type Row, row, type Span, span } from "./row.ts";
+import {
+  cell,
+  chartLines,
+  clockTime,
+  countdown,
+  dayTime,
+  heading,
+  type Row,
+  row,
+  type Span,
+  shortDuration,
+} from "./row.ts";
 
 const axisWidth = 8;
 /** This many timers due in the same second is highlighted as a thundering herd. */
@@ -11,11 +22,11 @@ const herdThreshold = 100;
 /** Renders the Timeline view. */
 export function timelineRows(model: Model, columns: number, height: number): Row[] {
   const { timeline, horizon } = model;
-  const title = `Due in the next ${span(horizonsMs[horizon] ?? 0)}`;
+  const title = `Due in the next ${shortDuration(horizonsMs[horizon] ?? 0)}`;
   if (timeline === undefined) return [heading(title, columns), row(["  …", "dim"])];
   const { counts, overdue, bucketMs } = timeline;
   const total = counts.reduce((sum, count) => sum + count, 0);
-  const caption = `${formatCount(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${formatCount(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} per column`;
+  const caption = `${formatCount(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${formatCount(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : shortDuration(bucketMs)} per column`;
   const chartRows = Math.max(3, Math.min(12, Math.floor(height * 0.4)));
   return [
     heading(title, columns, caption),

@@ -1,4 +1,4 @@
-/** The results that key handlers share: run an action, ask for confirmation first, or show a notice. */
+/** Helpers for key handlers: run an action, ask for confirmation, or show a notice. */
 
 import type { Action, Confirmation } from "../source.ts";
 import type { Model, UpdateResult } from "./model.ts";

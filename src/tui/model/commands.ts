@@ -333,7 +333,7 @@ function handleEventsKey(model: Model, key: string, delta: number): Model {
   if (key === " ") return { ...model, events: { ...events, isPaused: !events.isPaused, unseen: 0, scrollback: 0 } };
   if (delta === 0) return model;
   const scrollback = Math.max(0, Math.min(maxEvents, events.items.length - 1, events.scrollback - delta));
-  // Scrolling back pauses the feed, so the lines hold still.
+  // Scrolling back pauses the feed, so new events don't shift the lines.
   return { ...model, events: { ...events, scrollback, isPaused: events.isPaused || scrollback > 0 } };
 }
 
@@ -538,7 +538,7 @@ function queueEntry(text: string): PaletteEntry | undefined {
 
 /**
  * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `run` receives their values. A key without a
- * value has an empty one.
+ * value gets an empty string.
  */
 function entryWithArgs(
   text: string,

@@ -54,7 +54,7 @@ export interface TimersPane {
   readonly descending: boolean;
   readonly filter: string;
   readonly state: TimerState | undefined;
-  /** The cursor that the window is centered on, `"end"`, or undefined at the start of the list. */
+  /** The pagination cursor that the window is anchored to, `"end"`, or undefined at the start of the list. */
   readonly anchor: string | undefined;
   readonly rows: readonly TimerListRow[];
   /** The number of timers before the first loaded row. */
@@ -119,7 +119,7 @@ export interface QueuePane {
   readonly pages: readonly { readonly cursor: string; readonly offset: number }[];
   /** Undefined while loading. */
   readonly page: JobPage | undefined;
-  /** Outlives `page`, so that the tabs hold still while another state or page loads. */
+  /** Outlives `page`, so that the tabs keep their counts while another state or page loads. */
   readonly totals: Pick<JobPage, "totals" | "partialStates"> | undefined;
   /** Why the filter is invalid. */
   readonly error: string | undefined;

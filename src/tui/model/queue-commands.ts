@@ -1,4 +1,4 @@
-/** Key handling for the Overview, Queues, queue, and job views. The actions on jobs are the dashboard's, from `jobStateText`. */
+/** Key handling for the Overview, Queues, queue, and job views. Job actions come from `jobStateText`, as in the web dashboard. */
 
 import type { QueueView } from "../../api/contract/queue-schemas.ts";
 import { activityRanges } from "../../api/dashboard/activity-view.ts";
@@ -32,7 +32,7 @@ export function handleItemsKey(model: Model, key: string, delta: number): Update
   return key === "enter" ? withoutEffects(openSelectedItem(model)) : handleQueueActionKey(model, key);
 }
 
-/** Handles the keys that mean something else in a queue's view than they do elsewhere. Returns undefined for any other key. */
+/** Handles the keys that override global shortcuts in the queue view. Returns undefined for any other key. */
 export function handleQueueOverrideKey(model: Model, key: string): UpdateResult | undefined {
   const { view, queue } = model;
   if (view !== "queue" || queue === undefined) return undefined;
@@ -43,7 +43,7 @@ export function handleQueueOverrideKey(model: Model, key: string): UpdateResult 
   return withoutEffects(filterJobs(model, { state }));
 }
 
-/** Handles a key in a queue's view. */
+/** Handles a key in the queue view. */
 export function handleQueueKey(model: Model, key: string, delta: number): UpdateResult {
   const { queue } = model;
   if (queue === undefined) return withoutEffects(model);
@@ -74,7 +74,7 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
   }
 }
 
-/** Handles a key in a job's view. */
+/** Handles a key in the job view. */
 export function handleJobKey(model: Model, key: string, delta: number): UpdateResult {
   const { job } = model;
   if (job === undefined || key === "escape" || key === "backspace") return withoutEffects(switchView(model, "queue"));
@@ -84,7 +84,7 @@ export function handleJobKey(model: Model, key: string, delta: number): UpdateRe
   return withoutEffects({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
 }
 
-/** Returns the actions that `r` and `x` take on the selected job. A recurring timer's actions are in its own view. */
+/** Returns the actions that `r` and `x` take on the selected job. Recurring timers have none outside the timer views. */
 export function selectedJobActions(model: Model): {
   readonly r?: JobAction | undefined;
   readonly x?: JobAction | undefined;
@@ -128,7 +128,7 @@ function handleQueueActionKey(model: Model, key: string): UpdateResult {
   return withoutEffects(range === model.range ? model : { ...model, range, activity: undefined });
 }
 
-/** Calls `act` with the selected queue, or explains that there is none. */
+/** Calls `act` with the selected queue, or shows an error if there is none. */
 export function withQueue(model: Model, act: (queue: QueueView) => UpdateResult): UpdateResult {
   const queue = selectedQueue(model);
   return queue === undefined ? showNotice(model, "Select a queue first (press 2 to list queues)", true) : act(queue);
@@ -136,7 +136,7 @@ export function withQueue(model: Model, act: (queue: QueueView) => UpdateResult)
 
 /** Asks to resume a paused queue. Otherwise, opens the palette to edit the pause's duration and reason. */
 export function togglePause(model: Model, queue: QueueView): UpdateResult {
-  if (queue.pause === undefined) return openPalette(pinned(model, queue), "pause queue for:1h reason:");
+  if (queue.pause === undefined) return openPalette(pinSelection(model, queue), "pause queue for:1h reason:");
   const action = { kind: "queue.resume", queue: queue.name } as const;
   return askToConfirm(model, { prompt: `Resume ${queue.name}?`, details: [describeResuming(queue)], action });
 }
@@ -149,24 +149,24 @@ const limitKeys = {
   rate: "rate",
 } as const;
 
-/** Opens the palette with the queue's current overrides, and a blank for each other limit. */
+/** Opens the palette prefilled with the queue's current overrides, or with a blank `concurrency:` if it has none. */
 export function editLimits(model: Model, queue: QueueView): UpdateResult {
   const args = Object.entries(limitKeys).map(([key, name]) => `${key}:${queue.override?.limits[name] ?? ""}`);
   const set = args.filter((arg) => !arg.endsWith(":"));
-  return openPalette(pinned(model, queue), `limit queue ${set.length === 0 ? "concurrency:" : set.join(" ")}`);
+  return openPalette(pinSelection(model, queue), `limit queue ${set.length === 0 ? "concurrency:" : set.join(" ")}`);
 }
 
 /** Keeps the selection on `queue` while the user types, even if the list is reordered. */
-function pinned(model: Model, queue: QueueView): Model {
+function pinSelection(model: Model, queue: QueueView): Model {
   return model.view === "queue" ? model : { ...model, selectedKey: `queue ${queue.name}` };
 }
 
 /** Returns the value of a `key:value` argument, or undefined if it's missing or blank. */
-type ArgOf = (key: string) => string | undefined;
+type GetArg = (key: string) => string | undefined;
 
 /** Returns the confirmation for `pause queue`. */
-export function confirmPause(queue: QueueView, argOf: ArgOf): Confirmation {
-  const [length, until, reason] = ["for", "until", "reason"].map(argOf);
+export function confirmPause(queue: QueueView, getArg: GetArg): Confirmation {
+  const [length, until, reason] = ["for", "until", "reason"].map(getArg);
   const end = length === undefined ? `until ${until ?? "it's resumed"}` : `for ${length}`;
   return {
     prompt: `Pause ${queue.name} ${end}?`,
@@ -175,10 +175,10 @@ export function confirmPause(queue: QueueView, argOf: ArgOf): Confirmation {
   };
 }
 
-/** Returns the confirmation for `limit queue`. The arguments replace all overrides, so a missing one restores the value in code. */
-export function confirmLimits({ name, declared, limits: current }: QueueView, argOf: ArgOf): Confirmation {
+/** Returns the confirmation for `limit queue`. The arguments replace all overrides, so an omitted limit reverts to its value in code. */
+export function confirmLimits({ name, declared, limits: current }: QueueView, getArg: GetArg): Confirmation {
   const overrides = Object.entries(limitKeys).map(([key, limit]) => {
-    const value = argOf(key) ?? null;
+    const value = getArg(key) ?? null;
     // Anything that isn't a number is passed on for the scheduler to reject.
     return [limit, value !== null && /^\d+$/.test(value) ? Number(value) : value] as const;
   });

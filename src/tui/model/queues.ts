@@ -8,11 +8,10 @@ import { lookupId } from "../../core/model/ids.ts";
 import type { JobsQuery, QueryResult } from "../source.ts";
 import { type Model, openTimer, type QueuePane, switchView, visibleTabs } from "./model.ts";
 
-/** Older results aren't presented as current. */
+/** Health results older than this are considered stale. */
 const maxHealthAgeMs = 30_000;
-/** The overview lists this many queues at most. */
 const maxOverviewQueues = 8;
-/** A terminal with this many rows shows a queue's groups, tasks, and errors by default. */
+/** A terminal with at least this many rows shows a queue's groups, tasks, and errors by default. */
 const minRowsForDetails = 36;
 
 /** Returns the health checks' results, unless they may be out of date. */
@@ -37,7 +36,7 @@ export function listedItems({ view, health, queues = [] }: Model): readonly Item
   return [...issues, ...sorted.slice(0, maxOverviewQueues)];
 }
 
-/** Returns the index of the selected item, which is the first until the user moves or if the selected one is gone. */
+/** Returns the index of the selected item, or 0 if nothing has been selected or the item is gone. */
 export function selectedIndex({ selectedKey }: Model, items: readonly Item[]): number {
   return Math.max(
     0,

@@ -60,7 +60,7 @@ export function ConfirmDialog(
       /** Label for the button that calls `onConfirm`. */
       readonly confirmLabel: string;
       readonly closeLabel?: string;
-      /** Whether it's too early to confirm. */
+      /** Disables the confirm button. */
       readonly isDisabled?: boolean;
       readonly onConfirm: () => Promise<unknown>;
     },
@@ -112,7 +112,7 @@ export function ConfirmDialog(
   );
 }
 
-/** Confirms cancelling one run. */
+/** Asks for confirmation before cancelling a run. */
 export function CancelRunDialog(props: DialogProps & { readonly runId: string; readonly isRunning: boolean }): VNode {
   const { runId, isRunning, close } = props;
   return (
