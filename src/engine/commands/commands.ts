@@ -92,6 +92,8 @@ interface ScheduleCall {
 interface PendingSchedule {
   call: ScheduleCall;
   readonly result: Promise<ScheduleResult>;
+  /** What `whenUnlocked` returns for as long as this call is the last in line. */
+  readonly unlocked: Promise<unknown> | undefined;
 }
 
 /** How many times to retry a change that loses a race with another. */
@@ -112,7 +114,7 @@ export class Commands {
   #wasHeapFull = false;
   #triggerCount = 0;
   readonly #locks: KeyedMutex;
-  /** Each timer's waiting `schedule` call, as long as it's the last call in line for that timer. */
+  /** Each timer's latest waiting `schedule` call. */
   readonly #pendingSchedules = new ChurnMap<string, PendingSchedule>();
 
   /** Indexes of newly scheduled timers that are held back because another change to them is waiting. */
@@ -135,7 +137,12 @@ export class Commands {
     const { id } = registration;
     const call: ScheduleCall = { registration, attach };
     const pending = this.#pendingSchedules.get(id);
-    if (pending !== undefined && mayReplace(registration, pending.call.registration)) {
+    // Replacing a call that has other changes behind it would overtake them.
+    if (
+      pending !== undefined &&
+      pending.unlocked === this.#locks.whenUnlocked(id) &&
+      mayReplace(registration, pending.call.registration)
+    ) {
       pending.call = call;
       return resultOf(pending, registration);
     }
@@ -173,7 +180,7 @@ export class Commands {
         this.#schedule(pending.call, resolve, reject);
       });
     });
-    const pending: PendingSchedule = { call, result };
+    const pending: PendingSchedule = { call, result, unlocked: this.#locks.whenUnlocked(id) };
     this.#pendingSchedules.set(id, pending);
     return resultOf(pending, call.registration);
   }
@@ -512,10 +519,7 @@ export class Commands {
   async changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
     const ids = [...plans.keys()];
     const result = Promise.all(ids.map((id) => this.#locks.waitFor(id))).then(() => this.#changeMany(plans, requestId));
-    for (const id of ids) {
-      this.#pendingSchedules.delete(id);
-      this.#locks.hold(id, result);
-    }
+    for (const id of ids) this.#locks.hold(id, result);
     return result;
   }
 
@@ -586,8 +590,6 @@ export class Commands {
 
   /** Calls `change` once the timer's earlier changes have settled, or synchronously if there are none. */
   #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
-    // A later `schedule` must not overtake this change by replacing an earlier one.
-    this.#pendingSchedules.delete(id);
     return this.#locks.run(id, () => {
       const timerIndex = this.#heldTimers.get(id);
       if (timerIndex !== undefined) {

@@ -56,6 +56,19 @@ test("enqueue doesn't overtake an earlier cancel or remove", async () => {
   }
 });
 
+test("schedule doesn't overtake an earlier enqueue by replacing a waiting schedule", async () => {
+  const rig = new EngineRig();
+  const schedule = (payload: string) => rig.schedule("a", { task: "t", after: "1h", payload });
+  const calls = [
+    schedule("first"),
+    schedule("second"),
+    enqueue(rig, "a", { payload: "third" }, "coalesce"),
+    schedule("last"),
+  ];
+  await rig.settle(Promise.all(calls));
+  assert.is(rig.engine.data.timers.payload(findTimer(rig.engine.data, "a")), "last");
+});
+
 test("concurrent requests for one job share a log entry, and the last one's payload and group win", async () => {
   const rig = new EngineRig();
   await rig.settle(enqueue(rig, "a", { group: "first" }));
