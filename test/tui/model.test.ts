@@ -57,7 +57,6 @@ test("requests only the data that's visible", () => {
     events: { timerId: undefined, types: ["PROGRESS"] },
   });
   equal(Object.keys(subscriptionsFor(after(model, ...keys("7")))), ["events"]);
-  equal(subscriptionsFor(after(model, ...keys("7", " "))), {});
   is(subscriptionsFor(after(timerListModel(), ...keys("enter"))).detail, "backup-database");
 });
 
@@ -260,6 +259,7 @@ test("pausing the event feed freezes it and counts new events", () => {
   const shown = after(timerListModel(), ...keys("7"), { kind: "events", timerId: undefined, items: events });
   const paused = after(shown, ...keys(" "), { kind: "events", timerId: undefined, items: events.slice(0, 2) });
   equal([paused.events.items.length, paused.events.unseen], [events.length, 2]);
+  equal(subscriptionsFor(paused), subscriptionsFor(shown), "events keep arriving");
   const many = Array.from({ length: 1_000 }, () => events[0] as (typeof events)[0]);
   is(after(shown, { kind: "events", timerId: undefined, items: many }).events.items.length, 500);
 });

@@ -286,7 +286,7 @@ export function subscriptionsFor(model: Model): Subscriptions {
       return detail === undefined ? {} : { detail: detail.id, events: { timerId: detail.id, types: logTypes } };
     }
     case "events":
-      return model.events.isPaused ? {} : { events: { timerId: undefined, types: undefined } };
+      return { events: { timerId: undefined, types: undefined } };
     default:
       return {};
   }
