@@ -419,7 +419,7 @@ export class RemoteRuntime implements Runtime {
       reconnector.stop();
     };
     if (this.#isClosing) return;
-    settings.logger.warn({ dataDir: this.#dataDir }, "The leader has exited or is unreachable");
+    settings.logger.warn({ location: this.#dataDir }, "The leader has exited or is unreachable");
     events.emit("warning", this.#unreachable(cause));
   }
 

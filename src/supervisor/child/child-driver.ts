@@ -281,7 +281,7 @@ export class ChildDriver {
         ? '. The app must signal readiness with `kron.start()` or `process.send("ready")`. If it cannot, or now listens on fewer ports, use `kron restart`'
         : "";
     const error = new KronError("KRON_APP_FAILED", `The app didn't become ready: ${formatNotReady(report)}`, {
-      hint: `See its output in logs/app.log${suggestion}`,
+      hint: `Run \`kron logs\` to see its output${suggestion}`,
       details: { isBlocked },
     });
     for (const { reject } of this.#reloadWaiters.splice(0)) reject(error);
