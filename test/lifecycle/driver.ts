@@ -130,7 +130,7 @@ export class Driver {
     if ("after" in when) return { after: when.after * tickMs };
     if ("every" in when) return { every: when.every * tickMs };
     if ("at" in when) return { at: this.#zeroMs + (this.now + when.at) * tickMs };
-    return { cron: `${new Date(this.#zeroMs).getUTCMinutes()} * * * *`, timezone: "UTC" };
+    return { cron: `${new Date(this.#zeroMs).getUTCMinutes() % 30}-59/30 * * * *`, timezone: "UTC" };
   }
 }
 

@@ -18,6 +18,8 @@ export class JobModel extends TimerModel {
   protected declaration: When | undefined;
   /** A new run is never scheduled before this one, which keeps their idempotency keys distinct. */
   protected latest: Work = noWork;
+  /** The latest request's work, which `retry` reopens. Undefined if it was cancelled before it was due, and so has no key to keep. */
+  protected reopenable: Work | undefined;
 
   get #pending(): Run | undefined {
     return this.queue[0];
@@ -47,6 +49,10 @@ export class JobModel extends TimerModel {
     if (unique === "ever" && !this.#isIdFree) return "unchanged";
     if (this.#pending?.isKeyUsed !== false) return this.#request(when, settings);
     this.#edit(settings);
+    // The run keeps its time, so the request's `at` doesn't become the job's.
+    const { scheduledAt, isExact } = this.#pending.work;
+    if (!("at" in when)) this.when = when;
+    else if (this.when === undefined || !("at" in this.when)) this.when = isExact ? { at: scheduledAt } : undefined;
     return "accepted";
   }
 
@@ -93,8 +99,7 @@ export class JobModel extends TimerModel {
     const { last, world } = this;
     if (this.isRetrying(this.#pending)) this.#move({ after: 0 });
     else if (last === undefined || !this.isFinished || last.outcome === "SUCCEEDED") return wrongState;
-    // A job that was cancelled before it was due has no key to reuse.
-    else this.queue.push(this.createRun(world.now, false, last.work.scheduledAt > world.now ? undefined : last.work));
+    else this.queue.push(this.createRun(world.now, false, this.reopenable));
     return "accepted";
   }
 
@@ -127,6 +132,7 @@ export class JobModel extends TimerModel {
   protected override finish(run: Run, outcome: RunOutcome): void {
     this.#useTime(run);
     super.finish(run, outcome);
+    if (!run.hasFollowUp) this.reopenable = run.work.scheduledAt > this.world.now ? undefined : run.work;
     if (!this.isBusy) this.isPaused = false;
   }
 
@@ -152,6 +158,7 @@ export class JobModel extends TimerModel {
     const run = this.createRun(this.#dueAt(when), true);
     run.work.isExact = this.#isExact(when);
     this.queue.push(run);
+    if (this.active !== undefined) this.active.run.hasFollowUp = true;
     if (older !== undefined) this.cancelQueued(older);
     return "changed";
   }

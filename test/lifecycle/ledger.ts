@@ -4,8 +4,8 @@ import { NonRetriableError, type RunContext, SnoozeError } from "../../src/index
 import type { Ending } from "./sequence.ts";
 import type { Attempt, Observation } from "./timer-model.ts";
 
-/** The length of a tick. */
-export const tickMs = 3_600_000;
+/** The length of a tick. It's less than an hour because Kron holds jobs for a minute after the clock jumps that far. */
+export const tickMs = 1_800_000;
 
 interface Entry {
   readonly context: RunContext;

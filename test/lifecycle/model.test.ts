@@ -37,4 +37,40 @@ test("a new job starts even if the call queued behind it changes nothing", () =>
 test("a snoozed job is waiting once it's due, even if nothing has been written since", () =>
   check(calls(scheduleNow), calls({ id, op: "end", ending: "snooze" }), { op: "pauseAll" }, { op: "advance" }));
 
+test("retry reopens a cancelled follow-up, even though the run ahead of it finished later", () =>
+  check(
+    calls(scheduleNow),
+    calls({ id, op: "enqueue", when: { after: 1 }, settings, unique: "waiting" }),
+    calls({ id, op: "cancel", abort: true }),
+    calls({ id, op: "retry" }),
+  ));
+
+test("schedule moves a job to an `at` that an earlier coalesced request didn't get", () =>
+  check(
+    calls({ id, op: "enqueue", when: { at: 2 }, settings, unique: "waiting" }),
+    calls({ id, op: "enqueue", when: { at: 1 }, settings, unique: "waiting" }),
+    calls({ id, op: "schedule", when: { at: 1 }, settings, declare: false }),
+    { op: "advance" },
+  ));
+
+test("retry reopens a timer's dead run after a skipped occurrence", () =>
+  check(
+    calls({ id: "timer", op: "schedule", when: { cron: true }, settings, declare: false }),
+    { op: "advance" },
+    { op: "advance" },
+    calls({ id: "timer", op: "end", ending: "die" }),
+    calls({ id: "timer", op: "retry" }),
+  ));
+
+test("eviction doesn't lose an edit that was made while a superseded attempt was running", () => {
+  const steps = [
+    calls(scheduleNow),
+    calls(scheduleNow),
+    calls({ id, op: "cancel" }),
+    calls({ id, op: "update", settings: { payload: "b" } }),
+    calls({ id, op: "end", ending: "die" }),
+  ];
+  return checkSequence({ seed: 0, hangs: false, evicts: true, steps }, new Embedded());
+});
+
 test.run();

@@ -2,7 +2,7 @@
  * Random sequences of lifecycle operations. A step never depends on the steps before it, so any subset of a sequence is valid too, which
  * is what makes shrinking possible.
  *
- * Time is counted in ticks of one hour. Every delay is a whole number of ticks, so the seconds that a sequence takes to run don't matter.
+ * Time is counted in ticks of 30 minutes. Every delay is a whole number of ticks, so the seconds that a sequence takes to run don't matter.
  */
 
 import { Seeded } from "../support/seeded.ts";
@@ -104,11 +104,14 @@ function generateCall(random: Seeded, id: string): Call {
     isRecurring(id)
       ? random.pick([{ cron: true }, { cron: true }, { every: 1 }, { every: 2 }])
       : random.pick([{ after: 0 }, { after: 0 }, { after: 1 }, { after: 2 }, { at: -1 }, { at: 0 }, { at: 1 }]);
+  // A job that's already past its cutoff is missed either right away or when it could start, and the lifecycle doesn't say which. We
+  // therefore never combine a past time with a cutoff, including one that the job may already have.
+  const isPast = (time: When): boolean => "at" in time && time.at < 0;
+  const notPast = (time: When): When => (isPast(time) ? { at: 0 } : time);
   const request = (): { when: When; settings: Settings } => {
     const time = when();
     const maxAttempts = random.pick([1, 2, 2, 3]);
-    // A job that's already past its cutoff is missed either right away or when it could start, and the lifecycle doesn't say which.
-    const hasCutoff = !isRecurring(id) && !("at" in time && time.at < 0) && random.chance(0.25);
+    const hasCutoff = !isRecurring(id) && !isPast(time) && random.chance(0.25);
     return { when: time, settings: { payload: payload(), maxAttempts, timesOut: random.chance(0.1), hasCutoff } };
   };
   const action = (op: Action): Call =>
@@ -118,7 +121,7 @@ function generateCall(random: Seeded, id: string): Call {
     [jobsOnly(5), () => ({ id, op: "enqueue", ...request(), unique: "ever" })],
     [jobsOnly(6), () => ({ id, op: "enqueue", ...request(), unique: "waiting" })],
     [12, () => ({ id, op: "schedule", ...request(), declare: random.chance(0.35) })],
-    [3, () => ({ id, op: "update", when: when() })],
+    [3, () => ({ id, op: "update", when: notPast(when()) })],
     [3, () => ({ id, op: "update", settings: { payload: payload() } })],
     [2, () => ({ id, op: "update", settings: { maxAttempts: random.int(1, 3) } })],
     [isRecurring(id) ? 1 : 4, () => action("promote")],

@@ -41,6 +41,8 @@ export interface Run {
   snoozes: number;
   isSnoozed: boolean;
   isCancelled: boolean;
+  /** Whether a newer request arrived while the run was active. */
+  hasFollowUp?: boolean;
 }
 
 /** An attempt, as its handler sees it. */

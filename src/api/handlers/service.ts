@@ -1,8 +1,8 @@
 /** Builds a runtime's socket methods, one per operation, validating each input against the operations table. */
 
+import { canReopen } from "../../core/apply/apply-run.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
-import { isOneShot } from "../../core/plan/recurrence.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { formatPause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
@@ -253,10 +253,10 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
 function isDead(state: State, timerIndex: number): boolean {
   const { timers } = state;
   if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;
-  const [status, lastOutcome] = [timers.status.get(timerIndex), timers.lastOutcome.get(timerIndex)];
+  const status = timers.status.get(timerIndex);
   if (isFinishedStatus(status)) return finishedStateOf(status) === "dead";
   if (timers.dismissedAtMs.get(timerIndex) !== 0) return false;
-  return outcomeOf(lastOutcome) === "DEAD" && !isOneShot(state.definitionOf(timerIndex));
+  return !state.isJob(timerIndex) && canReopen(state, timerIndex);
 }
 
 function emptyView(task: string) {

@@ -36,6 +36,13 @@ export function isPendingLater(state: State, timerIndex: number, nowMs: number):
   return (pendingRunOf(state, timerIndex)?.retryAtMs ?? state.timers.nextAtMs.get(timerIndex)) > nowMs;
 }
 
+/** Returns the scheduled time of the job's pending run, or undefined if there's none or it has already started. */
+export function unstartedDueMs(state: State, timerIndex: number): number | undefined {
+  const run = pendingRunOf(state, timerIndex);
+  if (run === undefined) return state.timers.nextAtMs.get(timerIndex) || undefined;
+  return hasStarted(run) ? undefined : run.scheduledAtMs;
+}
+
 function pendingRunOf({ runs }: State, timerIndex: number): Run | undefined {
   return runs.ofTimer(timerIndex).find(({ state }) => state !== "running");
 }
@@ -45,10 +52,7 @@ function pendingRunOf({ runs }: State, timerIndex: number): Run | undefined {
  * gets a new pending run. Returns the runs that it supersedes.
  */
 export function requestRun(job: TimerChange, dueMs: number, keepsDueTime: boolean): readonly Run[] {
-  const { state, timerIndex } = job;
-  const run = pendingRunOf(state, timerIndex);
-  const canReuse = run === undefined ? hasPendingRun(state, timerIndex) : !hasStarted(run);
-  if (!canReuse) return addPendingRun(job, dueMs, keepsDueTime);
+  if (unstartedDueMs(job.state, job.timerIndex) === undefined) return addPendingRun(job, dueMs, keepsDueTime);
   if (!keepsDueTime) movePendingRun(job, dueMs);
   return [];
 }

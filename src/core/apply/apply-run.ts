@@ -7,7 +7,7 @@
 import { assert, unreachable } from "../../primitives/assert.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import type { HistoryDetail } from "../model/history.ts";
-import { type AttemptOutcome, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
+import { type AttemptOutcome, isFinishedStatus, Status } from "../model/outcome.ts";
 import {
   Kind,
   type RunCancelled,
@@ -150,7 +150,8 @@ export function canReopen(state: State, timerIndex: number): boolean {
   const status = timers.status.get(timerIndex);
   if (state.isJob(timerIndex)) return isFinishedStatus(status) && status !== Status.COMPLETED;
   const isIdle = status !== Status.CANCELLED && timers.liveRuns.get(timerIndex) === 0;
-  return isIdle && outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD";
+  // `lastOutcome` won't do, because an occurrence that was skipped or missed since then overwrites it.
+  return isIdle && timers.reopenScheduledAtMs.get(timerIndex) !== 0;
 }
 
 function reopen(state: State, atMs: number, [, timer, payload, startedBy = ""]: RunReopened): Run | Rejection {

@@ -47,6 +47,7 @@ import {
   pinPayload,
   reactivate,
   requestRun,
+  unstartedDueMs,
 } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
 import {
@@ -172,6 +173,7 @@ function create(state: State, atMs: number, record: TimerCreated, applied: Appli
   if (existing === undefined) timers.status.set(timerIndex, Status.ACTIVE);
   // A job's latest due time may have been bumped to just after now.
   else reuseId(state, timerIndex, isOneShot(definition) ? atMs + 1 : Math.min(atMs, (nextAtMs || atMs + 1) - 1));
+  if (existing !== undefined) forgetFailedJob(state, timerIndex, definition);
   setDefinition(state, timerIndex, definition);
   // Any runs that the ID still has are already cancelled, so there's nothing for this to supersede.
   if (isOneShot(definition)) addPendingRun({ state, atMs, timerIndex, applied }, nextAtMs);
@@ -197,6 +199,11 @@ function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
   timers.aheadToMs.set(timerIndex, 0);
 }
 
+/** If a job is about to become a recurring timer, `retry` no longer applies to the job's last run. */
+function forgetFailedJob(state: State, timerIndex: number, definition: TimerDefinition): void {
+  if (state.isJob(timerIndex) && !isOneShot(definition)) setReopenable(state, timerIndex, 0, 0);
+}
+
 /** Starts a recurring schedule. The definition must already be in place. */
 function startSchedule(state: State, atMs: number, timerIndex: number, nextAtMs: number): void {
   const { timers } = state;
@@ -204,6 +211,15 @@ function startSchedule(state: State, atMs: number, timerIndex: number, nextAtMs:
   timers.nextAtMs.set(timerIndex, state.runsLeftOf(timerIndex) === 0 ? 0 : nextAtMs);
   timers.rank.set(timerIndex, state.recordCount);
   ensureNextDueTime(state, timerIndex, atMs);
+}
+
+/** Returns the anchor to store. A coalesced request that leaves the due time alone mustn't make its own `at` the job's current one. */
+function anchorAfter({ state, timerIndex }: TimerChange, record: TimerUpdated, { schedule }: TimerDefinition): number {
+  const { 3: anchorMs } = record;
+  if (intentOf(record) !== JobIntent.COALESCE || schedule.kind !== "at" || !state.isJob(timerIndex)) return anchorMs;
+  const dueMs = unstartedDueMs(state, timerIndex);
+  if (dueMs === undefined) return anchorMs;
+  return state.definitionOf(timerIndex).schedule.kind === "at" ? state.timers.anchorMs.get(timerIndex) : dueMs;
 }
 
 function intentOf({ 6: intent = JobIntent.MOVE }: TimerUpdated): JobIntent {
@@ -241,13 +257,15 @@ function checkUpdate(
 
 function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejection {
   const { state, atMs, timerIndex } = change;
-  const [, , , anchorMs, nextAtMs, payload, , tags, group, traceparent] = record;
+  const [, , , , nextAtMs, payload, , tags, group, traceparent] = record;
   const { timers } = state;
   const definition = checkUpdate(state, atMs, timerIndex, record);
   if ("kind" in definition) return definition;
   const isEdit = nextAtMs === -1;
+  const anchorMs = anchorAfter(change, record, definition);
   // Runs that this finishes go to the history with the old definition and payload.
   const cancelledRuns = isEdit ? [] : replaceDueTime(change, record, definition);
+  forgetFailedJob(state, timerIndex, definition);
   const hasRunCount = timers.runCounts.has(timerIndex);
   if (hasRunCount && !isSameSeries(state.definitionOf(timerIndex), definition)) timers.runCounts.delete(timerIndex);
   setDefinition(state, timerIndex, definition);

@@ -35,7 +35,8 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   timers.lastTookUs.set(timerIndex, durationUs);
   // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run instead.
   const isSuperseded = run.payload !== null && state.isJob(timerIndex);
-  if (outcome !== "SUCCEEDED" && !isSuperseded) setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
+  if (!state.isJob(timerIndex) && outcome !== "DEAD") setReopenable(state, timerIndex, 0, 0);
+  else if (outcome !== "SUCCEEDED" && !isSuperseded) setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
   const row: HistoryRow = {
     outcome,
     run: run.id,
@@ -56,7 +57,8 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   addHistory(state, timerIndex, row, run.payload);
   if (isOneShot(state.definitionOf(timerIndex))) finishJobIfDone(state, timerIndex, outcome);
   else advanceTimer(state, atMs, run, end.nextAtMs);
-  markEvictableIfDone(state, timerIndex, applied);
+  // A superseded run's row doesn't have the job's current payload. Backdating the finish makes the job count as edited, so it's retained.
+  markEvictableIfDone(state, timerIndex, applied, isSuperseded ? timers.revision.get(timerIndex) - 1 : undefined);
   return run;
 }
 
@@ -165,10 +167,15 @@ export function countRuns(state: State, timerIndex: number, count: number): void
 }
 
 /** Call when a timer or one of its runs finishes. A finished timer with no live runs may be evicted, oldest first. */
-export function markEvictableIfDone(state: State, timerIndex: number, applied: Applied): void {
+export function markEvictableIfDone(
+  state: State,
+  timerIndex: number,
+  applied: Applied,
+  record = state.recordCount,
+): void {
   const { timers, evictable } = state;
   if (!isFinishedStatus(timers.status.get(timerIndex)) || timers.liveRuns.get(timerIndex) > 0) return;
-  evictable.add(timerIndex, state.recordCount);
+  evictable.add(timerIndex, record);
   applied.evictable.push(timerIndex);
 }
 

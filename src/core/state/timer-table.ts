@@ -80,7 +80,10 @@ export class TimerTable {
   readonly rank = floatColumn();
   /** The result of `declaredTimeOf` for a job's latest declaration, or 0 if it was never declared. */
   readonly declaredTime = floatColumn();
-  /** The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. */
+  /**
+   * The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. For a recurring timer, both are 0
+   * unless its last run is dead.
+   */
   readonly reopenScheduledAtMs = floatColumn();
   readonly reopenKeyRun = floatColumn();
   /** When a recurring timer's failures were dismissed, or 0 if they weren't. Its next success, death, or miss resets this. */

@@ -142,7 +142,7 @@ export class RunCommands {
     const { timers } = this.#engine.data;
     const timerId = timers.idOf(timerIndex) as string;
     const seq = timers.lastRow.get(timerIndex);
-    const row = await newestRun(this.#history, { timerId, below: seq + 1, above: seq - 1 });
+    const row = await newestRun(this.#history, { timerId, below: seq + 1, outcomes: ["DEAD"] });
     if (row === undefined && (await this.#history.gaps()).isDamaged) {
       throw new KronError(
         "KRON_SNAPSHOT_CORRUPT",
