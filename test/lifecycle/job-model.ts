@@ -62,8 +62,12 @@ export class JobModel extends TimerModel {
           isSame(when, other),
         )
       : "at" in when && isSame(when, this.when) && !this.#isIdFree;
+    const isRestored = isDeclaration && !isSame(when, this.when);
     if (isDeclaration) this.when = this.declaration = when;
-    return isSameTime ? this.#edit(settings) : this.#request(when, settings);
+    if (!isSameTime) return this.#request(when, settings);
+    const result = this.#edit(settings);
+    // A declaration puts its own time back in the job's options, though it doesn't move the run.
+    return isRestored && result === "unchanged" ? "accepted" : result;
   }
 
   update(when: When | undefined, changes: Partial<Settings>): Result {
