@@ -89,7 +89,8 @@ export function App(): VNode | null {
 function Page({ route }: { readonly route: Route }): VNode {
   const { pulse, times } = usePageState();
   const main = useRef<HTMLElement>(null);
-  const hash = location.hash;
+  // Not `location.hash`, which changes before `route` does. Mixing the two would load the old screen under the new URL.
+  const { hash } = route;
   // Keys the screen, so its state (such as an open dialog) survives as long as it shows the same resource.
   const screenKey = JSON.stringify([route.screen, route.id, route.query.get("run"), route.query.get("tenant")]);
   const live = useLive(hash, async () => ({

@@ -4,6 +4,8 @@ import type { GroupKey } from "../src/api/dashboard/responses.ts";
 
 /** A parsed URL fragment. `#/timer/report?zone=UTC` has the screen `timer`, the ID `report`, and one query parameter. */
 export interface Route {
+  /** The fragment as it appears in the URL. */
+  readonly hash: string;
   readonly screen: string;
   readonly id: string;
   readonly query: URLSearchParams;
@@ -14,10 +16,12 @@ export type Query = Readonly<Record<string, string | undefined>>;
 
 /** Parses the current URL. `#/now` is a legacy alias for `#/overview`. */
 export function currentRoute(): Route {
-  const [, screen = "", id = "", query] = /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
+  const { hash } = location;
+  const [, screen = "", id = "", query] = /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(hash) ?? [];
   // Unlike `decodeURIComponent()`, this tolerates a URL that was truncated in the middle of an escape sequence.
   const decoded = new URLSearchParams(`id=${id.replaceAll("+", "%2B").replaceAll("&", "%26")}`).get("id") ?? "";
   return {
+    hash,
     screen: screen === "" || screen === "now" ? "overview" : screen,
     id: decoded,
     query: new URLSearchParams(query),

@@ -387,6 +387,24 @@ test(
   },
 );
 
+test("files", "a refresh that finishes during navigation doesn't leave the old queue on screen", async (app, queue) => {
+  const next = app.addQueue();
+  await app.open(`queue/${queue}`);
+  // Changes the URL just before a refresh is rendered, and dispatches `hashchange` in a later task, as the browser does.
+  await rig.page.evaluate(`new Promise((resolve) => {
+    const { json } = Response.prototype;
+    Response.prototype.json = async function () {
+      const body = await json.call(this);
+      if (!this.url.endsWith("call=queue.details")) return body;
+      Response.prototype.json = json;
+      history.pushState(null, "", "#/queue/${next}");
+      setTimeout(() => resolve(dispatchEvent(new Event("hashchange"))));
+      return body;
+    };
+  })`);
+  assert.is(await rig.page.locator("main:not([aria-busy=true]) h1").textContent(), next);
+});
+
 test("files", "jobs can be found, selected, and retried with the keyboard alone", async (app, queue) => {
   const { page } = rig;
   const id = await app.addJob(queue, "dead");
