@@ -63,6 +63,8 @@ export class Embedded implements Deployment {
   async start(ledger: Ledger): Promise<void> {
     this.#app = new App({ dataDir: this.#dataDir, clock: this.#clock, ipc: false }, ledger);
     await this.#app.start();
+    // The model assumes that "now" is never the first millisecond of a tick, which is where every `at` falls.
+    await this.settle();
   }
 
   advance(): Promise<void> {
