@@ -62,6 +62,18 @@ test("retry reopens a timer's dead run after a skipped occurrence", () =>
     calls({ id: "timer", op: "retry" }),
   ));
 
+test("finished waits for a due occurrence, even if an older one is skipped first", () =>
+  check(
+    calls({ id: "timer", op: "schedule", when: { cron: true }, settings, declare: false }),
+    { op: "advance" },
+    { op: "pauseAll" },
+    { op: "advance" },
+    calls({ id: "timer", op: "end", ending: "die" }),
+    { op: "advance" },
+    { op: "finished", id: "timer" },
+    { op: "resumeAll" },
+  ));
+
 test("eviction doesn't lose an edit that was made while a superseded attempt was running", () => {
   const steps = [
     calls(scheduleNow),

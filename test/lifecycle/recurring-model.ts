@@ -114,6 +114,7 @@ export class RecurringModel extends TimerModel {
     if (queue[0] !== undefined) return queue[0].dueAt <= world.now ? queue.shift() : undefined;
     if (this.isPaused || this.nextAt === undefined) return undefined;
     if (this.#interval === undefined) for (; this.nextAt <= this.busyUntil; this.nextAt++) this.record("MISSED");
+    this.notify();
     const { nextAt } = this;
     if (nextAt > world.now) return undefined;
     this.#skipDue(this.#dueCount - 1);

@@ -2,7 +2,7 @@
 
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { Status } from "../../core/model/outcome.ts";
+import { outcomeOf, Status } from "../../core/model/outcome.ts";
 import { parseRunId } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -72,9 +72,9 @@ export async function waitForRunResult(
   const timerId = timers.idOf(timerIndex) ?? "";
   const reference = timers.reference(timerIndex);
   const rowBefore = timers.lastRow.get(timerIndex);
-  // A recurring timer with a backlog always has a due occurrence, so only wait for the first.
-  const isWaiting = (): boolean =>
-    run === undefined && timers.lastRow.get(timerIndex) === rowBefore && isDue(data, timerIndex, engine.clock.nowMs());
+  const hasRun = (): boolean => timers.lastRow.get(timerIndex) !== rowBefore && !wasLastSkipped(data, timerIndex);
+  // A recurring timer with a backlog always has a due occurrence, so only wait for the first one that runs.
+  const isWaiting = (): boolean => run === undefined && !hasRun() && isDue(data, timerIndex, engine.clock.nowMs());
   while (timers.resolve(reference) === timerIndex && (isPending(data, timerIndex, run) || isWaiting()))
     await nextTimerEvent(events, timerId, signal);
   const timerExists = timers.resolve(reference) === timerIndex;
@@ -128,6 +128,11 @@ function toResultEntry(row: FinishedRun): HistoryEntry {
   const entry = viewRow(row.timerId, row);
   // Cancelling a recurring timer records its due occurrences as missed. Report that to the caller as a cancellation.
   return entry.outcome === "MISSED" && entry.reason === "cancelled" ? { ...entry, outcome: "CANCELLED" } : entry;
+}
+
+function wasLastSkipped({ timers }: State, timerIndex: number): boolean {
+  const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
+  return outcome === "MISSED" || outcome === "SKIPPED_OVERLAP";
 }
 
 function isDue({ timers }: State, timerIndex: number, nowMs: number): boolean {
