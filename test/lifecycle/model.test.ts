@@ -74,6 +74,17 @@ test("finished waits for a due occurrence, even if an older one is skipped first
     { op: "resumeAll" },
   ));
 
+test("a snapshot matches the journal after a superseded attempt finishes behind another job", () =>
+  check(
+    calls(scheduleNow),
+    calls(scheduleNow),
+    calls({ id, op: "cancel" }),
+    calls({ id, op: "update", settings: { payload: "b" } }),
+    calls({ ...scheduleNow, id: "job-2" }),
+    calls({ id: "job-2", op: "end", ending: "succeed" }),
+    calls({ id, op: "end", ending: "die" }),
+  ));
+
 test("eviction doesn't lose an edit that was made while a superseded attempt was running", () => {
   const steps = [
     calls(scheduleNow),

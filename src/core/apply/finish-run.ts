@@ -57,8 +57,10 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   addHistory(state, timerIndex, row, run.payload);
   if (isOneShot(state.definitionOf(timerIndex))) finishJobIfDone(state, timerIndex, outcome);
   else advanceTimer(state, atMs, run, end.nextAtMs);
-  // A superseded run's row doesn't have the job's current payload. Backdating the finish makes the job count as edited, so it's retained.
-  markEvictableIfDone(state, timerIndex, applied, isSuperseded ? timers.revision.get(timerIndex) - 1 : undefined);
+  // A superseded run's row doesn't have the job's current payload, so no row may have an edit made since the last request. Backdating the
+  // finish to that request makes such a job count as edited after it finished, which keeps it in memory.
+  const mayLackEdit = isSuperseded && timers.revision.get(timerIndex) > timers.rank.get(timerIndex);
+  markEvictableIfDone(state, timerIndex, applied, mayLackEdit ? timers.rank.get(timerIndex) : undefined);
   return run;
 }
 
