@@ -5,7 +5,7 @@ import { type HistorySource, newestRun } from "../../core/model/history.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
 import { noPayload } from "../../core/model/payload.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
-import { formatRunId, isBackingOff, parseRunId, type Run } from "../../core/model/run.ts";
+import { formatRunId, isBackingOff, keyRunOf, parseRunId, type Run } from "../../core/model/run.ts";
 import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
 import { isPrivilegeChange } from "../../core/policy/privileges.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -142,7 +142,10 @@ export class RunCommands {
     const { timers } = this.#engine.data;
     const timerId = timers.idOf(timerIndex) as string;
     const seq = timers.lastRow.get(timerIndex);
-    const row = await newestRun(this.#history, { timerId, below: seq + 1, outcomes: ["DEAD"] });
+    const newest = await newestRun(this.#history, { timerId, below: seq + 1, outcomes: ["DEAD"] });
+    // If the run's own row is unreadable, this is an older run's.
+    const keyRun = newest && keyRunOf({ id: newest.run, isManual: newest.isManual, metadata: newest.detail });
+    const row = keyRun === timers.reopenKeyRun.get(timerIndex) ? newest : undefined;
     if (row === undefined && (await this.#history.gaps()).isDamaged) {
       throw new KronError(
         "KRON_SNAPSHOT_CORRUPT",

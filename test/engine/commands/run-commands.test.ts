@@ -1,6 +1,7 @@
 import { Readable } from "node:stream";
 import * as assert from "uvu/assert";
 import { overlapPolicies } from "../../../src/core/model/definition.ts";
+import type { HistoryFilter } from "../../../src/core/model/history.ts";
 import { toLoggedPayload } from "../../../src/core/model/payload.ts";
 import { formatRunId } from "../../../src/core/model/run.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
@@ -180,6 +181,19 @@ test("retry() fails with a hint if the dead run's payload can't be read", async 
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
   assert.match(error.hint ?? "", /`kron timer trigger --payload …`/);
   assert.is(rig.engine.data.runs.size, 0);
+});
+
+test("retry() doesn't fall back to an older dead run's payload", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
+  await rig.settle(rig.commands.trigger("t", "old", 8));
+  await rig.settle(rig.commands.trigger("t", "new", 8));
+  const read = rig.runHistory.read.bind(rig.runHistory);
+  const damaged = Object.assign(rig.runHistory, {
+    missingRows: 1,
+    read: (filter: HistoryFilter) => read({ ...filter, below: 2 }),
+  });
+  await assertRejects(rig, new RunCommands(rig.engine, rig.commands, damaged).retry("t"), "KRON_SNAPSHOT_CORRUPT");
 });
 
 test("retry() completes a dead job, after which further retries are rejected", async () => {
