@@ -88,6 +88,17 @@ interface ScheduleCall {
   readonly attach: ((timerIndex: number) => void) | undefined;
 }
 
+/** The arguments of `trigger`. */
+interface TriggerCall {
+  readonly id: string;
+  readonly payload: unknown;
+  readonly payloadBytes: number;
+  readonly requestId: string | undefined;
+  readonly by: string | undefined;
+  readonly traceparent: string | undefined;
+  readonly allowed: AllowedTargets | undefined;
+}
+
 /** A `schedule` call that's waiting for the timer's lock. A later call can replace it. */
 interface PendingSchedule {
   call: ScheduleCall;
@@ -410,18 +421,32 @@ export class Commands {
   ): Promise<TriggerResult> {
     const originalRun = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
     if (originalRun !== undefined) return this.#triggerResult(id, originalRun);
-    // Yielding when there's nothing to wait for would let later calls overtake this one.
-    const unlocked = this.#locks.waitFor(id);
-    if (unlocked !== undefined) await unlocked;
-    const restoring = this.#engine.finishedTimers.restore(id);
-    if (restoring !== undefined) await restoring;
+    const call: TriggerCall = { id, payload, payloadBytes, requestId, by, traceparent, allowed };
+    const { data } = this.#engine;
+    const timerIndex = this.#timers.indexOf(id);
+    const isRecurring = timerIndex !== undefined && !data.isJob(timerIndex);
+    if (isRecurring && this.#locks.whenUnlocked(id) === undefined) return this.#triggerRecurring(call);
+    // A recurring timer's trigger releases the lock as soon as it's proposed, so that a burst of them shares a log entry.
+    const { result } = await this.#withLock<{ result: TriggerResult | Promise<TriggerResult> }>(id, async () => ({
+      result: data.isJob(findTimer(data, id)) ? await this.#triggerJob(call) : this.#triggerRecurring(call),
+    }));
+    return result;
+  }
+
+  /** Returns the index of the timer to trigger. Throws if it doesn't exist, the log isn't writable, or the caller can't pass a payload. */
+  #findTimerToTrigger({ id, payload, allowed }: TriggerCall): number {
+    const timerIndex = findTimer(this.#engine.data, id);
+    this.#engine.requireWritable();
+    if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(timerIndex), allowed);
+    return timerIndex;
+  }
+
+  async #triggerRecurring(call: TriggerCall): Promise<TriggerResult> {
+    const { id, payload, payloadBytes, requestId, by, traceparent } = call;
     for (let tries = 0; ; tries++) {
-      const timerIndex = findTimer(this.#engine.data, id);
-      this.#engine.requireWritable();
-      if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(timerIndex), allowed);
-      if (this.#engine.data.isJob(timerIndex)) {
-        return this.#withLock(id, () => this.#triggerJob(id, this.planTrigger(payload, by, traceparent), requestId));
-      }
+      const timerIndex = this.#findTimerToTrigger(call);
+      // It may have become a job while the last try was in flight.
+      if (this.#engine.data.isJob(timerIndex)) return this.#withLock(id, () => this.#triggerJob(call));
       this.#checkCanTrigger(id, timerIndex);
       const worker = this.#engine.scheduler.starter.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
@@ -443,8 +468,11 @@ export class Commands {
     }
   }
 
-  async #triggerJob(id: string, plan: ChangePlan, requestId: string | undefined): Promise<TriggerResult> {
+  async #triggerJob(call: TriggerCall): Promise<TriggerResult> {
+    const { id, payload, requestId, by, traceparent } = call;
     const { data } = this.#engine;
+    this.#findTimerToTrigger(call);
+    const plan = this.planTrigger(payload, by, traceparent);
     let liveRun: number | undefined;
     let wasFinished = false;
     const { changed, run } = await this.#change(
@@ -588,7 +616,7 @@ export class Commands {
     return this.#locks.settled();
   }
 
-  /** Calls `change` once the timer's earlier changes have settled, or synchronously if there are none. */
+  /** Calls `change` once the timer's earlier changes have settled, or synchronously if it's in memory and there are none. */
   #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
     return this.#locks.run(id, () => {
       const timerIndex = this.#heldTimers.get(id);
@@ -598,7 +626,10 @@ export class Commands {
         // `change` may not write anything, and then nothing else would wake the scheduler.
         this.#engine.rearm();
       }
-      return this.#engine.finishedTimers.restore(id)?.then(change) ?? change();
+      const { finishedTimers, logWriter } = this.#engine;
+      const restoreAndChange = (): Promise<Result> => finishedTimers.restore(id)?.then(change) ?? change();
+      // For speed, `enqueue` doesn't lock an ID that it's creating, so an unknown job may be in flight.
+      return this.#timers.indexOf(id) === undefined ? logWriter.caughtUp().then(restoreAndChange) : restoreAndChange();
     });
   }
 

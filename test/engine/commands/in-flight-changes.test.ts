@@ -56,6 +56,26 @@ test("enqueue doesn't overtake an earlier cancel or remove", async () => {
   }
 });
 
+test("cancel doesn't overtake a trigger that's waiting for an earlier change", async () => {
+  const rig = new EngineRig();
+  const { commands } = rig;
+  const payloads = recordPayloads(rig);
+  await rig.settle(enqueue(rig, "a", { after: "1m" }));
+  await rig.settle(
+    Promise.all([commands.pause("a"), commands.trigger("a", undefined, 0), commands.cancel("a", false)]),
+  );
+  await rig.clock.advance("2m");
+  assert.equal(payloads, []);
+});
+
+test("cancel doesn't overtake the enqueue that creates the job", async () => {
+  const rig = new EngineRig();
+  const payloads = recordPayloads(rig);
+  await rig.settle(Promise.all([enqueue(rig, "a", { after: "1m" }), rig.commands.cancel("a", false)]));
+  await rig.clock.advance("2m");
+  assert.equal(payloads, []);
+});
+
 test("schedule doesn't overtake an earlier enqueue by replacing a waiting schedule", async () => {
   const rig = new EngineRig();
   const schedule = (payload: string) => rig.schedule("a", { task: "t", after: "1h", payload });
