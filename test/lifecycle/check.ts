@@ -15,7 +15,7 @@ export async function checkSequence(sequence: Sequence, deployment: Deployment):
   const { maxEvictable } = defaultStateLimits;
   // There's no option for this limit, and reaching it would take 10,000 jobs for each finished state.
   if (sequence.evicts) Object.assign(defaultStateLimits, { maxEvictable: 0 });
-  const checker = new Checker(deployment, sequence.hangs && deployment.canHang);
+  const checker = new Checker(deployment, sequence.hangs && deployment.canHang, sequence.evicts);
   try {
     await checker.run(sequence.steps);
     const problems = await deployment.doctor();
@@ -53,10 +53,12 @@ class Checker {
   readonly #deployment: Deployment;
   readonly #ledger: Ledger;
   readonly #driver: Driver;
+  readonly #evicts: boolean;
   /** Every model that agrees with what the deployment has done so far. */
   #models: readonly Model[];
 
-  constructor(deployment: Deployment, hangs: boolean) {
+  constructor(deployment: Deployment, hangs: boolean, evicts: boolean) {
+    this.#evicts = evicts;
     this.#deployment = deployment;
     this.#ledger = new Ledger(deployment.zeroMs, hangs);
     this.#driver = new Driver(() => deployment.api, this.#ledger, deployment.zeroMs);
@@ -144,7 +146,7 @@ class Checker {
       if (agreeing().length === 0) throw new Error(describe());
     }
     if (this.#ledger.violations.length > 0) throw new Error(this.#ledger.violations.join("\n"));
-    this.#models = agreeing();
+    this.#models = distinct(agreeing().flatMap((model) => (this.#evicts ? model.withEvictions() : model)));
   }
 }
 

@@ -21,6 +21,9 @@ export class JobModel extends TimerModel {
   /** The latest request's work, which `retry` reopens. Undefined if it was cancelled before it was due, and so has no key to keep. */
   protected reopenable: Work | undefined;
 
+  /** Whether the job has been evicted since its last run finished. */
+  protected isEvicted = false;
+
   get #pending(): Run | undefined {
     return this.queue[0];
   }
@@ -45,8 +48,18 @@ export class JobModel extends TimerModel {
     return this.#pending === undefined && (this.state === "cancelled" || this.active?.run.isCancelled === true);
   }
 
+  /** Forgets what docs/limits.md says that eviction forgets. Returns false if the job can't be evicted. */
+  evict(): boolean {
+    const isMoved = this.declaration !== undefined && !isSame(this.declaration, this.when);
+    if (this.settings === undefined || this.isBusy || isMoved) return false;
+    this.declaration = undefined;
+    this.isEvicted = true;
+    return true;
+  }
+
   enqueue(when: When, settings: Settings, unique: "ever" | "waiting"): Result {
     if (unique === "ever" && !this.#isIdFree) return "unchanged";
+    if (this.isEvicted && !this.isBusy && !("at" in when) && this.state !== "dead") this.latest = noWork;
     if (this.#pending?.isKeyUsed !== false) return this.#request(when, settings);
     this.#edit(settings);
     // The run keeps its time, so the request's `at` doesn't become the job's.
@@ -135,6 +148,7 @@ export class JobModel extends TimerModel {
 
   protected override finish(run: Run, outcome: RunOutcome): void {
     this.#useTime(run);
+    this.isEvicted = false;
     super.finish(run, outcome);
     if (!run.hasFollowUp) this.reopenable = run.work.scheduledAt > this.world.now ? undefined : run.work;
     if (!this.isBusy) this.isPaused = false;

@@ -45,6 +45,18 @@ export class Model {
     return later.#progress() ? [...outcomes, ...later.race(calls, results)] : outcomes;
   }
 
+  /** Returns this model, along with those that result if some of the finished jobs have been evicted. */
+  withEvictions(): Model[] {
+    let models: Model[] = [this];
+    for (const id of ids.filter((id) => !isRecurring(id))) {
+      models = models.flatMap((model) => {
+        const evicted = clone(model);
+        return (evicted.timer(id) as JobModel).evict() ? [model, evicted] : model;
+      });
+    }
+    return models;
+  }
+
   /** Applies automatic transitions until there are none left. */
   settle(): this {
     while (this.#progress());
