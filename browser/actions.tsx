@@ -226,7 +226,7 @@ function describeTriggeredRun(
   if (entry?.outcome === "DEAD") return ["bad", sentence(`Failed ${times.at(entry.finishedAtMs)}: ${error}`)];
   if (entry !== undefined) return ["warn", `The run was ${outcomeLabels[entry.outcome]}.`];
   const started = `Triggered by you ${times.at(atMs)}.`;
-  if (run?.retryAtMs !== undefined && run.failures.length > 0) {
+  if (run?.state === "retrying" && run.retryAtMs !== undefined && run.failures.length > 0) {
     return [
       "warn",
       sentences(

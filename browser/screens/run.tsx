@@ -385,7 +385,8 @@ function summary({ entry, run, timer, typicalMs }: RunExplanation, times: TimeFo
   const { isManual, dueAtMs = 0 } = entry ?? run ?? {};
   const due = `${isManual ? "Triggered manually" : "Due"} ${times.at(dueAtMs)}`;
   const usually = typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`;
-  if (run?.retryAtMs !== undefined)
+  if (run?.state === "scheduled") return `${due}. Next attempt ${times.relative(run.retryAtMs ?? dueAtMs)}.`;
+  if (run?.state === "retrying" && run.retryAtMs !== undefined)
     return `${due}. Attempt ${run.attempt} of ${run.maxAttempts} failed. Next attempt ${times.relative(run.retryAtMs)}.`;
   if (run?.state === "waiting")
     return sentences(sentence(due), timer?.delayedBy && sentence(`Waiting: ${timer.delayedBy}`));

@@ -44,14 +44,14 @@ const nightly: readonly Row[] = [
 
 const frequent: readonly Row[] = [
   ["price-sync", "stock", "*/15 * * * *", 0.6, { retry: false }],
-  ["reindex-search", "catalogue", "0 */6 * * *", 38],
-  ["marketplace-feed", "catalogue", "30 */2 * * *", 11, { misfire: "skip" }],
+  ["reindex-search", "catalog", "0 */6 * * *", 38],
+  ["marketplace-feed", "catalog", "30 */2 * * *", 11, { misfire: "skip" }],
   ["session-purge", "housekeeping", "0 * * * *", 1.2],
 ];
 
 const busy: readonly Row[] = [
   ["charge-cards", "billing", "*/5 * * * *", 0.2],
-  ["warm-cache", "catalogue", "*/10 * * * *", 0.1],
+  ["warm-cache", "catalog", "*/10 * * * *", 0.1],
 ];
 
 /** Call `open` to simulate the week and start the dashboard. */
