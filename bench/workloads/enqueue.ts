@@ -5,8 +5,8 @@ import { timeMs, type Workload } from "../workload.ts";
 export const workload: Workload = {
   name: "enqueue",
   title: "Enqueuing",
-  description: `Each caller enqueues a job, waits for the acknowledgment, and repeats. We measure one second after a warm-up. No worker is running.
-One caller is limited by the disk's sync time, while 64 can share each sync.`,
+  description: `Each caller enqueues a job, waits for the acknowledgment, and repeats. After a warm-up, we measure for one second.
+No worker is running. One caller is limited by the disk's sync time, while 64 can share each sync.`,
   columns: {
     one: { title: "1 caller", unit: "/s" },
     many: { title: "64 callers", unit: "/s" },

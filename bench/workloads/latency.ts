@@ -8,8 +8,8 @@ export const workload: Workload = {
   name: "latency",
   title: "Latency",
   description: `**Idle** is the time from calling enqueue until the handler starts, for 100 jobs enqueued 10 ms apart. **Burst** is how late
-the handlers start when 5,000 delayed jobs come due at the same instant. A queue that polls mostly shows its polling interval, which you can
-shorten: 1 s for plainjob, 500 ms for pg-boss, and 2 s for Graphile Worker's delayed jobs.`,
+the handlers start when 5,000 delayed jobs come due at the same instant. For a queue that polls, latency mostly reflects the
+polling interval: 1 s for plainjob, 500 ms for pg-boss, and 2 s for Graphile Worker's delayed jobs. You can shorten all but pg-boss's.`,
   columns: {
     idleP50: { title: "Idle p50", unit: "ms" },
     idleP99: { title: "Idle p99", unit: "ms" },

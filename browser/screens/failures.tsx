@@ -51,7 +51,7 @@ function Failures({ list: { count, groupCount, groups, isComplete } }: { readonl
       </StableList>
       <p class="faint below">
         {groupCount > groups.length &&
-          `${pluralize(groupCount - groups.length, "less frequent error isn't", "less frequent errors aren't")} shown. `}
+          `${pluralize(groupCount - groups.length, "other error isn't", "other errors aren't")} shown. `}
         Shows runs that are out of attempts. <a href={searchHref("is:failed")}>Search all failed runs</a>
       </p>
     </>

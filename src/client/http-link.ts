@@ -206,7 +206,7 @@ class RetryLoop {
     const bearer = await token();
     const body = this.#body;
     const headers = {
-      // Without this header, the server responds in Kron for Python's format.
+      // Keeps the server from mistaking this client for Kron for Python, which sends no `User-Agent`.
       "user-agent": "kron",
       accept: isStream ? "text/event-stream" : "application/json",
       ...(lastEventId !== undefined && { "last-event-id": lastEventId }),

@@ -188,7 +188,7 @@ class RunLogIndex {
     return logs.length;
   }
 
-  /** Deletes up to `maxFiles` logs, oldest first, to get under the total limit. Returns how many it deleted. */
+  /** Deletes up to `maxFiles` logs, oldest first, to get under the total limit. Returns how many it tried to delete. */
   trim(maxFiles: number): number {
     if (this.#surplus.length === 0) this.#surplus = this.#findSurplus();
     let removed = 0;

@@ -33,7 +33,7 @@ export function addTimerCommands(program: KronCommand): void {
   addOptionFlags(program.command("explain <cron>"), [...cronOnlyNames, ...recurringOnlyNames])
     .description("Explain a cron expression and preview its schedule")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
-    .option("--timer <id>", "Timer ID to derive the value of H from")
+    .option("--timer <id>", "Timer ID to hash for H fields, which spread load")
     .example('kron explain "0 2 * * *" --tz Europe/Riga', "Check an expression, including daylight saving time changes")
     .example('kron explain "H/15 * * * *" --timer ping --limit 3', "See what H resolves to for a specific timer")
     .withoutServiceDetection()

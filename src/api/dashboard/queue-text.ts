@@ -113,7 +113,7 @@ export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "
   return `${pluralize(waiting, "job is", "jobs are")} waiting and ${running === 0 ? "none are" : pluralize(running, "is", "are")} running.`;
 }
 
-/** Names the concurrency limit that's holding up a queue's waiting jobs, or returns an empty string if none is. */
+/** Says whether a missing process or a concurrency limit is holding up a queue's waiting jobs. Returns an empty string otherwise. */
 export function describeBottleneck({ queue, groups }: QueueDetails): string {
   const { waiting, running, slots, limits, isPaused, processCount } = queue;
   if (waiting === 0 || isPaused) return "";

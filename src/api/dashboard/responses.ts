@@ -37,7 +37,10 @@ export interface GroupKey {
   readonly id: string;
 }
 
-/** The start of a runtime or an attached app. In a cluster or on PostgreSQL, a failover counts as a runtime start. */
+/**
+ * The start of a runtime or an `application` (an attached app or a worker). In a cluster or on PostgreSQL, a failover counts as a runtime
+ * start.
+ */
 export interface ProcessStart {
   readonly kind: "runtime" | "application";
   readonly atMs: number;
@@ -136,7 +139,7 @@ export interface ProcessList {
 
 /** The `overview` response. */
 export interface Overview extends AggregatedResponse {
-  /** Unfinished timers, excluding jobs. */
+  /** Unfinished timers, excluding tasks' jobs. */
   readonly timerCount: number;
   /** True if there are no timers, no jobs, and no history. */
   readonly isEmpty: boolean;
@@ -196,7 +199,7 @@ export interface TimelineRow extends GroupKey {
   readonly schedule?: TimerDefinition["schedule"] | undefined;
   readonly typicalMs?: number | undefined;
   readonly pausedCount: number;
-  /** Runs that are due but haven't started. */
+  /** Timers and jobs that are due but haven't started. Each counts once, however many of its runs are waiting. */
   readonly waitingCount: number;
   readonly waitingSinceMs?: number | undefined;
 }
@@ -271,7 +274,7 @@ export interface TableGroup extends GroupKey {
 
 /** Totals for `timer.table`. */
 export interface TableSummary {
-  /** Excludes jobs, and ignores the query's filters. */
+  /** Excludes tasks' jobs, and ignores the query's filters. */
   readonly counts: TableCounts;
   /** At most 100, and only on the first page of an unfiltered query. Their timers have no rows of their own. */
   readonly groups: readonly TableGroup[];

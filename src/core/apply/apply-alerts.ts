@@ -48,7 +48,7 @@ import { truncateWithEllipsis } from "./error-pattern.ts";
 
 /** A recurring timer without `expect` is late if its run hasn't started this long after its due time. */
 export const defaultLateMs = 15 * 60_000;
-/** A run is slow once it has taken twice as long as the longest success, and at least this much longer. */
+/** A run is slow once it has taken twice as long as the longest successful run, and at least this much longer. */
 const slowMarginMs = 60_000;
 /** Sentinel in the `expectedMs` column: the timer was reported late and hasn't succeeded since. */
 const reportedLate = 1;
@@ -306,7 +306,7 @@ export function slowAtMs(state: State, run: Run): number {
   return longestMs === 0 ? Number.POSITIVE_INFINITY : run.startedAtMs + longestMs + Math.max(longestMs, slowMarginMs);
 }
 
-/** Returns the duration of the longest success, or 0 if there hasn't been one. For a job, that's across all of its task's jobs. */
+/** Returns the duration of the longest successful run, or 0 if there hasn't been one. For a job, that's across all of its task's jobs. */
 function longestMsOf(state: State, timerIndex: number): number {
   if (state.definitionOf(timerIndex).notification !== undefined) return 0;
   const task = taskOfJob(state, timerIndex);

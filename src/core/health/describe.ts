@@ -67,7 +67,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       if (timerId !== undefined || count === 1) {
         return {
           label: "Retrying",
-          title: `${timerId ?? `A ${name} job`} has been retrying for ${age}`,
+          title: `${timerId ?? `1 ${name} job`} has been retrying for ${age}`,
           ...withError("Its attempts keep failing", error),
           nextStep: "Fix the cause before it runs out of attempts.",
         };
@@ -86,7 +86,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       const expectation = {
         expect: `but expected to finish within ${limitText}`,
         timeout: `although its timeout is ${limitText}`,
-        longest: `but its longest success took ${limitText}`,
+        longest: `but its longest successful run took ${limitText}`,
         none: "and it has never succeeded",
       }[limit];
       const subject =

@@ -138,7 +138,7 @@ export interface LongAttempt {
 export interface RecentRuns {
   /** Newest first, up to `thresholds.maxSample`. */
   readonly runs: readonly RecentRun[];
-  /** The longest success seen, or undefined if there was none. */
+  /** The longest successful run seen, or undefined if there was none. */
   readonly longestMs: number | undefined;
   /** The newest dead run's error. */
   readonly error: string | undefined;

@@ -105,7 +105,7 @@ export type IssueDetails =
       readonly count: number;
       readonly jobId: string;
       readonly runId: string;
-      /** What it overran: `expect.within`, `timeout`, or the longest success. `none` means that it has never succeeded. */
+      /** What it overran: `expect.within`, `timeout`, or the longest successful run. `none` means that it has never succeeded. */
       readonly limit: "expect" | "timeout" | "longest" | "none";
       readonly limitMs: number;
       readonly process?: string;

@@ -9,7 +9,7 @@ export const thresholds = {
   failureRate: { windowMs: 15 * minuteMs, minDeaths: 3, raiseAt: 0.1, clearBelow: 0.05 },
   retryStorm: { windowMs: 10 * minuteMs, minJobs: 10, raiseAt: 0.25, clearBelow: 0.1 },
   stuckRetryMs: hourMs,
-  /** Without `expect` or `timeout`, a hung attempt has taken twice as long as the longest success, and at least this much longer. */
+  /** Without `expect` or `timeout`, an attempt is hung at twice the longest successful run, and at least this much beyond it. */
   hungMarginMs: minuteMs,
   hungWithoutSuccessMs: hourMs,
   /** Kron stops an attempt at its timeout plus grace period, and needs a moment to record that. */

@@ -224,7 +224,7 @@ function detailOf(event: NotifyEvent, timer: NotifiedTimer, zoneOf: ZoneOf): str
     dead: `due ${since}, ${runId}`,
     missed: `due ${since}`,
     late: `due ${since}, ${expected}`,
-    slow: `started ${since}, ${runId}; the longest success took ${formatShortDuration(Math.max(1_000, longestMs))}`,
+    slow: `started ${since}, ${runId}; the longest successful run took ${formatShortDuration(Math.max(1_000, longestMs))}`,
     "node-lost": `since ${since}`,
     "quorum-lost": `since ${since}`,
     recovered: `the problem started ${since}`,

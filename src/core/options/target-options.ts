@@ -134,7 +134,7 @@ export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = 
   isolate: { type: oneOf("kind", isolations), help: "where it runs (default: thread)", requires: "module" },
   maxHeap: { type: size, help: "the thread's heap limit, such as 256MB", requires: "module" },
   maxRunsPerThread: { type: integer(1), help: "replace the thread after this many attempts", requires: "module" },
-  maxMemory: { type: size, help: "the host process's memory limit, such as 512MB", requires: "module" },
+  maxMemory: { type: size, help: "run it in a child process with a memory limit, such as 512MB", requires: "module" },
   http: {
     type: either(string("url"), object(httpProperties)),
     help: "send an HTTP request; a string is the URL for a GET",

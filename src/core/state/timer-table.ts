@@ -74,7 +74,7 @@ export class TimerTable {
   readonly aheadToMs = floatColumn();
   /** When Kron started waiting for the next success, or 0 if it isn't waiting for one. See `apply-alerts.ts`. */
   readonly expectedMs = floatColumn();
-  /** The duration of the longest success. Only tracked while a rule subscribes to `slow`. */
+  /** The duration of the longest successful run. Only tracked while a rule subscribes to `slow`. */
   readonly longestMs = floatColumn();
   /** The sequence number of the record that last set the schedule or a job's due time. It breaks ties between equal due times. */
   readonly rank = floatColumn();

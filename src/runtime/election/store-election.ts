@@ -161,7 +161,7 @@ export class StoreElection implements Election {
   }
 }
 
-/** Throws `KRON_STORE_UNUSABLE` if the database could lose committed changes in a crash. */
+/** Throws `KRON_STORE_UNUSABLE` if `synchronous_commit` is off. Other unsafe settings, such as `fsync = off`, don't block startup. */
 async function requireSafeCommits(database: Database): Promise<void> {
   const problem = (await findProblems(database)).find(({ name }) => name === "synchronous_commit");
   if (problem !== undefined) throw new KronError("KRON_STORE_UNUSABLE", problem.message, { hint: problem.hint });

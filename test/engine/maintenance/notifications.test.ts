@@ -500,7 +500,10 @@ test("reports a run once when it takes twice as long as the slowest success", as
     "04:38:10 slow 1 t",
     "04:50:10 recovered 1 t",
   ]);
-  assert.match(rig.sent[2]?.text ?? "", /started 2026-01-01 04:00:00 UTC, run_\w+; the longest success took 19m/);
+  assert.match(
+    rig.sent[2]?.text ?? "",
+    /started 2026-01-01 04:00:00 UTC, run_\w+; the longest successful run took 19m/,
+  );
   assert.is(rig.engine.data.alerts.slowRuns.size, 0);
 });
 
