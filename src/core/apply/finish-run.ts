@@ -57,10 +57,11 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   addHistory(state, timerIndex, row, run.payload);
   if (isOneShot(state.definitionOf(timerIndex))) finishJobIfDone(state, timerIndex, outcome);
   else advanceTimer(state, atMs, run, end.nextAtMs);
+  markEvictableIfDone(state, timerIndex, applied);
   // A superseded run's row doesn't have the job's current payload, so no row may have an edit made since the last request. Backdating the
   // finish to that request makes such a job count as edited after it finished, which keeps it in memory.
-  const mayLackEdit = isSuperseded && timers.revision.get(timerIndex) > timers.rank.get(timerIndex);
-  markEvictableIfDone(state, timerIndex, applied, mayLackEdit ? timers.rank.get(timerIndex) : undefined);
+  const rank = timers.rank.get(timerIndex);
+  if (isSuperseded && rank !== 0 && timers.revision.get(timerIndex) > rank) state.evictable.backdate(timerIndex, rank);
   return run;
 }
 
@@ -169,15 +170,10 @@ export function countRuns(state: State, timerIndex: number, count: number): void
 }
 
 /** Call when a timer or one of its runs finishes. A finished timer with no live runs may be evicted, oldest first. */
-export function markEvictableIfDone(
-  state: State,
-  timerIndex: number,
-  applied: Applied,
-  record = state.recordCount,
-): void {
+export function markEvictableIfDone(state: State, timerIndex: number, applied: Applied): void {
   const { timers, evictable } = state;
   if (!isFinishedStatus(timers.status.get(timerIndex)) || timers.liveRuns.get(timerIndex) > 0) return;
-  evictable.add(timerIndex, record);
+  evictable.add(timerIndex, state.recordCount);
   applied.evictable.push(timerIndex);
 }
 

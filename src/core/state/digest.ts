@@ -28,9 +28,7 @@ export function digest(state: State): string {
   const queues = state.queues.lists();
   if (queues !== undefined) hasher.value(queues);
   // This order determines which timer is evicted next and which index is reused next, so it's part of the state.
-  // A backdated job (see `finishRun`) is out of order until a snapshot is loaded.
-  const { evictable } = state;
-  hasher.value([...evictable.keys()].sort((a, b) => (evictable.get(a) ?? 0) - (evictable.get(b) ?? 0) || a - b));
+  hasher.value([...state.evictable.keys()]);
   hasher.value(state.tombstones.head);
   for (const part of state.tombstones.parts()) hasher.value(part);
   hasher.number(state.format);

@@ -226,6 +226,23 @@ export class EvictableTimers {
     this.#size += 1;
   }
 
+  /** Gives a timer an earlier record number. The list stays sorted, because that's the order it has when loaded from a snapshot. */
+  backdate(timerIndex: number, record: number): void {
+    if (!this.has(timerIndex)) return;
+    this.delete(timerIndex);
+    let [before, after] = [this.#last, 0];
+    while (before !== 0 && this.#records.get(before - 1) > record)
+      [before, after] = [this.#previous.get(before - 1), before];
+    this.#records.set(timerIndex, record);
+    this.#previous.set(timerIndex, before);
+    this.#next.set(timerIndex, after);
+    if (before === 0) this.#first = timerIndex + 1;
+    else this.#next.set(before - 1, timerIndex + 1);
+    if (after === 0) this.#last = timerIndex + 1;
+    else this.#previous.set(after - 1, timerIndex + 1);
+    this.#size += 1;
+  }
+
   delete(timerIndex: number): void {
     if (!this.has(timerIndex)) return;
     const before = this.#previous.get(timerIndex);
