@@ -629,7 +629,8 @@ export class Commands {
       const { finishedTimers, logWriter } = this.#engine;
       const restoreAndChange = (): Promise<Result> => finishedTimers.restore(id)?.then(change) ?? change();
       // For speed, `enqueue` doesn't lock an ID that it's creating, so an unknown job may be in flight.
-      return this.#timers.indexOf(id) === undefined ? logWriter.caughtUp().then(restoreAndChange) : restoreAndChange();
+      const mayBeInFlight = this.#timers.indexOf(id) === undefined && logWriter.hasPending(Kind.TIMER_CREATED);
+      return mayBeInFlight ? logWriter.caughtUp().then(restoreAndChange) : restoreAndChange();
     });
   }
 
