@@ -52,7 +52,6 @@ export class JobModel extends TimerModel {
   evict(): boolean {
     const isMoved = this.declaration !== undefined && !isSame(this.declaration, this.when);
     if (this.settings === undefined || this.isBusy || isMoved) return false;
-    this.declaration = undefined;
     this.isEvicted = true;
     return true;
   }

@@ -4,6 +4,7 @@ import { taskHashOf } from "../../primitives/hash.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import type { TimerRestored } from "../model/record.ts";
 import { isOneShot } from "../plan/recurrence.ts";
+import { declaredTimeOf } from "../plan/schedule-plan.ts";
 import type { State } from "../state/state.ts";
 import type { NamedTombstone, Tombstone } from "../state/tombstones.ts";
 import { type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
@@ -60,6 +61,7 @@ function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDef
     lastRow: timers.lastRow.get(timerIndex),
     status: timers.status.get(timerIndex),
     lastOutcome: timers.lastOutcome.get(timerIndex),
+    isDeclared: timers.declaredTime.get(timerIndex) !== 0,
     rowCount: timers.historyCount.get(timerIndex),
     taskHash: taskHashOf(target.kind === "task" ? target.task : undefined),
   };
@@ -99,6 +101,11 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   timers.historyCount.set(timerIndex, tombstone.rowCount);
   timers.lastRow.set(timerIndex, lastRow);
   for (const [at, name] of restoredColumns.entries()) timers[name].set(timerIndex, numbers[at] as number);
+  if (tombstone.isDeclared) {
+    // A job that has been moved since its declaration is never evicted, so its current time is the declared one.
+    const declaration = { definition: state.definitionOf(timerIndex), atMs: timers.anchorMs.get(timerIndex) };
+    timers.declaredTime.set(timerIndex, declaredTimeOf({ ...declaration, isDeclared: true }) ?? 0);
+  }
   return timerIndex;
 }
 

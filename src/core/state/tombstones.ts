@@ -8,8 +8,8 @@
  * A tombstone takes 16 bytes and identifies its ID by a keyed 64-bit hash. With 10 million tombstones and as many new IDs each month, a
  * false match happens once in 15,000 years. Twelve bits of the hash select a *part*, which is a sorted array of entries:
  *
- *     0          4                               8            14                    15
- *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | status: 4, outcome: 4 | rows: 8 |      little-endian
+ *     0          4                                8             14                                   15
+ *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | declared: 1, status: 3, outcome: 4 | rows: 8 |      little-endian
  *
  * Equal logs therefore produce equal bytes, and no change moves more than one part.
  *
@@ -27,6 +27,8 @@ export interface Tombstone {
   /** Its `Status`, and the `outcomeCode` of that row. */
   readonly status: number;
   readonly lastOutcome: number;
+  /** Whether the application's code declares it. */
+  readonly isDeclared: boolean;
   /** How many history rows it had, capped at 255. */
   readonly rowCount: number;
   /** See `taskHashOf`. */
@@ -79,6 +81,7 @@ const rowsPerGroup = 4_096;
 const taskHashMask = (1 << taskHashBits) - 1;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
+const declaredFlag = 0x80;
 const batchSize = 64;
 /** Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch loop. */
 const scratch = {
@@ -268,7 +271,7 @@ export class Tombstones {
       }
     });
     for (const [stateByte, count] of countsByStateByte.entries()) {
-      if (count > 0) this.counts[finishedStateOf(stateByte >> 4)] += count;
+      if (count > 0) this.counts[finishedStateOf(statusOf(stateByte))] += count;
       this.#size += count;
     }
   }
@@ -323,6 +326,10 @@ export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<num
     yield part.length;
   }
   return Array.from(entriesByGroup, ([group, { bytes }]) => [group, bytes]);
+}
+
+function statusOf(stateByte: number): number {
+  return (stateByte & ~declaredFlag) >> 4;
 }
 
 function groupOf(row: number): number {
@@ -399,20 +406,22 @@ class Entries {
     const stateByte = view.getUint8(at + 14);
     return {
       lastRow: this.lastRowAt(at),
-      status: stateByte >> 4,
+      status: statusOf(stateByte),
       lastOutcome: stateByte & 15,
+      isDeclared: (stateByte & declaredFlag) !== 0,
       rowCount: view.getUint8(at + 15),
       taskHash: view.getUint32(at + 4, true) & taskHashMask,
     };
   }
 
-  write(at: number, hash: Uint32Array, { lastRow, status, lastOutcome, rowCount, taskHash }: Tombstone): void {
+  write(at: number, hash: Uint32Array, tombstone: Tombstone): void {
+    const { lastRow, status, lastOutcome, isDeclared, rowCount, taskHash } = tombstone;
     const view = this.#view;
     view.setUint32(at, hash[0] as number, true);
     view.setUint32(at + 4, ((hash[1] as number) << taskHashBits) | taskHash, true);
     view.setUint32(at + 8, lastRow, true);
     view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
-    view.setUint8(at + 14, (status << 4) | lastOutcome);
+    view.setUint8(at + 14, (isDeclared ? declaredFlag : 0) | (status << 4) | lastOutcome);
     view.setUint8(at + 15, Math.min(rowCount, maxCountedRows));
   }
 

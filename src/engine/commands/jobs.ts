@@ -202,16 +202,18 @@ export class Jobs {
 
   /**
    * Restores the evicted jobs that are about to get another run, if their previous run matters: a run at a fixed time needs a key that
-   * differs from the last one, and a dead job must stop counting as dead. Returns undefined if there are none.
+   * differs from the last one, a dead job must stop counting as dead, and a declared job must keep its declaration. Returns undefined if
+   * there are none.
    */
   #restoreReused(jobs: readonly Registration[]): Promise<unknown> | undefined {
     const { data, finishedTimers } = this.#engine;
     const ids = jobs.flatMap((job) => {
-      const mayReuse = job.atMs !== undefined || job.intent === "coalesce";
-      if (!mayReuse || this.#restoreTried.has(job) || !isEvicted(data, job.id)) return [];
-      const status = data.tombstones.get(job.id)?.status;
+      const tombstone = data.tombstones.get(job.id);
+      if (tombstone === undefined || this.#restoreTried.has(job) || !isEvicted(data, job.id)) return [];
+      const { status, isDeclared } = tombstone;
       const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
-      if (!getsRun || (job.atMs === undefined && status !== Status.DEAD && status !== Status.DISMISSED)) return [];
+      const isDead = status === Status.DEAD || status === Status.DISMISSED;
+      if (!getsRun || (job.atMs === undefined && !isDead && !isDeclared)) return [];
       this.#restoreTried.add(job);
       return job.id;
     });

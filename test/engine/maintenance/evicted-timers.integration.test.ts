@@ -159,6 +159,28 @@ test("a declared job doesn't expire, and an operator's move survives later decla
   }
 });
 
+test("a declared job that's evicted and then rescheduled isn't run again by the next declaration", async () => {
+  const shop = new Shop();
+  const { rig } = shop;
+  const ids = ["scheduled", "enqueued"];
+  const declare = (id: string) => rig.declare(id, { task: "mail", after: "1h" });
+  for (const id of ids) await declare(id);
+  await rig.clock.advance("2h");
+  await shop.forceEviction();
+  for (const id of ids) not(shop.isInState(id), id);
+
+  await shop.call("timer.schedule", { id: "scheduled", options: { task: "mail", after: "1m" } });
+  await shop.enqueue("mail", "enqueued", { after: "1m", unique: "waiting" });
+  await rig.clock.advance("1h");
+  rig.restart();
+  shop.registerTasks();
+  for (const id of ids) await declare(id);
+  equal(
+    ids.map((id) => rig.view(id).state),
+    ["completed", "completed"],
+  );
+});
+
 test("queries about a job return the same results before eviction, after it, and after a restore", async () => {
   const shop = new Shop();
   await shop.enqueue("mail", "sent", { payload: [1], tags: ["customer:4711"], timeout: "1m" });
