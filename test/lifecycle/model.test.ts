@@ -74,6 +74,28 @@ test("finished waits for a due occurrence, even if an older one is skipped first
     { op: "resumeAll" },
   ));
 
+const scheduleEvery = (every: number): Call => ({ ...scheduleNow, id: "timer", when: { every } });
+
+test("a new interval applies even if the running attempt ends at the same moment", () =>
+  check(
+    calls(scheduleEvery(2)),
+    { op: "advance" },
+    { op: "advance" },
+    calls(scheduleEvery(1), { id: "timer", op: "end", ending: "succeed" }),
+    { op: "advance" },
+  ));
+
+test("an interval counts from a cancelled run, not from an extra run behind it", () =>
+  check(
+    calls(scheduleEvery(1)),
+    { op: "advance" },
+    calls({ id: "timer", op: "end", ending: "snooze" }),
+    calls({ id: "timer", op: "trigger" }),
+    calls({ id: "timer", op: "cancelRun" }),
+    { op: "advance" },
+    calls({ id: "timer", op: "end", ending: "succeed" }),
+  ));
+
 test("a snapshot matches the journal after a superseded attempt finishes behind another job", () =>
   check(
     calls(scheduleNow),

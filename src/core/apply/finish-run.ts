@@ -78,11 +78,15 @@ export function finishJobIfDone({ timers }: State, timerIndex: number, outcome: 
 }
 
 /** A fixed delay counts from the end of the run, so this is where such a timer gets its next due time. */
-function advanceTimer(state: State, atMs: number, { timerIndex, isManual }: Run, nextAtMs: number): void {
+function advanceTimer(state: State, atMs: number, run: Run, nextAtMs: number): void {
   const { timers } = state;
+  const { timerIndex, isManual, startedAtMs } = run;
   if (timers.nextAtMs.get(timerIndex) !== 0 || timers.status.get(timerIndex) === Status.CANCELLED) return;
   const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
-  if (schedule.kind === "every" && !isManual && nextAtMs !== 0 && state.runsLeftOf(timerIndex) > 0) {
+  // If the schedule changed during the run, `nextAtMs` may have been computed from the old interval.
+  const anchorMs = timers.anchorMs.get(timerIndex);
+  const isUsable = nextAtMs !== 0 && (anchorMs < startedAtMs || anchorMs > atMs);
+  if (schedule.kind === "every" && !isManual && isUsable && state.runsLeftOf(timerIndex) > 0) {
     // Even if the clock was set back, the timer must keep going without repeating an occurrence.
     timers.nextAtMs.set(timerIndex, Math.max(nextAtMs, startsMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
   } else {
@@ -153,9 +157,10 @@ export function endAttempt(state: State, run: Run): void {
  */
 export function ensureNextDueTime(state: State, timerIndex: number, atMs: number): void {
   const { timers } = state;
-  if (timers.nextAtMs.get(timerIndex) !== 0 || timers.liveRuns.get(timerIndex) > 0) return;
+  if (timers.nextAtMs.get(timerIndex) !== 0) return;
   const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
   if (schedule.kind !== "every" || state.runsLeftOf(timerIndex) === 0) return;
+  if (state.runs.ofTimer(timerIndex).some((run) => !run.isManual)) return;
   const fromMs = Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex));
   timers.nextAtMs.set(timerIndex, Math.max(startsMs, fromMs + Math.min(schedule.everyMs, maxDurationMs)));
 }
