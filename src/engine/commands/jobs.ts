@@ -19,7 +19,6 @@ import type { Engine } from "../engine.ts";
 import type { Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { ScheduleResult } from "./commands.ts";
-import { isEvicted } from "./find-timer.ts";
 import {
   checkTombstoneConflict,
   dataBytesOf,
@@ -207,17 +206,19 @@ export class Jobs {
    */
   #restoreReused(jobs: readonly Registration[]): Promise<unknown> | undefined {
     const { data, finishedTimers } = this.#engine;
-    const ids = jobs.flatMap((job) => {
+    const restoring = jobs.flatMap((job) => {
+      // The job may be in memory only because its eviction hasn't committed yet.
+      if (data.timers.indexOf(job.id) !== undefined) return finishedTimers.restore(job.id) ?? [];
       const tombstone = data.tombstones.get(job.id);
-      if (tombstone === undefined || this.#restoreTried.has(job) || !isEvicted(data, job.id)) return [];
+      if (tombstone === undefined || this.#restoreTried.has(job)) return [];
       const { status, isDeclared } = tombstone;
       const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
       const isDead = status === Status.DEAD || status === Status.DISMISSED;
       if (!getsRun || (job.atMs === undefined && !isDead && !isDeclared)) return [];
       this.#restoreTried.add(job);
-      return job.id;
+      return finishedTimers.restore(job.id) ?? [];
     });
-    return ids.length === 0 ? undefined : Promise.all(ids.map((id) => finishedTimers.restore(id)));
+    return restoring.length === 0 ? undefined : Promise.all(restoring);
   }
 
   #plan(job: Registration): PlannedJob {
