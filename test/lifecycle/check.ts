@@ -156,9 +156,8 @@ function distinct(models: readonly Model[]): Model[] {
 
 function allows(expected: Result | undefined, actual: Result): boolean {
   const results = [expected, actual];
-  return (
-    expected === actual || (results.includes("accepted") && !results.some((result) => result?.startsWith("KRON_")))
-  );
+  const isExecuted = (result: Result | undefined): boolean => result !== "replaced" && !result?.startsWith("KRON_");
+  return expected === actual || (results.includes("accepted") && results.every(isExecuted));
 }
 
 function describeDifference(expected: Record<string, Observation>, actual: Record<string, Observation>): string {

@@ -141,8 +141,7 @@ function withoutSkips(outcome: RunOutcome): RunOutcome {
 
 function resultOf(response: object): Result {
   const { changed, action } = response as { readonly changed?: boolean; readonly action?: string };
-  // A later `schedule` call superseded this one.
-  if (action === "replaced") return "accepted";
+  if (action === "replaced") return action;
   return changed === false || action === "unchanged" ? "unchanged" : "changed";
 }
 

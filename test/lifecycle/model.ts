@@ -7,11 +7,14 @@
 
 import { JobModel } from "./job-model.ts";
 import { RecurringModel } from "./recurring-model.ts";
-import { type Call, ids, isRecurring, type When } from "./sequence.ts";
+import { type Call, ids, isRecurring, type Settings, type When } from "./sequence.ts";
 import type { Observation, Result, TimerModel, World } from "./timer-model.ts";
 
 /** A call, along with the index of its timer's latest attempt at the time. */
 export type BoundCall = Call & { readonly latestAttempt: number };
+
+/** A model, and the result that it expects from each call. */
+type Outcome = readonly [Model, readonly (Result | undefined)[]];
 
 /** The expected state of a deployment. */
 export class Model {
@@ -31,18 +34,48 @@ export class Model {
   }
 
   /** Returns the models that `calls` can lead to, with the results that each one expects. */
-  race(
-    calls: readonly BoundCall[],
-    results: readonly (Result | undefined)[] = [],
-  ): [Model, readonly (Result | undefined)[]][] {
+  race(calls: readonly BoundCall[]): Outcome[] {
+    return this.#race(calls, [], this);
+  }
+
+  /** `origin` is the model from before any of the calls. */
+  #race(calls: readonly BoundCall[], results: Outcome[1], origin: Model): Outcome[] {
     const remaining = [...calls.entries()].filter(([index]) => results[index] === undefined);
-    if (remaining.length === 0) return [[this.settle(), results]];
+    if (remaining.length === 0) return this.#withLateWaiters(origin).map((model) => [model.settle(), results]);
     const outcomes = remaining.flatMap(([index, call]) => {
-      const model = clone(this);
-      return model.race(calls, Object.assign([...results], { [index]: model.#call(call) }));
+      const effects = [(model: Model): Result => model.#call(call)];
+      // A waiting `schedule` call never executes if a later one replaces it.
+      const isFollowed = calls.slice(index + 1).some(({ op, id }) => op === "schedule" && id === call.id);
+      if (call.op === "schedule" && isFollowed) effects.push(() => "replaced");
+      // Kron decides whether to retry when an attempt ends, but records that later, possibly after a change to the settings.
+      const { settings } = origin.timer(call.id);
+      if (
+        call.op === "end" &&
+        settings !== undefined &&
+        settings.maxAttempts !== this.timer(call.id).settings?.maxAttempts
+      )
+        effects.push((model) => model.#call(call, settings));
+      return effects.flatMap((effect) => {
+        const model = clone(this);
+        return model.#race(calls, Object.assign([...results], { [index]: effect(model) }), origin);
+      });
     });
     const later = clone(this);
-    return later.#progress() ? [...outcomes, ...later.race(calls, results)] : outcomes;
+    return later.#progress() ? [...outcomes, ...later.#race(calls, results, origin)] : outcomes;
+  }
+
+  /** Returns this model, along with those in which `finished` didn't see a job finish because another run was requested right away. */
+  #withLateWaiters(origin: Model): Model[] {
+    let models: Model[] = [this];
+    for (const id of ids) {
+      if (origin.timer(id).finished !== "pending" || this.timer(id).finished === "pending") continue;
+      models = models.flatMap((model) => {
+        const late = clone(model);
+        late.timer(id).wait();
+        return [model, late];
+      });
+    }
+    return models;
   }
 
   /** Returns this model, along with those that result if some of the finished jobs have been evicted. */
@@ -71,7 +104,7 @@ export class Model {
     return Object.values(this.timers).some((timer) => timer.progress(this.hangs));
   }
 
-  #call(call: BoundCall): Result {
+  #call(call: BoundCall, settingsAtEnd?: Settings): Result {
     const timer = this.timer(call.id);
     const absolute = (when: When): When => ("at" in when ? { at: this.world.now + when.at } : when);
     switch (call.op) {
@@ -85,7 +118,7 @@ export class Model {
       case "cancelRun":
         return timer.cancelRun(call.latestAttempt);
       case "end":
-        if (timer.attempts.length - 1 === call.latestAttempt) timer.end(call.ending);
+        if (timer.attempts.length - 1 === call.latestAttempt) timer.end(call.ending, settingsAtEnd);
         return "accepted";
       default: {
         const act = (): Result =>

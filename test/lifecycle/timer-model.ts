@@ -4,7 +4,7 @@ import type { RunOutcome, TimerState } from "../../src/index.ts";
 import type { Ending, Settings, When } from "./sequence.ts";
 
 /** A call's result. `accepted` means that it succeeds, but doesn't have to say whether it changed anything. */
-export type Result = "changed" | "unchanged" | "accepted" | `KRON_${string}`;
+export type Result = "changed" | "unchanged" | "accepted" | "replaced" | `KRON_${string}`;
 
 /** The result of an operation that doesn't apply in the current state. */
 export const wrongState = "KRON_TIMER_STATE";
@@ -146,7 +146,7 @@ export abstract class TimerModel {
     else if (this.finished !== "pending") this.finished = this.isBusy ? "pending" : this.lastResult;
   }
 
-  /** Applies one automatic transition: an attempt starts, times out, or obeys its signal. Returns false if there is none. */
+  /** Applies one automatic transition: a run starts or is missed, or an attempt times out or obeys its signal. Returns false if none can. */
   progress(hangs: boolean): boolean {
     const { active } = this;
     if (active === undefined) return this.#start();
@@ -157,9 +157,10 @@ export abstract class TimerModel {
   }
 
   #start(): boolean {
-    const { settings, attempts } = this;
+    const { settings, attempts, history } = this;
+    const rowCount = history.length;
     const run = settings === undefined || this.world.isPaused ? undefined : this.takeDueRun();
-    if (settings === undefined || run === undefined) return false;
+    if (settings === undefined || run === undefined) return history.length > rowCount;
     run.work.key ??= new Set(attempts.map(({ key }) => key)).size;
     run.attempts.push(attempts.length);
     run.isKeyUsed = true;
@@ -176,8 +177,8 @@ export abstract class TimerModel {
   }
 
   /** Ends the active attempt. `stop` and `crash` are interruptions, by a graceful shutdown or otherwise. */
-  end(ending: Ending | "stop" | "crash"): void {
-    if (this.active === undefined || this.settings === undefined) return;
+  end(ending: Ending | "stop" | "crash", settings = this.settings): void {
+    if (this.active === undefined || settings === undefined) return;
     const { run, abortedBy } = this.active;
     this.active = undefined;
     // After its timeout, an attempt can only fail.
@@ -188,7 +189,7 @@ export abstract class TimerModel {
 
     if (how === "succeed") this.finish(run, "SUCCEEDED");
     else if (run.isCancelled || this.isSuperseded) this.finish(run, "CANCELLED");
-    else if (how === "die" || (how === "fail" && run.failures >= this.settings.maxAttempts)) this.finish(run, "DEAD");
+    else if (how === "die" || (how === "fail" && run.failures >= settings.maxAttempts)) this.finish(run, "DEAD");
     else {
       const isImmediate = how === "stop" || (how === "crash" && run.interruptions <= 2);
       run.dueAt = this.world.now + (isImmediate ? 0 : 1);
