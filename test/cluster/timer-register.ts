@@ -54,8 +54,8 @@ const definiteErrors: readonly KronErrorCode[] = [
 ];
 const indefiniteErrors: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
 const deadlineMs = 8_000;
-/** Far enough in the future that the timer is never due. */
-const farFuture = "2099-01-01T00:00:00Z";
+/** Long enough that the timer is never due. It's recurring because, unlike a job, it can't be edited once it's cancelled. */
+const every = "365d";
 const maxCalls = 100;
 /** Each call with an unknown outcome doubles the checker's search space. */
 const maxLostCalls = 5;
@@ -129,7 +129,7 @@ function requestOf(path: string, input: RegisterInput): ApiRequest {
   const { kind: method } = input;
   // Only reads are safe to retry. A retried write could land after another client's write.
   const request = { method, path, isRepeatable: method === "GET", deadlineMs };
-  if (input.kind === "PUT") return { ...request, body: { at: farFuture, task: "never", ...fields(input) } };
+  if (input.kind === "PUT") return { ...request, body: { every, task: "never", ...fields(input) } };
   return input.kind === "PATCH" ? { ...request, body: { timeout: input.timeout } } : request;
 }
 
