@@ -118,7 +118,7 @@ export function CancelRunDialog(props: DialogProps & { readonly runId: string; r
   return (
     <ConfirmDialog
       title="Cancel this run?"
-      description={isRunning ? "Kron signals it to stop and won't retry it." : "It won't run. This can't be undone."}
+      description={isRunning ? "Kron signals it to stop and won't retry it." : "It won't run."}
       confirmLabel="Cancel run"
       close={close}
       onConfirm={() => callApi("run.cancel", { runId })}
@@ -136,7 +136,7 @@ export function RunAgainButton({
   readonly isBusy: boolean;
   readonly run: () => void;
 }): VNode {
-  const description = "The last run didn't fail, so this may repeat its side effects.";
+  const description = "This starts a new run, which may repeat earlier side effects.";
   const renderDialog = (close: () => void): VNode => (
     <ConfirmDialog
       title={`Run ${shortId(id)} again?`}

@@ -8,7 +8,10 @@ import { type ClusterView, clusterHealthOf, nodeNameOf } from "../core/views/clu
 import type { CancelWait, Clock, Logger } from "../ports.ts";
 import type { QuorumNotifier } from "./quorum-notifier.ts";
 
-/** A change is reported once this many consecutive checks have seen it, so that a quick restart or an election doesn't alert anyone. */
+/**
+ * An outage or a node's removal is reported once this many consecutive checks have seen it, so that a quick restart or an election doesn't
+ * alert anyone. A recovery is reported on the first check.
+ */
 const checksToConfirm = 3;
 const checkIntervalMs = 4_000;
 

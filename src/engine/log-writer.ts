@@ -172,7 +172,7 @@ export class LogWriter implements LogSink {
 
   /**
    * Writes the callback's records as a separate entry, stamped with the time passed to the callback. That way, no timer can fall due
-   * between a slow plan and its entry. See `inSameEntry` for `requestId`.
+   * between the time a slow callback works from and the entry's timestamp. See `inSameEntry` for `requestId`.
    */
   writeSeparately(requestId: string | undefined, propose: (nowMs: number) => void): void {
     this.#flush();

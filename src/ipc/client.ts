@@ -90,7 +90,7 @@ export class IpcClient {
     const timeoutError = () => new KronError("KRON_UNREACHABLE", `The server didn't respond within ${deadlineMs} ms`);
     const opening = openSession(socket, undefined, 0, options);
     const openSessionInfo = await openedWithin(opening, clock, deadlineMs, timeoutError).catch((error: unknown) => {
-      throw toConnectError("that address", error);
+      throw toConnectError("this store or cluster", error);
     });
     return new IpcClient(openSessionInfo, clock);
   }

@@ -54,7 +54,7 @@ function addServiceCommand(program: KronCommand): void {
     .option("--name <name>", "Service name (default: kron)")
     .option(
       "--run-as <user>",
-      "User to run a system service as (default: root, or with --app, the owner of the app's directory)",
+      "User to run a system service as (default: root, or with --app or --node, the owner of the app's directory)",
     )
     .option("--exec <path>", "Path to the kron executable (default: the current kron and Node.js)")
     .option("--dry-run", "Print the unit without writing it")
@@ -74,7 +74,7 @@ function addServiceCommand(program: KronCommand): void {
       "Run a server as a cluster node",
     )
     .note(
-      "With --node or --as-server, the service reads its environment, such as the cluster secret, from /etc/<name>.env.",
+      "With --node or --as-server, the service reads its environment, such as the cluster secret, from /etc/<name>.env (~/.config/<name>.env with --user).",
     )
     .note(
       "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, other commands find its data directory automatically.",

@@ -108,7 +108,10 @@ function addImportCommands(program: KronCommand): void {
     )
     .option("--home <directory>", "Working directory for commands (default: your home directory)")
     .option("--prefix <text>", "Prefix for timer IDs (default: cron:)")
-    .option("--no-prune", "Keep timers whose entries were removed (the default for standard input)")
+    .option(
+      "--no-prune",
+      "Keep timers whose entries were removed (the default for standard input and on cluster nodes)",
+    )
     .option("--skip-invalid", "Skip invalid lines instead of failing")
     .option("--as-config", "Print a kron.config.json instead of importing")
     .example("kron import crontab --user --dry-run", "Preview the timers for your own crontab")

@@ -89,11 +89,18 @@ export function addRuntimeCommands(program: KronCommand): void {
     .command("events")
     .description("Show recent events (-f to follow)")
     .option("-f, --follow", "Follow new events, even across restarts")
-    .option("-n, --limit <count>", "Number of recent events to show (default: 20, or none with -f)")
+    .option(
+      "-n, --limit <count>",
+      "Number of recent events to show (default: all with --since or --after, else 20, or none with -f)",
+    )
     .option("--since <when>", "Show events since a timestamp, a date, or a duration ago, such as 15m")
     .option("--after <index>", "Show events after this journal index, such as that of the last event you processed")
     .option("--to <index>", "Show events up to this journal index")
-    .choices("--type <types>", "Filter by type (comma-separated; `run` matches every run event)", eventTypeChoices)
+    .choices(
+      "--type <types>",
+      "Filter by type (comma-separated; `run` matches all run events except missed and skipped ones)",
+      eventTypeChoices,
+    )
     .option("--timer <id>", "Filter by timer")
     .example("kron events -f --type RUN_FAILED,RUN_DEAD", "Watch for failures")
     .example("kron events -f --since 10m", "Show the last ten minutes, then follow")
@@ -165,7 +172,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .option("--config <file>", "Config file for the scheduler (default: kron.config.* in the working directory)")
     .repeatableOption("--node-arg <arg>", "Option to pass to Node.js when starting the app (repeatable)")
     .note(
-      "Put the app's own options after --. SIGTERM or SIGINT starts a graceful shutdown, and a second signal exits immediately. SIGHUP reloads the app, or shuts down if the supervisor is running in a terminal.",
+      "Put the app's own options after --. SIGTERM or SIGINT starts a graceful shutdown, and a second signal forces it. SIGHUP reloads the app, or shuts down if the supervisor is running in a terminal.",
     )
     .note(
       "Exit codes: 0 clean shutdown, 1 the app or scheduler failed and won't be restarted, 2 usage error, 5 data directory locked, 7 shutdown interrupted active runs, 130 or 143 forced by a second signal.",

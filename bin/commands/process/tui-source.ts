@@ -301,7 +301,8 @@ function pauseOutcome(
 ): string | Confirmation {
   const isPause = kind === "all.pause";
   if (!isPause && !changed) return "No global pause is in effect";
-  const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
+  const period = isPause && (input.for ?? input.until) === undefined ? " in the next hour" : "";
+  const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due${period}: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
   if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
   const prompt = `${isPause ? "Pause" : "Resume"} ${formatTimerCount(timerCount)}? ${due}.`;
   return { prompt, action: { kind, input: { ...input, dryRun: false } } };

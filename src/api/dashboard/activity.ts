@@ -93,7 +93,7 @@ export async function activity(
 class TaskLedgers implements Aggregate {
   /** Keyed by `queueKey(tenant, task)`. Timers without a task share the empty key. */
   readonly byTask = new Map<string, Ledger>();
-  /** When the oldest row that has been added finished. */
+  /** The earliest finish time among the rows added so far. */
   oldestMs = Number.POSITIVE_INFINITY;
   readonly sinceMs: number;
   readonly #tenant: TenantFilter;
@@ -217,7 +217,7 @@ function withoutArrivals({ arrived: _, ...bucket }: Tally): Omit<Tally, "arrived
   return bucket;
 }
 
-/** `minutes` are the last hour's buckets. Each average covers its whole minutes, plus the current one. */
+/** `minutes` are the last hour's buckets. Each average covers the last few full minutes, plus the current one. */
 function summarizeRecent(hour: LoadedRange, minutes: readonly (Tally | null)[], atMs: number): RecentActivity {
   const sum = (name: keyof Tally, count: number): number =>
     minutes.slice(-count - 1).reduce((total, tally) => total + (tally?.[name] ?? 0), 0);

@@ -119,7 +119,7 @@ export function confirmJobAction(action: JobAction, state: JobState, jobs: strin
       ? `Kron signals ${them} to stop and won't retry ${them}.`
       : `${they} won't run${state === "retrying" ? " again" : ""}.`;
   const [verb, suffix, description] = {
-    cancel: ["Cancel", "", `${cancelled} This can't be undone.`],
+    cancel: ["Cancel", "", cancelled],
     prioritize: ["Move", " to the front", `Changes ${their} priority to go ahead of the other waiting jobs.`],
     runNow: ["Run", " now", `${they} will run now instead of at the scheduled time, not in addition to it.`],
     retryNow: ["Retry", " now", `${each} skips its backoff and uses one of its remaining attempts.`],

@@ -20,7 +20,7 @@ import type { Token } from "./tokens.ts";
 import { type DroppedDeadJobs, Tombstones } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
-/** Limits that affect how the log is applied. Every node in a cluster must use the same values. */
+/** Limits on the state's size. `maxTimers` affects how the log is applied, so every node in a cluster must use the same value. */
 export interface StateLimits {
   /** How many finished timers the engine keeps in the state. Dead, missed, cancelled, and other timers each get this many. */
   readonly maxEvictable: number;
@@ -186,8 +186,8 @@ export class RunTable {
 }
 
 /**
- * The indexes of finished timers, in log order, each with the number of the record that finished it. This order makes every node evict the
- * same timer first.
+ * The indexes of finished timers, in log order, each with the number of the record that finished it. The leader evicts the oldest ones
+ * first.
  *
  * It's a doubly linked list stored in columns, because every finished job passes through it, and a `Map` is five times slower.
  */

@@ -36,7 +36,7 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_FAILED`: The attempt threw, rejected, or returned a failing exit code or status. Has `durationMs` and
  *   `error`.
  * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `termination`.
- * - `RUN_LOST`: The attempt's process or thread exited, or the runtime was killed. Has `durationMs` and `error`.
+ * - `RUN_LOST`: A crash or shutdown interrupted the attempt, or its process or thread exited. Has `durationMs` and `error`.
  * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
  * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
  * - `RUN_SNOOZED`: The handler threw a `SnoozeError`, so the run is scheduled again. Has `retryAtMs`.
@@ -53,7 +53,7 @@ export interface RunEvent {
   /** The timer's tenant, if any. */
   readonly tenant?: string;
   readonly runId: string;
-  /** The attempt number: 0 for `RUN_DUE`, and the upcoming attempt for `RUN_RETRYING`. */
+  /** The attempt number: 0 for `RUN_DUE`, and the upcoming attempt for `RUN_RETRYING` and `RUN_SNOOZED`. */
   readonly attempt: number;
   /** When the event was recorded. */
   readonly atMs: number;
@@ -71,7 +71,7 @@ export interface RunEvent {
   readonly termination?: Termination;
   /** The retry policy's attempt limit. Set for failures. */
   readonly maxAttempts?: number;
-  /** When the next attempt is due. Set for `RUN_RETRYING` and the failure that precedes it. */
+  /** When the next attempt is due. Set for `RUN_SNOOZED`, and for `RUN_RETRYING` and the failure that precedes it. */
   readonly retryAtMs?: number;
   /** Why the run was cancelled. Set for `RUN_CANCELLED`. */
   readonly reason?: string;
@@ -224,7 +224,7 @@ export interface KronEvents {
 /** Receives each applied record and its outcome. Must be fast, and must not throw. */
 export type RecordTap = (atMs: number, record: LogRecord, outcome: Outcome) => void;
 
-/** Receives events. `has` is checked first, so events with no listener cost nothing. */
+/** Receives events. `has` is checked before building the frequent ones, so they cost nothing if there's no listener. */
 export interface EventSink {
   /** Receives the raw records, without the cost of building events. */
   readonly tap?: RecordTap | undefined;
