@@ -81,7 +81,7 @@ const issues: readonly HealthIssue[] = [
     sinceMs: nowMs - 37 * minute,
     queue: "media",
     count: 4_578,
-    reason: "concurrency limit",
+    reason: "concurrency",
     drainsInMs: 41 * minute,
     filter: { queue: "media", state: "waiting" },
   },

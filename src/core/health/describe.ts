@@ -99,7 +99,8 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       };
     }
     case "backlog": {
-      const { count, reason, drainsInMs } = issue;
+      const { count, drainsInMs } = issue;
+      const reason = issue.reason === "concurrency" ? "concurrency limit" : issue.reason;
       const trend =
         drainsInMs === undefined
           ? "The backlog isn't shrinking."
