@@ -330,7 +330,7 @@ function formatTotals({ succeededCount, deadCount, missedCount, skippedCount }: 
 }
 
 function PauseDialog({
-  timer: { id, state, runningCount },
+  timer: { id, state, runningCount, options },
   close,
 }: DialogProps & { readonly timer: TimerView }): VNode {
   const [isPaused] = useState(state === "paused");
@@ -344,6 +344,17 @@ function PauseDialog({
         confirmLabel="Pause"
         close={close}
         onConfirm={() => callApi("timer.pause", { id })}
+      />
+    );
+  }
+  if ((options.after ?? options.at) !== undefined) {
+    return (
+      <ConfirmDialog
+        title={`Resume ${shortId(id)}?`}
+        description="If it's overdue, it will run now, unless it's past its misfire cutoff."
+        confirmLabel="Resume"
+        close={close}
+        onConfirm={() => callApi("timer.resume", { id })}
       />
     );
   }
