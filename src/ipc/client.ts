@@ -90,7 +90,7 @@ export class IpcClient {
     const timeoutError = () => new KronError("KRON_UNREACHABLE", `The server didn't respond within ${deadlineMs} ms`);
     const opening = openSession(socket, undefined, 0, options);
     const openSessionInfo = await openedWithin(opening, clock, deadlineMs, timeoutError).catch((error: unknown) => {
-      throw toConnectError("this store or cluster", error);
+      throw toConnectError(undefined, error);
     });
     return new IpcClient(openSessionInfo, clock);
   }
@@ -250,7 +250,7 @@ async function tryOnce(
 }
 
 /** A connection that closes during the handshake hasn't carried any requests, so we report the server as unreachable. */
-function toConnectError(directory: string, error: unknown): unknown {
+function toConnectError(directory: string | undefined, error: unknown): unknown {
   // This process was suspended or busy, so it's worth retrying.
   if (isKronError(error, "KRON_IPC_PROTOCOL") && error.details?.fault === "slow") {
     return unreachable(directory, "this process was too slow to complete the handshake", error);
@@ -265,7 +265,9 @@ function isBusy(error: unknown): boolean {
   return isKronError(error, "KRON_DISCONNECTED") && codeOf(error.cause) === "EAGAIN";
 }
 
-function unreachable(directory: string, reason: string, cause?: unknown): KronError {
+/** `directory` is undefined for a connection over the network. */
+function unreachable(directory: string | undefined, reason: string, cause?: unknown): KronError {
+  if (directory === undefined) return new KronError("KRON_UNREACHABLE", `Cannot reach the leader: ${reason}`, { cause });
   return new KronError("KRON_UNREACHABLE", `Cannot reach Kron for ${directory}: ${reason}`, {
     cause,
     hint: "Start your app or run `kron runtime start`, or specify a different data directory",
