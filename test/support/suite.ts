@@ -75,8 +75,6 @@ export function suite(name: string, deadlineMs = testMs): Suite {
     }
     counts.registered += 1;
     inner(title, async () => {
-      // Reset the runner's timeout, and tell it which test to blame for a hang.
-      if (reportsToRunner) writeSync(REPORT_FD, `${deadlineMs} ${name}: ${title.replaceAll("\n", " ")}\n`);
       try {
         await withDeadline(body, deadlineMs, `${name}: ${title}`);
         counts.passed += 1;
@@ -128,6 +126,8 @@ function toPrintableError(error: unknown): unknown {
 }
 
 async function withDeadline(body: TestBody, deadlineMs: number, title: string): Promise<void> {
+  // Reset the runner's timeout, and tell it which test or hook to blame for a hang.
+  if (reportsToRunner) writeSync(REPORT_FD, `${deadlineMs} ${title.replaceAll("\n", " ")}\n`);
   let deadline: Deadline | undefined;
   const expired = new Promise<never>((_, reject) => {
     deadline = new Deadline(deadlineMs, () => reject(new Error(`No result within ${deadlineMs} ms: ${title}`)));
