@@ -683,8 +683,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Retries a failed run. If it's waiting for its next attempt, that attempt is due now. A dead, missed, or cancelled job, or a recurring
-   * timer's dead last run, is reopened with a full set of attempts and the same `idempotencyKey` and `scheduledAt`. Rejects with
-   * `KRON_TIMER_STATE` if there's nothing to retry.
+   * timer's dead last run, is reopened with a full set of attempts and the same `idempotencyKey` and `scheduledAt`, except that a job
+   * cancelled before it was due gets new ones. Rejects with `KRON_TIMER_STATE` if there's nothing to retry.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */

@@ -177,7 +177,7 @@ export const ERROR_CODES = {
    */
   KRON_ID_TAKEN: "the job ID belongs to another task or timer",
   /**
-   * - **When**: A request over the socket fails unexpectedly. `details.code` is the original code.
+   * - **When**: A request fails unexpectedly. If the socket returned a code that this version doesn't know, it's in `details.code`.
    * - **What to do**: Check the scheduler's log. If it's a bug in Kron, please report it with that log.
    */
   KRON_INTERNAL: "the other process failed with an unexpected error",
@@ -263,7 +263,7 @@ export const ERROR_CODES = {
   KRON_NODE_REPLACED: "this node is no longer in the cluster, or another node has its ID",
   /**
    * - **When**: A change, or a worker's request for runs, was sent to a follower.
-   * - **What to do**: Send it to `details.leaderHttp`. `Client` and `Worker` do this automatically.
+   * - **What to do**: Send it to `details.leaderHttp` (`leader_http` in an HTTP response). `Client` and `Worker` do this automatically.
    */
   KRON_NOT_LEADER: "only the cluster's leader accepts this request",
   /**
@@ -426,7 +426,7 @@ export const ERROR_CODES = {
   KRON_TIMER_NOT_FOUND: "no timer has this ID",
   /**
    * - **When**: For example, you `resume()` a finished timer, `trigger()` a running one that has `overlap: "skip"`, `retry()` one that
-   *   hasn't failed, or trigger one whose callback is missing.
+   *   hasn't failed, or trigger a cancelled recurring timer.
    * - **What to do**: Check the `state` in `status(id)`. To run a finished job again, call `trigger()`, or `retry()` if it didn't succeed.
    *   To restart a cancelled recurring timer, call `schedule()`.
    */

@@ -137,7 +137,7 @@ function describeStep(step: SyncStep, zone: DisplayZone): string {
       return step.adopts ? `adopts a timer that was created elsewhere: ${changes}` : changes;
     }
     case "unchanged":
-      return "secrets weren't compared, because Kron isn't running";
+      return "secrets weren't compared, because Kron redacts them while it's running";
     case "finished":
       return "already ran, so it won't be recreated";
     case "keep":

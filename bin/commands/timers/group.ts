@@ -143,7 +143,7 @@ function addChangeCommands(timer: KronCommand): void {
   addWaitOptions(addBulkCommand(timer, "trigger"), "run")
     .description("Run a timer now, in addition to its schedule")
     .note("A job that hasn't finished is promoted instead, so it still runs only once.")
-    .option("--payload <json>", "Override the timer's payload for this run")
+    .option("--payload <json>", "Payload for this run only (for a finished job, it replaces the stored payload)")
     .example("kron timer trigger nightly-report", "Run a timer now")
     .example(
       `kron timer trigger report --payload '{"day":"2026-11-24"}' --wait`,
@@ -183,10 +183,10 @@ function addWaitOptions(command: KronCommand, noun: string): KronCommand {
 
 function configureLogs(command: KronCommand): void {
   command
-    .description("Show a run's output, given a run ID or a timer (for its latest run)")
+    .description("Show a run's output, given a run ID or a timer (for its latest run with output)")
     .option("--run <id>", "Show this run instead of the latest")
     .option("-f, --follow", "Follow the output until the run finishes")
-    .example("kron run logs backup", "Show the output of a timer's latest run")
+    .example("kron run logs backup", "Show a timer's most recent output")
     .example("kron run logs backup -f", "Follow the output live")
     .example("kron run logs run_00000000a1", "Show the output of a specific run")
     .handler(() => import("./run-logs.ts"), "runLogs");
@@ -223,6 +223,7 @@ function addEnqueue(program: KronCommand): void {
     .description("Enqueue a job, with an optional JSON payload")
     .option("--id <id>", "Job ID, for deduplication; see --unique (default: generated)")
     .note("The job waits until a process registers a handler for the task.")
+    .note("The task's own options, such as its retry policy and timeout, take precedence over the defaults shown here.")
     .example(`kron enqueue remind '{"to":"ada"}'`, "Enqueue a job with a payload")
     .example(
       `kron enqueue charge '{"order":42}' --id charge:42`,
@@ -313,6 +314,7 @@ function addScheduleCommands(timer: KronCommand): void {
       "If the timer already exists, any options you omit are reset to their defaults. To keep them, use `kron timer update`.",
     )
     .note("A command runs in the current directory, unless you pass --cwd.")
+    .note("With --task, the task's own options take precedence over the defaults shown here.")
     .example(
       'kron timer add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full',
       "Run a command every night",

@@ -24,7 +24,7 @@ const issue = object({
     object({ queue: string(), state: string(), task: optional(string()), ids: optional(array(string())) }),
   ),
   count: optional(integer("How many jobs, runs or timers are involved")),
-  error: optional(string("Their most common error")),
+  error: optional(string("Their most common error, or the latest one for `failure-rate`")),
   errorCount: optional(integer("How many have that error")),
   rate: optional(number("The share of jobs that died, or of attempts that failed")),
   sampleCount: optional(integer("How many jobs `rate` covers")),

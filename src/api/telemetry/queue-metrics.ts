@@ -24,7 +24,7 @@ export async function queueMetrics(context: QueryContext, tenant: string | undef
     ),
   });
   return [
-    gauge("kron_queue_jobs", "Unfinished and dead jobs, by state.", (queue) =>
+    gauge("kron_queue_jobs", "Unfinished and dead jobs, by state, except paused ones.", (queue) =>
       countedStates.map((state) => [queue[state], state]),
     ),
     gauge(

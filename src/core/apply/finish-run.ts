@@ -58,8 +58,8 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   if (isOneShot(state.definitionOf(timerIndex))) finishJobIfDone(state, timerIndex, outcome);
   else advanceTimer(state, atMs, run, end.nextAtMs);
   markEvictableIfDone(state, timerIndex, applied);
-  // A superseded run's row doesn't have the job's current payload, so no row may have an edit made since the last request. Backdating the
-  // finish to that request makes such a job count as edited after it finished, which keeps it in memory.
+  // A superseded run's history row lacks the job's current payload, so an edit made since the job was last scheduled might not be in any
+  // row. Backdating the finish to that point makes the job count as edited after it finished, which keeps it in memory.
   const rank = timers.rank.get(timerIndex);
   if (isSuperseded && rank !== 0 && timers.revision.get(timerIndex) > rank) state.evictable.backdate(timerIndex, rank);
   return run;

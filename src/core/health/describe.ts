@@ -87,7 +87,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         expect: `but expected to finish within ${limitText}`,
         timeout: `although its timeout is ${limitText}`,
         longest: `but its longest successful run took ${limitText}`,
-        none: "and it has never succeeded",
+        none: "and it has no recent successful runs",
       }[limit];
       const subject =
         timerId === undefined ? pluralize(count, `${name} job appears`, `${name} jobs appear`) : `${name} appears`;

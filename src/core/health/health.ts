@@ -46,10 +46,11 @@ export interface HealthCheck {
   /**
    * What was measured, or undefined if the check is pending:
    *
-   * - `dead-jobs`, `hung-runs`, `missed-runs`, `pauses`: how many there are. Every pause counts, even one that isn't an issue.
+   * - `dead-jobs`, `hung-runs`, `pauses`: how many there are. Every pause counts, even one that isn't an issue.
    * - `failure-rate`, `retry-storms`: the worst task's share of dead jobs or failed attempts, from 0 to 1.
    * - `backlog-age`: how long the oldest waiting job has been due, in milliseconds.
    * - `task-coverage`: how many tasks and timers are due but have no process.
+   * - `missed-runs`: how many tasks and timers are late or have missed runs.
    * - `runtime`: the uptime in milliseconds.
    */
   readonly value?: number | undefined;
@@ -76,7 +77,10 @@ export interface IssueSubject {
   readonly timerId?: string | undefined;
 }
 
-/** What went wrong. `count` is the number of jobs involved, and `error` is their most common error message. */
+/**
+ * What went wrong. `count` is the number of jobs involved, and `error` is their most common error message. For `failure-rate`, it's the
+ * latest one.
+ */
 export type IssueDetails =
   /** A task's dead jobs, `errorCount` of which have `error`. */
   | { readonly kind: "dead-jobs"; readonly count: number; readonly error?: string; readonly errorCount: number }
@@ -105,7 +109,7 @@ export type IssueDetails =
       readonly count: number;
       readonly jobId: string;
       readonly runId: string;
-      /** What it overran: `expect.within`, `timeout`, or the longest successful run. `none` means that it has never succeeded. */
+      /** What it overran: `expect.within`, `timeout`, or the longest recent success. `none` means that no recent run succeeded. */
       readonly limit: "expect" | "timeout" | "longest" | "none";
       readonly limitMs: number;
       readonly process?: string;

@@ -32,7 +32,7 @@ export interface Election {
   readonly remoteEvents: RemoteEvents;
   /** How long to keep retrying a call that finds no leader. A call can always wait for one reconnect (see `RemoteRuntime`). */
   readonly callTimeoutMs: number;
-  /** How long the start waits for a leader. See `attachOrLead` for the default. */
+  /** How long to wait for a leader at startup. See `attachOrLead` for the default. */
   readonly startTimeoutMs?: number;
   /** The error for a call that found no leader, if the election knows more than the connection does. */
   readonly unreachable?: KronError;

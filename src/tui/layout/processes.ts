@@ -16,7 +16,7 @@ export function appsRows(model: Model, columns: number): Row[] {
     heading("Scheduler", columns, `${status.mode}, Kron ${status.version}`),
     ...schedulerRows(model, stats),
     row(),
-    ...processTable("Apps", status.apps, columns, nowMs, "None attached; handlers run in the scheduler process"),
+    ...processTable("Apps", status.apps, columns, nowMs, "None attached"),
     row(),
     ...taskRows(model.tasks, columns),
     ...processTable("Module hosts", status.hosts, columns, nowMs, "None running; hosts start on demand"),

@@ -68,7 +68,7 @@ function peakRows(model: Model, columns: number, maxRows: number): Row[] {
   const { timeline, zone, nowMs } = model;
   const peaks = timeline?.peaks ?? [];
   const lines: Row[] = [heading("Busiest seconds", columns)];
-  if (peaks.length === 0) return [...lines, row(["  No two timers are due in the same second", "dim"])];
+  if (peaks.length === 0) return [...lines, row(["  No two timers are next due in the same second", "dim"])];
   const maxCount = Math.max(...peaks.map(({ count }) => count));
   // If the peaks don't all fit, drop the smallest.
   const minCount = [...peaks].sort((a, b) => b.count - a.count)[Math.max(0, maxRows - 1)]?.count ?? 0;

@@ -398,7 +398,7 @@ function confirmationPrompt(action: SingleAction): string {
     case "timer.dismiss":
       return `Dismiss the last failure of ${action.timerId}?`;
     case "run.cancel":
-      return `Cancel ${action.runId}? Kron signals it to stop and won't retry it.`;
+      return `Cancel ${action.runId}? Kron signals it to stop if it's running, and won't retry it.`;
     case "journal.compact":
       return "Write a checkpoint and delete obsolete journal files?";
     case "supervisor.reload":
