@@ -11,7 +11,10 @@ export function addConfigCommands(program: KronCommand): void {
     .example("kron config print --config /etc/kron/kron.config.mjs", "Inspect a specific config file")
     .withoutServiceDetection()
     .handler(() => import("./config-print.ts"), "configPrint");
-  addSyncOptions(addConfigOptions(program.command("sync")))
+  const sync = program
+    .command("sync")
+    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)");
+  addSyncOptions(sync)
     .description("Apply the timers in kron.config.{ts,js,mjs,json}")
     .option("--allow-empty", "Allow --prune even if the config file declares no timers")
     .example("kron sync --dry-run", "Preview the changes")
