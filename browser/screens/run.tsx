@@ -153,7 +153,6 @@ function Actions({
   const acceptsPayload = [timer?.options.command, timer?.options.module, timer?.options.http].every(
     (target) => target === undefined,
   );
-  const isUnresolved = details.entry?.outcome === "DEAD" && details.latest?.outcome !== "SUCCEEDED";
   const rerun = (): void => {
     pinRunInUrl(details);
     triggered.start(() =>
@@ -172,7 +171,7 @@ function Actions({
           Edit payload and run…
         </DialogButton>
       )}
-      {isUnresolved ? (
+      {canRetry(details) ? (
         <ActionButton variant="main" isBusy={triggered.isBusy} onClick={rerun}>
           {triggered.isBusy ? "Running…" : "Retry"}
         </ActionButton>
