@@ -847,7 +847,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       due: 0,
       abandoned: 0,
     };
-    const stats = (await this.#lifecycle.runtime?.stats()) ?? { ...idleStats, isWritable: false };
+    // A runtime in another process can't be queried once this one has disconnected from it.
+    const runtime = this.state === "stopped" ? undefined : this.#lifecycle.runtime;
+    const stats = (await runtime?.stats()) ?? { ...idleStats, isWritable: false };
     return { state: this.state, dataDir: this.#lifecycle.dataDir, ...stats };
   }
 

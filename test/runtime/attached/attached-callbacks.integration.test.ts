@@ -11,6 +11,16 @@ const test = suite("callbacks in attached apps");
 
 test.after(removeDirectories);
 
+test("an attached app reports that it has stopped", async () => {
+  const dataDir = freshDirectory();
+  const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
+  await leader.start();
+  await attached.start({ attach: true });
+  await attached.shutdown();
+  is((await attached.runtime()).state, "stopped");
+  await leader.shutdown();
+});
+
 test("an attached app releases the callbacks of finished jobs", async () => {
   const dataDir = freshDirectory();
   const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];
