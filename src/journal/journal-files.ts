@@ -80,6 +80,8 @@ interface ScanJournalOptions {
   readonly rereads?: number;
   /** Also emit a cluster node's entries that may not be committed, such as when recovering from the permanent loss of a cluster. */
   readonly withUncommitted?: boolean;
+  /** An entry that's known to be committed, even if a cluster node's journal doesn't record that yet. */
+  readonly committed?: Pick<Base, "index" | "term"> | undefined;
   /** Receives the position of every entry, committed or not. */
   readonly index?: EntryIndex | undefined;
 }
@@ -121,6 +123,7 @@ class JournalScan {
   readonly #base: Base | undefined;
   readonly #rereads: number;
   readonly #withUncommitted: boolean;
+  readonly #committed: ScanJournalOptions["committed"];
   readonly #layout: JournalLayout;
   readonly #plan: ScanPlan;
   #activeBytes = 0;
@@ -140,6 +143,7 @@ class JournalScan {
     this.#base = options.base;
     this.#rereads = options.rereads ?? 0;
     this.#withUncommitted = options.withUncommitted ?? false;
+    this.#committed = options.committed;
     this.#layout = layout;
     this.#plan = planScan(layout, options.from ?? (options.base?.index ?? 0) + 1);
   }
@@ -148,6 +152,8 @@ class JournalScan {
     const { syncMarker, firstIndex, sealed, leftovers, activeFile } = this.#layout;
     const { chain, active, damage, isTorn } = this.#readSegments();
     if (this.#withUncommitted) this.#uncommitted.commit(chain.index);
+    else if (this.#committed !== undefined && this.#uncommitted.has(this.#committed))
+      this.#uncommitted.commit(this.#committed.index);
     const droppedTo = damage === undefined ? undefined : this.#droppedTo(damage);
     let bytes = this.#activeBytes;
     for (const segment of sealed) bytes += segment.bytes;
@@ -424,6 +430,10 @@ class UncommittedEntries {
   ): void {
     if (!isReplaceable || index <= this.#commit) this.#onEntry(segment, index, term, entry, position);
     else this.#entries.push({ segment, index, term, entry, position: { ...position } });
+  }
+
+  has({ index, term }: Pick<Base, "index" | "term">): boolean {
+    return this.#entries.some((pending) => pending.index === index && pending.term === term);
   }
 
   /** Advances the commit index to `index`. */

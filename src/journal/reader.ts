@@ -62,6 +62,8 @@ export interface ReadOptions {
   readonly base?: Base | undefined;
   /** Also emit a cluster node's entries that may not be committed. */
   readonly withUncommitted?: boolean;
+  /** An entry that's known to be committed, even if a cluster node's journal doesn't record that yet. */
+  readonly committed?: Pick<Base, "index" | "term"> | undefined;
 }
 
 /** How many times to reread apparent damage, which may be a write in progress. */

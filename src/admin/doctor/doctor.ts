@@ -222,7 +222,9 @@ function replay(
     }
     compare(index);
   };
-  const journalResult = readJournal(directory, disk, onEntry, base === undefined ? {} : { base });
+  // A cluster node can take a snapshot before its journal has recorded that the last entries were committed.
+  const committed = newest?.meta && { index: newest.meta.appliedIndex, term: newest.meta.appliedTerm };
+  const journalResult = readJournal(directory, disk, onEntry, { base, committed });
   if (failedAt === 0) {
     verifier.finish();
     for (const problem of checkState(verifier.state)) report.problem("state-invariant", problem);

@@ -141,6 +141,10 @@ test("write() overwrites conflicting entries, and readers see only committed one
   const all: number[] = [];
   readJournal(directory, disk, (index, term) => all.push(index * 1_000 + term), { withUncommitted: true });
   equal(all, [1_002, 2_003, 3_003], "uncommitted entries are available for disaster recovery");
+  const countWith = (committed: { index: number; term: number }): number =>
+    readJournal(directory, disk, () => undefined, { committed }).entries;
+  is(countWith({ index: 2, term: 3 }), 2, "a snapshot proves that its last entry is committed");
+  is(countWith({ index: 2, term: 4 }), 1, "unless the journal has a different entry at that index");
   await write(node, { term: 3, vote: 2, commit: 3 });
   equal(read(), [1_002, 2_003, 3_003]);
   await node.journal.close();
