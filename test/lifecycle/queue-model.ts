@@ -22,6 +22,8 @@ export interface QueuedJob {
   state: "scheduled" | "retrying" | "waiting" | "running";
   /** Orders jobs by when they became due. */
   place: number;
+  /** Its `place` when it first started, which it returns to after an interruption. */
+  firstPlace?: number;
   /** Whether its last attempt was interrupted. */
   keepsPlace: boolean;
   interruptions: number;
@@ -97,6 +99,7 @@ export class QueueModel {
     }
     if (this.limits.rateCount !== null) this.ratedStartCount += 1;
     job.state = "running";
+    job.firstPlace ??= job.place;
   }
 
   /** Call after a step that can reorder the rotation, such as a priority change or a failover. */
@@ -111,11 +114,12 @@ export class QueueModel {
     if (ending === "die") this.#deadCount += 1;
   }
 
-  /** Returns the running jobs to their places in line. A job that keeps crashing backs off instead. */
+  /** Returns the running jobs to their original places in line. A job that keeps crashing backs off instead. */
   interrupt(how: "stop" | "crash"): void {
     for (const job of this.jobs.filter(({ state }) => state === "running")) {
       job.interruptions += 1;
       job.keepsPlace = true;
+      job.place = job.firstPlace ?? job.place;
       job.state = how === "crash" && job.interruptions > 2 ? "retrying" : "waiting";
     }
   }
