@@ -21,7 +21,7 @@ import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
 import { mergeFilters, parseSearchQuery, type SearchFilter } from "../../core/views/search-syntax.ts";
 import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { viewRow, viewRun } from "../../engine/views.ts";
+import { runStateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
@@ -317,7 +317,7 @@ class UnfinishedCollector {
     } = matcher.filter;
     const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
     const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(data, timerIndex, scheduledAtMs));
-    const state = run?.state ?? this.#stateOf(timerIndex, atMs);
+    const state = run === undefined ? this.#stateOf(timerIndex, atMs) : runStateOf(run, this.#nowMs);
     const task = scheduler.tasks.taskOf(timerIndex);
     const isMatch =
       state !== undefined &&

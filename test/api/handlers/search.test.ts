@@ -5,6 +5,7 @@ import { search } from "../../../src/api/handlers/search.ts";
 import { scopeToTenant } from "../../../src/core/model/ids.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import type { SearchPage } from "../../../src/core/views/views.ts";
+import { SnoozeError } from "../../../src/index.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { RigOptions } from "../../support/engine-rig.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
@@ -40,6 +41,15 @@ class Shop extends ServiceRig {
     return items.map(({ timerId }) => timerId).join(" ");
   }
 }
+
+test("a snoozed job is scheduled, not retrying", async () => {
+  const shop = new Shop();
+  shop.rig.task("poll", () => {
+    throw new SnoozeError("1h");
+  });
+  await shop.job("snoozed", { task: "poll" });
+  assert.equal([await shop.ids("scheduled"), await shop.ids("retrying")], ["snoozed", ""]);
+});
 
 /** Runs enough jobs to push earlier ones into closed history blocks. */
 async function fill({ rig }: Shop): Promise<void> {
