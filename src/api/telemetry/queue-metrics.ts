@@ -10,7 +10,7 @@ const countedStates = ["waiting", "scheduled", "running", "retrying", "dead"] as
 
 /** Collects the metrics of the first 1,000 queues by name. With a `tenant`, they only cover its jobs. */
 export async function queueMetrics(context: QueryContext, tenant: string | undefined): Promise<Metric[]> {
-  const queues = (await listQueues(context, { tenant: tenant || undefined })).slice(0, maxQueueSeries);
+  const queues = (await listQueues(context, { tenant })).slice(0, maxQueueSeries);
   const gauge = (
     name: string,
     help: string,
