@@ -2,13 +2,13 @@
 
 type SettingName = "token" | "theme";
 
-/** Fallback for browsers that block `localStorage`. These values last until the page is closed. */
+/** Fallback for browsers in which `localStorage` is blocked or full. These values last until the page is closed. */
 const inMemory = new Map<SettingName, string>();
 
 /** Returns the stored value, or an empty string if there is none. */
 export function readSetting(name: SettingName): string {
   try {
-    return localStorage.getItem(storageKey(name)) ?? "";
+    return inMemory.get(name) ?? localStorage.getItem(storageKey(name)) ?? "";
   } catch {
     return inMemory.get(name) ?? "";
   }
@@ -19,6 +19,7 @@ export function writeSetting(name: SettingName, value: string): void {
   try {
     if (value === "") localStorage.removeItem(storageKey(name));
     else localStorage.setItem(storageKey(name), value);
+    inMemory.delete(name);
   } catch {
     inMemory.set(name, value);
   }
