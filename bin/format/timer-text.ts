@@ -113,7 +113,8 @@ export function formatTarget(target: TargetSpec): string | undefined {
 export function formatCommand(target: TargetSpec): string | undefined {
   if (target.kind !== "command") return undefined;
   const { command, shell } = target;
-  return printable(shell || command.at(-2) === "-c" ? (command.at(-1) ?? "") : command.map(quoteArgument).join(" "));
+  const isWrapped = shell || (command.at(-2) === "-c" && /(?:^|\/)(?:ba|da|z|k|a)?sh$/.test(command.at(-3) ?? ""));
+  return printable(isWrapped ? (command.at(-1) ?? "") : command.map(quoteArgument).join(" "));
 }
 
 /** Quotes an argument that a shell wouldn't read as a single word. */
