@@ -52,21 +52,26 @@ function importInto(
   { onConflict, isDryRun }: { readonly onConflict: OnConflict; readonly isDryRun: boolean },
   counts: ImportCounts,
 ): Promise<ImportCounts> {
+  // If the runtime exits partway through, the callback runs again on the stored data, and continues where it left off.
+  let existingIds: ReadonlySet<string> | undefined;
+  const remaining = new Set(timers);
   return withTimerStore(context, isDryRun, async (store) => {
-    const existing = await store.getTimers(new Set(timers.map(({ id }) => id)));
-    if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing.keys()]);
+    existingIds ??= new Set((await store.getTimers(new Set(timers.map(({ id }) => id)))).keys());
+    const existing = existingIds;
+    if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing]);
     // Queues go first, or a paused queue's jobs could start.
     for (const queue of isDryRun ? [] : queues) await importQueue(store.caller, queue, context.nowMs());
-    context.progress.begin("writing timers", "timers", timers.length);
+    context.progress.begin("writing timers", "timers", remaining.size);
     const largestPayloadBytes = timers.reduce((largest, { payloadBytes }) => Math.max(largest, payloadBytes), 1);
     await inBatches(
-      timers,
+      [...remaining],
       Math.min(store.concurrency, Math.ceil(maxBatchBytes / largestPayloadBytes)),
       async (timer) => {
         const exists = existing.has(timer.id);
         const isChanged =
           !(exists && onConflict === "skip") && (isDryRun || (await importTimer(store.caller, timer, exists)));
         counts[isChanged ? (exists ? "replaced" : "created") : "skipped"] += 1;
+        remaining.delete(timer);
         context.progress.add(1, "timers");
       },
     );
