@@ -356,7 +356,9 @@ function syntaxErrorLocation(cause: unknown, path: string): string {
 function hintFor(cause: unknown, path: string): string | undefined {
   const { code } = (cause ?? {}) as { readonly code?: unknown };
   const isTypeScript = /\.[cm]?ts$/.test(path);
-  if (isTypeScript && (code === "ERR_UNKNOWN_FILE_EXTENSION" || cause instanceof SyntaxError)) {
+  // When Node does strip types, its syntax errors have a code.
+  const isParsedAsJavaScript = cause instanceof SyntaxError && code === undefined;
+  if (isTypeScript && (code === "ERR_UNKNOWN_FILE_EXTENSION" || isParsedAsJavaScript)) {
     return `Node ${process.version} can't run TypeScript directly. Compile it to JavaScript, use Node 22.18 or later, or start with node --import tsx`;
   }
   if (code === "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX")
