@@ -181,7 +181,10 @@ export class Database {
     // Ignore any error that arrives after the timeout.
     const isSettled = await resolvesWithin(systemClock(), pending.catch(ignore), queryTimeoutMs);
     if (!isSettled) throw new Error(`No response within ${queryTimeoutMs} ms`);
-    return pending;
+    const result = await pending;
+    // Only our own pool reports its connections.
+    this.#hasConnected = true;
+    return result;
   }
 
   #throwWithAddress(error: unknown): never {
