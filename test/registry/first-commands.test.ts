@@ -28,7 +28,7 @@ if (existsSync(repositoryPath(".git"))) {
 
   test("npm ci && npm start runs the demo", async () => {
     await runReadmeBlock(0, "npm ci && npm start", [
-      "… `kill -9 …`, then `npm start`. Nothing is lost.",
+      "`kill -9 …`, then `npm start`. Nothing is lost.",
       "… ✓ customers …",
     ]);
   });
