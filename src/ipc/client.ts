@@ -267,7 +267,8 @@ function isBusy(error: unknown): boolean {
 
 /** `directory` is undefined for a connection over the network. */
 function unreachable(directory: string | undefined, reason: string, cause?: unknown): KronError {
-  if (directory === undefined) return new KronError("KRON_UNREACHABLE", `Cannot reach the leader: ${reason}`, { cause });
+  if (directory === undefined)
+    return new KronError("KRON_UNREACHABLE", `Cannot reach the leader: ${reason}`, { cause });
   return new KronError("KRON_UNREACHABLE", `Cannot reach Kron for ${directory}: ${reason}`, {
     cause,
     hint: "Start your app or run `kron runtime start`, or specify a different data directory",
