@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer as createHttpServer } from "node:http";
 import { createServer as createSecureServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
 import * as assert from "uvu/assert";
@@ -269,6 +270,20 @@ test("retries after a lost response only if the request is repeatable", async ()
   assert.is(await link.request(get), 2);
   assert.is((await failureOf(link.request(post))).code, "KRON_OUTCOME_UNKNOWN");
   assert.is(requestCount, 3);
+});
+
+test("treats a response that's cut off partway through as lost", async () => {
+  let requestCount = 0;
+  const server = createHttpServer((_request, response) => {
+    requestCount += 1;
+    if (requestCount % 2 === 0) response.end("2");
+    else response.writeHead(200, { "content-length": 10 }).write("[1", () => response.socket?.end());
+  });
+  open.push(server);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const link = linkTo(`127.0.0.1:${(server.address() as AddressInfo).port}`);
+  assert.is(await link.request(get), 2);
+  assert.is((await failureOf(link.request(post))).code, "KRON_OUTCOME_UNKNOWN");
 });
 
 test("reports an unknown outcome if the server exits before responding", async () => {

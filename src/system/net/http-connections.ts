@@ -149,8 +149,11 @@ export function readResponse(response: IncomingMessage, maxBytes: number): Promi
       response.destroy();
     });
     response.once("end", () => finish(false));
-    response.on("error", reject);
+    // Node reports a connection that closes mid-body on the response only, so `send` doesn't see it.
+    const fail = (error: NodeJS.ErrnoException): void =>
+      reject(error.code === "ECONNRESET" ? new ExchangeError(error, true) : error);
+    response.on("error", fail);
     // The response may have failed before we attached a listener.
-    if (response.errored) reject(response.errored);
+    if (response.errored) fail(response.errored);
   });
 }
