@@ -4,9 +4,9 @@
  *
  * Usage: `node dist/bench/board.js [--minutes N]`
  *
- * The timers are spread evenly over the minute. Each write is synced before the next, so we count every 4 KiB block it touches. File system
- * metadata isn't included. We don't use the kernel's counter, because it counts whole folios of up to 64 KiB. The daily total is
- * extrapolated from the measured minutes and one checkpoint.
+ * The timers are spread evenly over the minute. We count every 4 KiB block that each write touches, which overestimates with `everysec`,
+ * where writes can share a sync. File system metadata isn't included. We don't use the kernel's counter, because it counts whole folios of
+ * up to 64 KiB. The daily total is extrapolated from the measured minutes and one checkpoint.
  */
 
 import { execFileSync, fork } from "node:child_process";

@@ -66,7 +66,7 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Skips the search for an installed service's data directory. For commands that start a runtime or don't use a directory. */
+  /** Skips the search for an installed service's data directory. For commands that pick their own directory or don't use one. */
   withoutServiceDetection(): this {
     this.#detectsService = false;
     return this;
@@ -103,7 +103,7 @@ export class KronCommand extends Command {
     );
   }
 
-  /** Adds `aliasFlag` as a hidden alias for the option `flag`, so that scripts written for Kron for Python or cron keep working. */
+  /** Adds `aliasFlag` as a hidden alias for the option `flag`, which must take a value. */
   optionAlias(aliasFlag: string, flag: string): this {
     const option = new Option(`${aliasFlag} <value>`, `Same as ${flag}`).hideHelp();
     const name = new Option(flag).attributeName();

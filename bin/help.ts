@@ -225,7 +225,7 @@ const processManagerHints: Readonly<Record<string, string>> = {
   "--max-memory-restart": "Use --max-memory",
   "--ignore-watch": "Use --watch-ignore",
   "--ignore": "Use --watch-ignore",
-  "--ext": "Kron watches all files; use --watch-ignore to exclude some",
+  "--ext": "--watch covers JavaScript and TypeScript files; for other types, use --watch-path",
   "--kill-timeout": "Use --drain, with a unit: --drain 5s",
   "--listen-timeout": "Use --ready-timeout, with a unit: --ready-timeout 5s",
   "--no-autorestart": "Use --restart never",

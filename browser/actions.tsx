@@ -126,7 +126,7 @@ export function CancelRunDialog(props: DialogProps & { readonly runId: string; r
   );
 }
 
-/** The "Run again" button for work that didn't fail. It asks for confirmation, because a second run may repeat side effects. */
+/** The "Run again" button, for when "Retry" doesn't apply. It asks for confirmation, because a second run may repeat side effects. */
 export function RunAgainButton({
   id,
   isBusy,

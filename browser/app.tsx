@@ -2,7 +2,7 @@
  * The dashboard's root component: login, header, banners, and the screen selected by the URL.
  *
  * `connection.ts` receives a pulse (a status heartbeat) every second. When a pulse reports a change, `useLive` refetches the screen's data
- * and Preact patches the DOM. The server sends only data. All text is composed here, in the user's time zone.
+ * and Preact patches the DOM. Times are formatted here, in the user's time zone.
  */
 
 import type { VNode } from "preact";

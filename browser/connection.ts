@@ -45,7 +45,7 @@ const pollMs = 1_000;
 /** There's no backoff, because this is no more often than a visible tab may poll anyway, and a hidden tab doesn't reconnect. */
 const retryMs = 1_000;
 
-/** Emits `change` whenever a public field changes. `refreshAfter()` also dispatches `useraction` on it. */
+/** Emits `change` on each pulse, disconnection, or login prompt. `refreshAfter()` also dispatches `useraction` on it. */
 class Connection extends EventTarget {
   session: Session | undefined;
   /** The most recent pulse. Retained while offline. */

@@ -63,7 +63,7 @@ export function jobHref(id: string): string {
   return href("job", {}, id);
 }
 
-/** Links to a run, or to the latest run if `runId` is omitted. */
+/** Links to a run. Without `runId`, links to the oldest unfinished run, or else the latest one. */
 export function runHref(id: string, runId?: string): string {
   return href("run", { run: runId }, id);
 }

@@ -16,7 +16,7 @@ const timezone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** Defines the shop's work. Call it before `start()`, every time the app starts. */
 export async function defineShop(kron: Kron, work: Work): Promise<void> {
-  // Priorities: the newsletter shares the mail provider's rate limit with receipts, but never holds them up.
+  // Priorities: the newsletter shares the mail provider's rate limit with receipts, but waiting receipts go first.
   kron.queue("mail", { concurrency: 16, rate: "300/1m" });
   kron.task("receipt", { queue: "mail" }, ({ signal }) => work(500, signal));
   kron.task("newsletter", { queue: "mail", priority: 10 }, ({ signal }) => work(500, signal));

@@ -1,5 +1,5 @@
-// Runs the unit and integration tests under V8 coverage and enforces the thresholds: 100% of lines and branches in the directories that
-// must never lose data, and 90% of lines in the rest of the shipped code.
+// Runs the unit and integration tests under V8 coverage and enforces the thresholds: 100% of lines and branches in
+// `fullyCoveredDirectories`, and 90% of lines in the rest of src/ and bin/.
 //
 //   node scripts/coverage.mjs [--no-thresholds] [arguments for dist/test/run.js …]
 //

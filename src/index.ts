@@ -125,7 +125,7 @@ export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";
 
 checkNodeVersion();
 
-/** A ready-made `Kron` with default options, for apps that need only one. It opens nothing until you call `start()`. */
+/** A ready-made `Kron` with default options, for apps that need only one. It opens nothing until you use it. */
 export const kron: Kron = new Kron();
 
 export { kron as default };

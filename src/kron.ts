@@ -144,7 +144,7 @@ export function dashboardContextOf(kron: Kron): DashboardContext {
 /**
  * A durable scheduler and job queue that runs inside your app, backed by a data directory or PostgreSQL.
  *
- * The constructor only validates its options. Nothing is opened until you call `start()`. See the [lifecycle](docs/guide/api.md#lifecycle)
+ * The constructor only validates its options, and opens nothing. See the [lifecycle](docs/guide/api.md#lifecycle)
  * for how calls behave before `start()` and after `shutdown()`. `Kron` is an `EventEmitter` for
  * [`KronEvents`](docs/reference/api.md#kronevents).
  *
@@ -904,7 +904,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    *
    * Don't await this from a handler or an HTTP request, because the shutdown is waiting for them.
    *
-   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs. They run again after the next start.
+   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs. By default, they run again after the next start.
    * @example
    * ```ts
    * await kron.shutdown({ drain: "30s" });

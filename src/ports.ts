@@ -1,7 +1,7 @@
 /**
  * The interfaces between the core, the engine, and the outside world. Types only.
  *
- * Each has a production implementation and a test implementation that can inject failures.
+ * The main ones also have fakes in `test/support` that can inject failures.
  */
 
 import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
@@ -87,7 +87,7 @@ export interface Disk {
   truncate(file: FileHandle, bytes: number): void;
   /** Flushes the file's data so that it survives power loss. Calls `done` exactly once, and never synchronously. */
   syncData(file: FileHandle, done: (error: Error | null) => void): void;
-  /** A blocking `syncData`, for recovery, segment creation, and shutdown, when there's no other work to hold up. */
+  /** A blocking `syncData`, for infrequent steps such as recovery and segment rotation. */
   syncDataNow(file: FileHandle): void;
   /** Flushes a directory's entries (creations, renames, and removals) so that they survive power loss. */
   syncDirectory(path: string): void;
@@ -184,10 +184,10 @@ export interface ReplicaJournal {
   read(from: number, to: number, maxBytes: number): ReplicaEntry[];
   /**
    * Writes `state` and `entries`, replacing any existing entries from the first one's index onward. Calls `done` after the fsync, never
-   * synchronously. Only one write may be in flight. If the disk is full, it retries until it succeeds.
+   * synchronously. Only one write may be in flight. A failed write is retried until it succeeds.
    */
   write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void;
-  /** Whether the current write is blocked by a full disk. */
+  /** Whether the current write has failed and is being retried, usually because the disk is full. */
   readonly isDiskFull: boolean;
 }
 
@@ -337,9 +337,8 @@ export interface AttemptHandle {
    */
   terminate?(): void;
   /**
-   * Returns how long the attempt has been executing, in milliseconds: undefined while it's queued (for a thread, say), or Infinity if it
-   * was never queued. Absent for runners that never queue. Called once the timeout has elapsed since the start. A value reported by another
-   * process may be stale by up to a quarter of the timeout.
+   * Returns how long the attempt has been executing, in milliseconds: undefined while it's queued (for a thread, say), or Infinity to
+   * count the timeout from the start. Absent for runners that never queue. Called once the timeout has elapsed since the start.
    */
   executingMs?(): number | undefined;
 }

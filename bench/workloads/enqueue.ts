@@ -6,7 +6,7 @@ export const workload: Workload = {
   name: "enqueue",
   title: "Enqueuing",
   description: `Each caller enqueues a job, waits for the acknowledgment, and repeats. After a warm-up, we measure for one second.
-No worker is running. One caller is limited by the disk's sync time, while 64 can share each sync.`,
+No worker is running. If the queue syncs each job, one caller waits for a sync every time, while 64 can share one.`,
   columns: {
     one: { title: "1 caller", unit: "/s" },
     many: { title: "64 callers", unit: "/s" },

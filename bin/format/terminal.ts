@@ -293,7 +293,7 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
 
 /** Waits for `shutdown`, which resolves to the number of interrupted attempts. Logs the result and returns the exit code. */
 export async function logShutdown(logger: Logger, name: string, shutdown: Promise<number>): Promise<ExitCodeValue> {
-  const retryNote = "they'll be retried on the next start";
+  const retryNote = "by default, they're retried on the next start";
   try {
     const attempts = await shutdown;
     if (attempts === 0) logger.info({}, `${name} stopped`);

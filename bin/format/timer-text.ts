@@ -1,4 +1,4 @@
-/** Formats timers, runs and events for both the CLI and the terminal dashboard, without revealing secrets. */
+/** Formats timers, runs and events for both the CLI and the terminal dashboard. */
 
 import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/model/definition.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
@@ -157,7 +157,7 @@ function eventFields(event: unknown): Readonly<Record<string, unknown>> {
   return fields;
 }
 
-/** Formats everything about an event except its type, time and timer. */
+/** Summarizes an event on one line, without its type, time or timer. */
 export function formatEventDetail(fields: Readonly<Record<string, unknown>>): string {
   const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = fields;
   const parts = [fields.node, fields.queue].filter((name) => typeof name === "string").map(printable);

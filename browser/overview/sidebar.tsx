@@ -1,4 +1,4 @@
-/** The Overview's sidebar: queues, upcoming timers, and processes. A section with nothing to list is omitted. */
+/** The Overview's sidebar: queues, upcoming timers, and processes. */
 
 import type { VNode } from "preact";
 import type { QueueView } from "../../src/api/contract/queue-schemas.ts";

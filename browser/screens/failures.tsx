@@ -1,4 +1,4 @@
-/** The Failures screen: dead runs from the last 24 hours, grouped by error. */
+/** The Failures screen: dead runs from the last 24 hours, plus recurring timers that are still failing, grouped by error. */
 
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";

@@ -46,7 +46,7 @@ import { type Attempt, Attempts } from "../small-charts.tsx";
 import { outcomeLabels, type TimeFormatter, timerGroupName } from "../text.ts";
 import { groupHref } from "./failures.tsx";
 
-/** Route: `#/run/report?run=…`. Shows the latest run if `run` is omitted. */
+/** Route: `#/run/report?run=…`. Without `run`, shows the oldest unfinished run, or else the latest one. */
 export async function runScreen({ id, query }: Route): Promise<ScreenView> {
   const runId = query.get("run") ?? query.get("shown");
   const details = await callApi("run.explain", { id, ...(runId && { runId }) });

@@ -137,7 +137,7 @@ function Search({
         <p class="soft">
           Search for any text, or use filters like <code>is:failed</code>, <code>task:mail</code>,{" "}
           <code>tag:billing</code>, <code>id:renew:*</code>, <code>error:timeout</code>, and{" "}
-          <code>since:yesterday</code>. Results match every term.
+          <code>since:yesterday</code>. Combine terms to narrow the results.
         </p>
       )}
     </>

@@ -1,4 +1,4 @@
-/** Markdown building blocks for the generated pages. Each function returns one block, or an empty string if there's nothing to show. */
+/** Markdown building blocks for the generated pages. An empty list, table, or code block renders as an empty string. */
 
 /** Joins blocks with blank lines, skipping empty ones. */
 export function blocks(...parts: readonly string[]): string {

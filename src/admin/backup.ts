@@ -159,7 +159,7 @@ function keptChangingError(directory: string, cause?: KronError): KronError {
 }
 
 function requireIntact(directory: string, { journalResult, snapshot }: DirectoryReadResult): void {
-  // A restored directory has a snapshot but no segments until it's first started.
+  // A snapshot is enough, even if there are no journal segments.
   if (snapshot.file === undefined) checkHasJournal(directory, journalResult);
   const { verdict } = journalResult;
   if (verdict.kind !== "corrupt") return;

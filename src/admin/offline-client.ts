@@ -1,6 +1,6 @@
 /**
  * Serves the scheduler's API from stored data, using an engine that never starts. Sharing the engine keeps offline and live responses
- * identical.
+ * consistent.
  */
 
 import { type Caller, methodNames, operations, type RuntimeClient } from "../api/contract/operations.ts";

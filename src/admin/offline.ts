@@ -82,7 +82,7 @@ export async function replayDirectory(options: DirectoryOptions, watch: ReadDire
 function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): Offline {
   const { state, snapshot, journalResult } = directory;
   const store = snapshot.file?.backend;
-  // A restored directory has a snapshot but no segments until it's first started.
+  // A snapshot is enough, even if there are no journal segments.
   if (store === undefined) checkHasJournal(options.dataDir, journalResult);
   return {
     ...directory,

@@ -400,7 +400,7 @@ export class Client implements Disposable {
     });
   }
 
-  /** Starts a retrying run's next attempt now, skipping its backoff. */
+  /** Makes a retrying run's next attempt due now, skipping its backoff. */
   async retryRun(runId: string): Promise<RetryResult> {
     return this.#call("run.retry", { runId: validateId(runId, "runId"), requestId: randomId(this.#random) });
   }

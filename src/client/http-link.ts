@@ -1,8 +1,8 @@
 /**
  * Sends HTTP requests to a cluster, discovering and caching the leader.
  *
- * This is the only client file that knows about leaders. A request that was never sent moves on to the next address. A request that a
- * follower rejected goes to the leader it names. A request whose response was lost is retried only if the caller marked it as repeatable.
+ * A request that was never sent moves on to the next address. A request that a follower rejected goes to the leader it names. A request
+ * whose response was lost is retried only if the caller marked it as repeatable.
  */
 
 import type { IncomingMessage } from "node:http";

@@ -383,7 +383,7 @@ export class ClusterLog implements Log, ClusterControl {
       this.#deps.onBehind(offer.snapshot?.metadata.index ?? 0);
   }
 
-  /** Whether our log already covers a snapshot. Two logs are identical up to any entry that they share (Raft, section 7). */
+  /** Whether our log already covers a snapshot. Two logs are identical up to any entry that they share (Raft, section 5.3). */
   covers(index: number, term: number): boolean {
     const { journal } = this.#deps;
     if (index <= this.#log.node.status().commit) return true;

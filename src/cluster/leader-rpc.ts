@@ -53,8 +53,8 @@ const maxAttempts = 20;
 type JoinSettings = Pick<ClusterSettings, "join" | "key" | "tls" | "logger">;
 
 /**
- * Calls the leader from a node that isn't currently participating in the cluster, trying the `join` addresses in turn. Rejects with the
- * last error.
+ * Calls the leader without identifying as a member, so it also works before this node has joined. Tries the `join` addresses in turn, and
+ * rejects with the last error.
  */
 export async function callLeaderAsNonMember(
   settings: JoinSettings,

@@ -127,9 +127,9 @@ const incarnationBytes = 16;
 const joiningFileName = "kron.joining";
 
 /**
- * Prepares `directory` for `ClusteredJournal`. A new node joins the cluster, and a node that's too far behind to catch up from the log
- * fetches a snapshot. Does nothing for any other node, including the first one in a new cluster. Rejects with errors from other nodes or
- * the disk.
+ * Prepares `directory` for `ClusteredJournal`. A new node with `join` addresses joins the cluster, and a node that's too far behind to
+ * catch up from the log fetches a snapshot. Rejects with errors from other nodes or the disk, or if the directory belongs to a different
+ * cluster.
  */
 export async function prepareNode(
   directory: string,

@@ -219,7 +219,7 @@ const minOutputBytes = 4_096;
 const minJournalBytes = 64 * 1024;
 const maxSegmentBytes = 1024 * bytesPerMiB;
 
-/** Validates the options and applies defaults. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`, naming the bad option. */
+/** Validates the options and applies defaults. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_ZONE_INVALID`. */
 export function parseKronOptions(options: KronOptions, labelFor = identityLabel): KronSettings {
   const raw: RawOptions = validateOptions(options, "the Kron options", "", kronOptionNames);
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
@@ -366,7 +366,7 @@ export type DeclaredTimerOptions = ScheduleOptions & TargetChoice;
 export interface KronConfig extends RuntimeOptions {
   /** Identifies this config when several declare timers in the same data directory. Default: the file's path. */
   readonly name?: string | undefined;
-  /** The time zone for this file's `cron` timers that don't set one. Default: `KRON_TZ`, or `"UTC"` if that isn't set. */
+  /** The time zone for this file's `cron` timers that don't set one. `--tz` and `KRON_TZ` override this option. Default: `"UTC"`. */
   readonly timezone?: string | undefined;
   /** The minimum log level. Default for `kron runtime start`: `"info"`. */
   readonly logLevel?: LogLevel | undefined;

@@ -52,7 +52,7 @@ export type EngineEvent =
 
 /** The side effects of a state transition. */
 export type EngineAction =
-  /** Writes the first record, rebuilds the queues from the state, and records the previous leader's attempts as lost. */
+  /** Writes the first record, rebuilds the queues from the state, and records the attempts that died with the previous leader as lost. */
   | "becomeLeader"
   | "openScheduler"
   /** Also releases prefetched jobs. */

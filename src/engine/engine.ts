@@ -242,7 +242,7 @@ export class Engine implements LogWriterListener {
     return this.#state === "draining" || this.#state === "retiring";
   }
 
-  /** The number of running runs that aren't leased to another process. A restart or failover would interrupt them. */
+  /** The number of running runs that aren't leased to another process. A crash would interrupt them. */
   get localRunCount(): number {
     return this.data.runningCount - this.data.leasedCount;
   }

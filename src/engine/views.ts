@@ -26,7 +26,7 @@ import type {
 import type { Engine } from "./engine.ts";
 import { errorInfo } from "./events/events.ts";
 
-/** Why a timer's runs aren't starting: no process can execute it, or a due run has no free worker or slot. */
+/** Why a timer's runs aren't starting: no process can execute it, or a due run is waiting on a worker, slot, limit, or pause. */
 export type BlockedReason = "orphaned" | "unclaimed" | undefined;
 
 /** Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects. */

@@ -20,11 +20,11 @@ export interface Archive {
   find(series: Series, filter: BlockFilter): AsyncIterable<ScannedBlock>;
   /** Appends a block, unless the series already has its last row. Calls must not overlap. */
   append(block: Block): Promise<void>;
-  /** Resolves once every appended block is durable. */
+  /** Makes every appended block durable. On PostgreSQL, that's left to the next synchronous commit. */
   sync(): Promise<void>;
   /** Lists the segments, which are the units of pruning. Within a series, the oldest comes first. */
   segments(): Promise<readonly Summary[]>;
-  /** Deletes one of `segments`. Does nothing if it has grown since it was listed. */
+  /** Deletes one of `segments`. Never deletes a block that was appended after the listing. */
   drop(segment: Summary): void | Promise<void>;
   /** Reads the serialized record of what has been pruned, or undefined if nothing has. */
   readPruneRecordJson(): string | undefined | Promise<string | undefined>;

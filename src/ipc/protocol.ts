@@ -202,7 +202,7 @@ export interface IpcLimits {
   readonly handshakeTimeoutMs: number;
   /** The timeout for a frame to arrive in full after its first byte. */
   readonly frameTimeoutMs: number;
-  /** How long a closing connection gets to flush its output. */
+  /** How long a closing connection waits for the peer to close, once its output is flushed. */
   readonly closeTimeoutMs: number;
   /** The maximum body size before the handshake completes. */
   readonly maxHandshakeBytes: number;

@@ -9,7 +9,7 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { FrameReader, FrameWriter, type IncomingFrame } from "./frames.ts";
 import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
 
-/** Logs an error that doesn't belong to any request. */
+/** Logs an unexpected error. */
 export type ErrorReporter = (error: unknown, message: string) => void;
 
 /** Called when a session ends, with `undefined` if it ended normally. */

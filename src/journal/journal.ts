@@ -75,7 +75,7 @@ export interface LockedFiles<Journal> extends LockedLog<Journal> {
 }
 
 /**
- * Locks the directory. Throws `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, or `KRON_DATA_VERSION`.
+ * Locks the directory. Throws `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED`, `KRON_DISK_FULL`, or `KRON_DATA_VERSION`.
  *
  * Besides errors from the disk and from `replay`, `recover` can throw:
  *

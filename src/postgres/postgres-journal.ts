@@ -297,9 +297,8 @@ async function usableStandbyState(
 }
 
 /**
- * Run IDs, idempotency keys and fencing tokens are record numbers. A database can lose entries without a trace, and the same backup can be
- * restored twice. To avoid reusing a number, each leader skips ahead to the current time in microseconds, which no earlier leader can have
- * reached.
+ * Run IDs and fencing tokens are record numbers. A database can lose entries without a trace, and the same backup can be restored twice.
+ * To avoid reusing a number, each leader skips ahead to the current time in microseconds, which no earlier leader can have reached.
  */
 function numbersToSkip({ epoch, mayLackEntries }: LeaderTerm, recordCount: number): number {
   if (epoch > recordCount) return epoch - recordCount;

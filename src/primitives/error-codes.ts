@@ -71,7 +71,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: A change kept losing to concurrent changes to the same timer, or `Client.schedule()` with `ifAbsent` found an existing
    *   timer. It's also a handler's abort reason when its run is cancelled or replaced, and the error from overlapping `advance()` calls on
-   *   a virtual clock.
+   *   a virtual clock. In a cluster, you also get it if a node can't be removed or leadership can't be transferred.
    * - **What to do**: Check `status(id)` and try again. In tests, await each `advance()`.
    */
   KRON_CONFLICT: "a concurrent change got in the way",
@@ -119,9 +119,8 @@ export const ERROR_CODES = {
   /**
    * - **When**: The directory isn't writable, contains Kron files owned by another user, is a file or symbolic link, is on a file system
    *   without locks, or is inside build output such as `.next`, where the next build would delete it. Node's `--permission` flag doesn't
-   *   let Kron sync files. `kron restore` needs a directory that doesn't exist yet, and a server that's joining a cluster needs an empty
-   *   one. You also get this code if a server can't read or repair its audit log at startup, or if the temporary directory isn't writable
-   *   with `store`.
+   *   let Kron sync files. A server that's joining a cluster needs an empty directory. You also get this code if a server can't read or
+   *   repair its audit log at startup, or if the temporary directory isn't writable with `store`.
    * - **What to do**: The message gives the reason. Fix the owner and mode (`chmod 700`), use a local file system, or use an empty
    *   directory. With `--permission`, an app can still [attach to another process](docs/guide/embedded.md#several-processes).
    */
@@ -153,7 +152,8 @@ export const ERROR_CODES = {
    */
   KRON_FORBIDDEN: "the token is valid but doesn't allow this request, or this change isn't allowed in a transaction",
   /**
-   * - **When**: Only used internally. You'll see `KRON_JOURNAL_CORRUPT` or `KRON_IPC_PROTOCOL` instead.
+   * - **When**: A cluster node receives a malformed message. Other bad frames are usually reported as `KRON_JOURNAL_CORRUPT` or
+   *   `KRON_IPC_PROTOCOL`.
    * - **What to do**: Run `kron doctor`.
    */
   KRON_FRAME_INVALID: "the data isn't a valid frame",
@@ -193,7 +193,7 @@ export const ERROR_CODES = {
    */
   KRON_IPC_FOREIGN: "the socket belongs to another data directory",
   /**
-   * - **When**: The CLI or attached app is newer than the running scheduler, or you run `kron reload` without a supervisor.
+   * - **When**: The CLI or attached app is newer than the running scheduler.
    * - **What to do**: Use the same version of Kron on both sides.
    */
   KRON_IPC_METHOD_UNKNOWN: "the other process doesn't support this method",
@@ -220,7 +220,7 @@ export const ERROR_CODES = {
    */
   KRON_JOURNAL_CORRUPT: "acknowledged data in the journal is damaged",
   /**
-   * - **When**: The disk returned an error from fsync. Kron enters the `failed` state, rejects all calls, and emits an `error` event.
+   * - **When**: The disk returned an error from fsync. Kron enters the `failed` state, rejects all changes, and emits an `error` event.
    * - **What to do**: Check the disk and the system log, then restart. No acknowledged change is lost.
    */
   KRON_JOURNAL_FAILED: "a sync to disk failed, so Kron has stopped",
@@ -386,7 +386,7 @@ export const ERROR_CODES = {
    */
   KRON_SNAPSHOT_FOREIGN: "a snapshot and a journal belong to different directories",
   /**
-   * - **When**: You make any call after `shutdown()` has closed the directory. It's also a handler's abort reason during a shutdown.
+   * - **When**: You use a timer or job after `shutdown()` has closed the directory. It's also a handler's abort reason during a shutdown.
    * - **What to do**: Create a new instance with `new Kron()`. In a handler, finish as soon as you can.
    */
   KRON_STOPPED: "Kron has been shut down or has failed",

@@ -1,6 +1,6 @@
 /**
  * Sends webhook notifications and heartbeats. A webhook's URL is its secret, so errors never include any part of the URL or of the
- * response, which might echo it. We don't follow redirects, because they'd turn the POST into a GET that delivers nothing.
+ * response body, which might echo it. We don't follow redirects, because they'd turn the POST into a GET that delivers nothing.
  */
 
 import { createHash } from "node:crypto";

@@ -12,8 +12,8 @@ import { isKronError } from "../primitives/errors.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
 /**
- * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's applied to any
- * error. Throws `KRON_OPTION_INVALID`.
+ * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's applied to
+ * failures. Throws `KRON_OPTION_INVALID`.
  */
 export function extractRetryWhen<Options extends object, Handler extends Callback | undefined>(
   options: Options,

@@ -8,12 +8,12 @@ import { systemClock } from "../system/system.ts";
 import { resolvesWithin } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
-/** Long enough to outlast either an election or the checks themselves. */
+/** Long enough to outlast either a Raft election or the checks themselves. */
 const leaderTimeoutMs = 8_000;
 
 const loadAssess = lazily(() => import("../core/health/assess.ts"));
 
-/** Asks the leader for its health. If there's no response in time, reports that as the issue. */
+/** Asks the leader for its health. If the leader is another process and doesn't respond in time, reports that as the issue. */
 export async function callHealth(runtime: Runtime, tenant: string | undefined, clock: Clock): Promise<Health> {
   const response = runtime.execute("health", { tenant }).catch((error: unknown) => {
     if (isKronError(error, "KRON_UNREACHABLE") || isKronError(error, "KRON_NOT_LEADER")) return undefined;

@@ -5,7 +5,7 @@
  * One worker thread (`heartbeat-thread.ts`) sends both kinds of heartbeat:
  *
  * - `leader` renews the leader's lease in PostgreSQL.
- * - `app` renews this process's lease with a leader on another machine.
+ * - `app` renews this process's lease with a leader on another machine or in another container.
  *
  * The thread takes about 10 MB, so it only runs while there is a heartbeat to send. Suspending the process suspends the thread too.
  */

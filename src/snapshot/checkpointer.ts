@@ -4,7 +4,7 @@
  *
  *     journal    ├── sealed ──┼── sealed ──┼── sealed ──┼── active ──▶
  *     snapshot                        ▲ older generation      ▲ newest
- *                dropped ─────────────┘
+ *                dropped ─────┘
  *
  * Because we retain the older generation and every segment after it, no single damaged file can lose acknowledged data.
  */
@@ -29,7 +29,7 @@ export interface CheckpointedJournal {
   /** Total size of the sealed segments. */
   readonly sealedBytes: number;
   synced(index: number): Promise<void>;
-  /** `writtenBytes` is that counter's value as of the entry before `index`. */
+  /** `writtenBytes` is that counter's value when the checkpoint started. */
   dropBefore(index: number, writtenBytes: number): Promise<unknown>;
   /** Whether to `compact` now, regardless of the triggers. The PostgreSQL log uses this to limit how many entries startup has to replay. */
   isCompactionDue?(): boolean;

@@ -1,6 +1,6 @@
 /**
  * Picks the state to start from: the newest snapshot if it's usable, else the older generation, else the journal alone if it's still
- * complete. Unusable files are renamed and reported, never deleted. Startup fails rather than lose acknowledged state.
+ * complete. A damaged newest snapshot is renamed and reported, never deleted. Startup fails rather than lose acknowledged state.
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";

@@ -49,7 +49,7 @@ export class AppSockets {
   readonly #isStarting: () => boolean;
   readonly #sockets = new Map<string, SharedSocket>();
 
-  /** `isStarting` returns whether an app process is starting, or is about to replace one that exited. */
+  /** `isStarting` returns whether an app process is starting, or stopping so that another can start. */
   constructor(clock: Clock, isStarting: () => boolean) {
     this.#clock = clock;
     this.#isStarting = isStarting;

@@ -1,6 +1,6 @@
 /**
  * The real clock, randomness, and event loop helpers. Apart from the supervisor's standalone preload script, this is the only file in `src`
- * that uses `Date`, `performance`, `setTimeout`, or `setImmediate`. Everything else goes through a `Clock` and a `Random`.
+ * that uses `Date`, `performance`, `setTimeout`, or `setImmediate`. Everything else goes through a `Clock`.
  */
 
 import { randomBytes } from "node:crypto";
@@ -18,7 +18,7 @@ const sinceStartMs = performance.now.bind(performance);
 /** The longest delay `wakeAfter` accepts. Node fires longer timeouts immediately. */
 export const maxWaitMs = 2 ** 31 - 1;
 
-/** Requests up to this size are for IDs and are served from a pool. Secrets are longer. */
+/** Requests up to this size are served from a pool. */
 const maxPooledBytes = 12;
 const poolBytes = 6_000;
 

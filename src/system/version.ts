@@ -21,7 +21,7 @@ export function installSpecifier(): string {
 }
 
 /**
- * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. `crc32` is the newest API that Kron needs.
+ * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. Only detects versions without `zlib.crc32`.
  */
 export function checkNodeVersion(crc32: unknown = zlib.crc32, nodeVersion: string = process.version): void {
   if (typeof crc32 === "function") return;

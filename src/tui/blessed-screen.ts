@@ -185,7 +185,7 @@ export class BlessedScreen implements Screen {
   }
 }
 
-/** Maps our escape codes to placeholder colors and back, because blessed supports neither true color nor dim text. */
+/** Maps our escape codes to placeholder colors and back, because blessed doesn't support dim text. */
 class StyleTable {
   readonly #codes: string[] = [];
 

@@ -38,7 +38,7 @@ export interface Session {
 /** The status heartbeat that the browser receives every second. */
 export type Pulse = OutputOf<"pulse">;
 
-/** The body of every error response. A 401 includes `login`. If the pulse stream fails, this is its last line. */
+/** The body of an API error response. A 401 includes `login`. If the pulse stream fails, this is its last line. */
 export interface ErrorBody {
   readonly error: { readonly code: KronErrorCode; readonly message: string; readonly hint?: string | undefined };
   readonly login?: Login;

@@ -58,7 +58,7 @@ interface SchedulePrefix {
   readonly restColumn: number;
 }
 
-/** Longer lines are rejected, since they couldn't be passed as a command argument anyway. */
+/** In UTF-16 code units. Longer lines are rejected, unless they're comments. */
 export const maxLineLength = 64 * 1024;
 const fieldCount = 5;
 const variablePattern = /^[ \t]*(?:"([^"]*)"|'([^']*)'|([^\s"'=]+))[ \t]*=[ \t]*(.*)$/;

@@ -1,4 +1,4 @@
-/** Converts crontab entries to timers with the same schedule and behavior that they have under cron. */
+/** Converts crontab entries to timers that mimic cron. `crontabDifferences` in `import-crontab.ts` lists where they differ. */
 
 import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";

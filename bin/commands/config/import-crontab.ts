@@ -457,13 +457,13 @@ const messages = {
   parsedDifferently:
     "Debian's cron interprets these schedules differently: it ignores everything after the 5 in 5#2 and 5/15, and rejects fri-sun. In Kron, 5#2 is the second Friday, fri-sun is Friday through Sunday, and 5/15 is 5",
   background: "Background processes keep running after the command and Kron exit, and their output isn't stored",
-  writes: "These commands write files, so `kron install-service` won't sandbox an imported crontab",
+  writes: "These commands write files, which works because `kron install-service` doesn't sandbox imported crontabs",
   carriageReturn: "A trailing carriage return was removed; cron would have passed it to the command",
 } as const;
 
 function otherUsersMessage({ user, users }: CrontabSettings): string {
   return users === "runuser"
-    ? "Other users' commands run through runuser, with the same environment as under cron. This requires Kron to run as root"
+    ? "Other users' commands run through runuser, with only HOME, LOGNAME, SHELL, PATH, and the crontab's variables. This requires Kron to run as root"
     : `Other users' commands run as ${user}`;
 }
 

@@ -83,7 +83,7 @@ async function unitOptions(
   if (workloadCount > 1) throw new CommandError(ExitCode.USAGE, "Pass only one of --app, --node and --as-server");
   if (workloadCount === 0 && args.length > 0) {
     const hint = `To run an app, use: kron install-service --app ${printable(shellQuote(args[0] ?? ""))}`;
-    throw new CommandError(ExitCode.USAGE, "Positional arguments require --app", hint);
+    throw new CommandError(ExitCode.USAGE, "Positional arguments require --app, --node, or --as-server", hint);
   }
   let workload: Workload;
   if (app !== undefined) workload = await appWorkload(context, app, args, options);
@@ -332,7 +332,7 @@ export interface UnitOptions {
   readonly dataDir: string | undefined;
   /** The user that a system service runs as. Undefined means root. */
   readonly runAs: string | undefined;
-  /** How long a shutdown waits for running attempts. */
+  /** How long a shutdown waits for running attempts, plus how long it waits for a supervised app to exit. */
   readonly drainMs: number;
   readonly killPath: string;
   /** Whether the service runs imported crontab entries, which need the same permissions that they had under cron. */
@@ -440,7 +440,7 @@ function serviceSection(options: UnitOptions): string[] {
     ...(mayBeNode
       ? ["# A new node waits until the others have started.", "TimeoutStartSec=infinity"]
       : ["# Replaying a very large journal after a crash can take a while.", "TimeoutStartSec=5min"]),
-    `# Must be longer than the drain timeout, which gives active runs ${Math.ceil(drainMs / 1_000)} s to finish.`,
+    `# Must be longer than a graceful shutdown, which waits up to ${Math.ceil(drainMs / 1_000)} s.`,
     `TimeoutStopSec=${Math.ceil(drainMs / 1_000) + stopMarginSeconds}s`,
     ...(hasCrontab
       ? ["# Kron stops its own jobs. Background processes started by @reboot jobs keep running.", "KillMode=process"]
@@ -449,7 +449,7 @@ function serviceSection(options: UnitOptions): string[] {
     "RestartSec=2s",
     "# Restarting won't fix an invalid configuration or a corrupt data directory.",
     "RestartPreventExitStatus=2 6",
-    "# Exit code 7 is a shutdown that interrupted active runs. They'll be retried.",
+    "# Exit code 7 is a shutdown that interrupted active runs.",
     "SuccessExitStatus=7",
   ];
 }

@@ -134,7 +134,7 @@ function describeStep(step: SyncStep, zone: DisplayZone): string {
       return formatSchedule(step.declared.definition, step.declared.atMs ?? 0, zone);
     case "update": {
       const changes = step.changes.map(redactedChange).map(formatChange).join("; ");
-      return step.adopts ? `adopts a timer that was created elsewhere: ${changes}` : changes;
+      return step.adopts ? `adopts a timer that was defined elsewhere: ${changes}` : changes;
     }
     case "unchanged":
       return "secrets weren't compared, because Kron redacts them while it's running";

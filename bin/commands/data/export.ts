@@ -1,4 +1,4 @@
-/** `kron export`: prints every timer as JSON Lines, followed by the run history with `--history`. */
+/** `kron export`: prints the timers as JSON Lines, followed by the run history with `--history`. */
 
 import { headerLine, historyLine, queueLines, timerLine } from "../../../src/admin/export.ts";
 import type { Offline } from "../../../src/admin/offline.ts";

@@ -175,7 +175,7 @@ function addSuperviseCommands(program: KronCommand): void {
       "Put the app's own options after --. SIGTERM or SIGINT starts a graceful shutdown, and a second signal forces it. SIGHUP reloads the app, or shuts down if the supervisor is running in a terminal.",
     )
     .note(
-      "Exit codes: 0 clean shutdown, 1 the app or scheduler failed and won't be restarted, 2 usage error, 5 data directory locked, 7 shutdown interrupted active runs, 130 or 143 forced by a second signal.",
+      "Exit codes: 0 clean shutdown, 1 the app or scheduler failed and won't be restarted, 2 usage error, 5 data directory locked, 6 data directory corrupt, 7 shutdown interrupted active runs, 130 or 143 forced by a second signal.",
     )
     .example("kron supervise app.js", "Keep an app running")
     .example(
@@ -254,7 +254,7 @@ function addWorkerCommand(program: KronCommand): void {
 /** The fixed values of `--durability`, which also accepts `group:<duration>`. */
 const durabilityChoices = ["always", "everysec"] as const;
 
-/** Adds the options shared by every command that reads a config file. */
+/** Adds `--config` and the flags that override the config file's settings. */
 export function addConfigOptions(command: KronCommand): KronCommand {
   return command
     .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")

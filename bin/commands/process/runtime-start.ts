@@ -47,7 +47,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
     force: (signal) =>
       logger.error(
         { signal },
-        "Received a second signal; exiting immediately. Interrupted runs will be retried on the next start",
+        "Received a second signal; exiting immediately. By default, interrupted runs are retried on the next start",
       ),
     reload: () => service.reload(),
   });

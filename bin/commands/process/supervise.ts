@@ -167,7 +167,7 @@ class SignalHandler {
     });
   }
 
-  /** Starts forwarding signals to the supervisor, including any that arrived before it started. */
+  /** Starts forwarding signals to the supervisor, including a stop signal that arrived before it started. */
   attach(supervisor: Supervisor): void {
     this.#supervisor = supervisor;
     if (this.exitCode !== undefined) supervisor.force();

@@ -113,7 +113,7 @@ const intervalPattern = /^(?:\d+(?:\.\d+)?(?:ms|[wdhms]))+$/;
 
 function describeInterval(everyMs: number): string {
   const every = formatDuration(everyMs);
-  return `Every ${every}, measured from the end of each run (or from its due time, with overlap "skip").`;
+  return `Every ${every}, measured from the end of each run (or from its due time, with a non-default overlap).`;
 }
 
 /** Runs `body`. On a syntax error, underlines the offending part of the expression on standard error before rethrowing. */

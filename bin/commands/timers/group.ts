@@ -335,7 +335,7 @@ function addScheduleCommands(timer: KronCommand): void {
     .optionsGroup("Options:")
     .choices("--unset <options>", "Reset these options to their defaults (comma-separated)", policyNames)
     .note(
-      "A new schedule or target replaces the old one entirely. The same goes for --env and --tag, and changing --misfire resets its limits.",
+      "A new target replaces the old one entirely. The same goes for --env and --tag, and changing --misfire resets its limits.",
     )
     .example("kron timer update backup --timeout 2h", "Change only the timeout")
     .example(

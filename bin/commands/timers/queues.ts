@@ -121,7 +121,7 @@ function printPauseState(context: CommandContext, result: QueueChangeResult, unp
   );
 }
 
-/** Anything that isn't an integer stays a string, so that the parser reports it. */
+/** Anything that isn't an integer stays a string: either a rate, or an invalid value for the parser to report. */
 function parseLimitFlag(text: string): string | number | null {
   if (text === "default") return null;
   return /^-?\d{1,16}$/.test(text) ? Number(text) : text;

@@ -42,7 +42,6 @@ export async function reportDelay(
   // The run has already started or finished.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
   const { task } = options;
-  // In a cluster, any node can serve `timer.get`, but only the leader knows which processes handle a task.
   const tasks = task === undefined ? [] : await client.call("task.list");
   const reason = (task && taskDelayReason(task, tasks)) ?? delayedBy;
   if (reason === undefined || output.options.isJson) return reason;

@@ -29,7 +29,7 @@ export interface JobRow {
   readonly group?: string | undefined;
   readonly priority: number;
   readonly createdAtMs: number;
-  /** When its next attempt is or was due if it's pending, when its attempt started if it's running, and otherwise when it finished. */
+  /** Its due time if it's pending, its attempt's start if it's running, or when it finished. For a paused job, its due or creation time. */
   readonly atMs: number;
   /** The current or latest attempt number, or 0 before the first. */
   readonly attempt: number;
@@ -100,7 +100,7 @@ export interface JobDetails {
   readonly history: readonly HistoryEntry[];
   /** How many times its current or latest run has snoozed. */
   readonly snoozeCount: number;
-  /** In display order. Empty unless it's pending. */
+  /** In display order. Empty unless it's pending or paused. */
   readonly conditions: readonly StartCondition[];
 }
 

@@ -375,13 +375,17 @@ export const operations = {
       "Pause, resume, cancel, promote, prioritize, trigger, retry, dismiss or remove all matching timers or jobs",
     input: object({
       action: oneOf(selectionActions),
-      ids: optional(array(string(), "Select these timers, all of which must exist", maxSelectionSize)),
+      ids: optional(array(string(), "Select these timers. A missing one fails an atomic change", maxSelectionSize)),
       all: optional(boolean("Select all timers. Required if there is no other filter")),
       prefix: optional(string("Match IDs that start with this prefix", { min: 1, max: maxTimerIdBytes })),
       tags,
       task: optional(string("Filter by task", { min: 1, max: 200 })),
       state: optional(
-        array(oneOf(timerStates), "Defaults to unfinished timers, plus dead ones for `retry` and `dismiss`", 100),
+        array(
+          oneOf(timerStates),
+          "Without `ids`, defaults to unfinished timers, plus dead ones for `retry` and `dismiss`",
+          100,
+        ),
       ),
       error: optional(
         string("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
@@ -549,7 +553,7 @@ export const operations = {
       omitJobs: optional(boolean("Omit the jobs of tasks and, without `state`, finished timers unless they're dead")),
       lastRuns: optional(boolean("Include each timer's last 20 runs")),
       summary: optional(
-        boolean("Add totals, group a tenant's timers by prefix and task, and omit finished timers unless they're dead"),
+        boolean("Add totals, group a tenant's timers by prefix, and omit tasks' jobs and finished timers unless dead"),
       ),
       wait,
     }),
@@ -757,7 +761,7 @@ export const operations = {
         array(oneOf(searchStates), "Match items in any of these states. Combined with `outcome` using OR", 10),
       ),
       text: optional(
-        array(searchText, "Substrings that must each appear in an ID, tag, error, payload or log line", 20),
+        array(searchText, "Substrings that must each appear in an ID, task, tag, error, payload or log line", 20),
       ),
       error: optional(string("Match errors that contain this text", { min: 1, max: 1_000 })),
       since: timeParam("An instant, a date, `today`, `yesterday`, or an age such as `24h`"),
@@ -961,7 +965,10 @@ export const operations = {
     ...serverAdmin,
     summary: "List the sync marks, which record the config or crontab that declared each timer",
     input: object({}),
-    output: array(loggedMark, "marks, each `[id, source, settled, pending]`"),
+    output: array(
+      loggedMark,
+      "marks, each `[id, source, settled, pending]`, see docs/internals/journal-format.md#timers",
+    ),
   },
   "sync.mark": {
     ...change,

@@ -67,7 +67,7 @@ export interface TimersFilter {
 
 /** Selects timers for `changeSelection()`. Set at least one property. A timer must match all of them. */
 export interface Selection {
-  /** Timer IDs, all of which must exist. */
+  /** Timer IDs. They must all exist, unless `queue`, `query`, or `asOf` is set. */
   readonly ids?: readonly string[] | undefined;
   /** Selects all timers. Required if there is no other filter, so that an unset variable can't select everything. */
   readonly all?: boolean | undefined;
@@ -109,7 +109,8 @@ export interface SelectionOptions {
   readonly dryRun?: boolean | undefined;
   /**
    * The maximum number of timers to change, up to 10,000. They're taken in ID order, or in the order of `ids`. Without a limit, a selection
-   * that would change more than 10,000 is rejected.
+   * that would change more than 10,000 is rejected. None of this applies to a selection by `queue`, `query`, or `asOf`, which rejects
+   * `limit` and `cursor`.
    */
   readonly limit?: number | undefined;
   /** The `next` value from an earlier call that reached its `limit`. */

@@ -14,7 +14,7 @@ export type QueuePauseOptions = Omit<PauseAllOptions, "dryRun">;
 
 /** Options for a queue's `clear()`. */
 export interface QueueClearOptions {
-  /** Only clears jobs in this state. By default, it clears every pending job, and no dead ones. */
+  /** Only clears jobs in this state. By default, it clears every pending or paused job, and no dead ones. */
   readonly state?: (typeof clearableStates)[number] | undefined;
   /** Counts the jobs without changing anything. */
   readonly dryRun?: boolean | undefined;
@@ -43,9 +43,9 @@ export interface Queue {
    */
   update(limits: QueueChanges): Promise<QueueChangeResult>;
   /**
-   * Cancels every pending job, recording each in the history. With `state: "dead"`, it removes the dead jobs instead, which frees their
-   * IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause the queue first if no job may start in the
-   * meantime.
+   * Cancels every pending or paused job, recording each in the history. With `state: "dead"`, it removes the dead jobs instead, which
+   * frees their IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause the queue first if no job may start
+   * in the meantime.
    */
   clear(options?: QueueClearOptions): Promise<QueueClearResult>;
 }

@@ -38,7 +38,7 @@ export interface QueueView extends QueueCounts {
   readonly pause?: QueuePause;
   /** Live processes and workers that handle at least one of its tasks. */
   readonly processCount: number;
-  /** The most attempts that its limits allow across those processes. Absent if it only uses shared slots. */
+  /** The most attempts that its limits allow across those processes. Absent if they set no maximum. */
   readonly slots?: number;
 }
 

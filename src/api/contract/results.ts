@@ -117,11 +117,11 @@ export interface RuntimeView {
   readonly state: "new" | "starting" | "running" | "draining" | "stopped" | "failed";
   /** The data directory's absolute path, or undefined before `start()`. */
   readonly dataDir: string | undefined;
-  /** The number of timers, including finished ones. */
+  /** The number of timers in memory, including recently finished ones. */
   readonly timers: number;
-  /** Attempts in progress. */
+  /** Attempts in this process and its attached apps, including prefetched ones. Workers' attempts aren't counted. */
   readonly running: number;
-  /** The maximum number of concurrent attempts. */
+  /** The `concurrency` option. By default, queues with their own `concurrency` don't count toward it. */
   readonly concurrency: number;
   /** Runs waiting for a slot or for the timer's previous run. */
   readonly waiting: number;
@@ -172,7 +172,7 @@ export interface RuntimeStatus extends RuntimeView {
   readonly cluster: ClusterView | null;
   /** While the clock is distrusted, the time it has to reach. Otherwise null. */
   readonly clockDistrustedUntilMs: number | null;
-  /** The index and timestamp of the last applied entry. */
+  /** The index of the last applied entry, and the timestamp of the last one that had records. */
   readonly lastIndex: number;
   readonly lastAtMs: number;
 }

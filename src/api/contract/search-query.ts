@@ -25,7 +25,10 @@ export interface SearchQuery {
   readonly outcome?: RunOutcome | readonly RunOutcome[] | undefined;
   /** Only items in one of these states. */
   readonly state?: SearchState | readonly SearchState[] | undefined;
-  /** Case-insensitive substrings. Each must appear in the ID, the task, a tag, an error, the payload or a log line. */
+  /**
+   * Case-insensitive substrings. Each must appear in the ID, the task, a tag, an error, the payload or a log line. Numeric payload values
+   * only match in full.
+   */
   readonly text?: string | readonly string[] | undefined;
   /** A substring of any attempt's error. */
   readonly error?: string | undefined;

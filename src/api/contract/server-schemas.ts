@@ -29,7 +29,7 @@ const clusterNode = object({
   role: oneOf(["leader", "voter", "learner"]),
   isUp: boolean("Whether the responding node is connected to this node"),
   health: nullable(oneOf(["ok", "behind", "unresponsive"], "As seen by the responding node")),
-  term: nullable(integer("The term in this node's last response")),
+  term: nullable(integer("Null unless the responding node can observe this node's term")),
   match: nullable(integer("The last entry known to be on this node's disk. Only reported by the leader")),
   lag: nullable(integer("The number of committed entries that this node lacks. Only reported by the leader")),
   clockOffsetMs: nullable(

@@ -107,7 +107,7 @@ const timer = object({
   ),
   delayedBy: optional(
     string(
-      "Why a due run hasn't started: no process handles its task, a queue limit was reached, or all slots are busy. Omitted from lists",
+      "What's blocking the timer's runs, such as a pause, a missing handler or a limit. Lists only report a global or tenant pause",
     ),
   ),
   progress: optional(anything("The latest progress that its running attempt has reported. Omitted from lists")),

@@ -122,7 +122,7 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessS
   return starts.sort((a, b) => b.atMs - a.atMs);
 }
 
-/** Returns the recorded periods of downtime, oldest first. If Kron is down now, the last period ends at the current time. */
+/** Returns the recorded periods of downtime, oldest first. If Kron is stopped after a clean shutdown, the last period ends now. */
 export function downtimes(context: DashboardContext): Downtime[] {
   const { data, clock } = context.engine;
   const { all, stoppedAtMs } = data.restarts;

@@ -2,7 +2,7 @@
  * Response types for the dashboard's queries: `overview`, `timeline`, `timer.table`, `failure.list`, `run.explain` and `process.list`.
  *
  * Responses contain only data, and the UI supplies the wording. IDs are relative to the tenant, unless a query covers all tenants. Times
- * are epoch milliseconds. A missing property means "unknown": nothing here is an estimate unless it says so.
+ * are epoch milliseconds. Unless noted, a missing property means "unknown" or "none", and values aren't estimates.
  */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
@@ -71,7 +71,7 @@ export interface FailedTimerGroup extends GroupKey {
   readonly count: number;
   readonly firstAtMs: number;
   readonly last: DeadRun;
-  /** The number of its timers and jobs that haven't since succeeded or been cancelled. */
+  /** The number of its timers and jobs whose latest result is this failure, unless they've been cancelled or dismissed. */
   readonly openCount: number;
   /** The most recent of those unresolved failures. */
   readonly lastOpen?: DeadRun | undefined;
@@ -97,7 +97,7 @@ export interface FailureGroup {
   /** The unresolved failures across all timer groups, and the first 1,000 of their IDs, for retrying. */
   readonly openCount: number;
   readonly openIds: readonly string[];
-  /** A process start within the hour before `firstAtMs`, if the error didn't occur in the previous 7 days. */
+  /** A process start within the hour before `firstAtMs`, if in the previous 7 days the work succeeded and the error didn't occur. */
   readonly afterStart?: ProcessStart | undefined;
 }
 
@@ -180,7 +180,7 @@ export interface Mark {
 
 /** A timeline row. */
 export interface TimelineRow extends GroupKey {
-  /** The row's active timers and jobs, and its finished runs within the window. */
+  /** The row's active timers and jobs, and its succeeded and dead runs within the window. */
   readonly timerCount: number;
   readonly runCount: number;
   /** Whether it has unresolved failures, or runs that have been waiting for over a minute. */

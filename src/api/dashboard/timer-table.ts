@@ -125,7 +125,7 @@ const conditions = {
   paused: ({ timers }: State, timerIndex: number) => timers.status.get(timerIndex) === Status.PAUSED,
 };
 
-/** States that need attention come first. */
+/** Active states come first, then those that need attention. */
 const stateOrder: readonly TimerState[] = [
   ...(["running", "retrying", "waiting", "dead", "missed", "orphaned", "paused"] as const),
   ...(["scheduled", "completed", "dismissed", "cancelled"] as const),

@@ -320,7 +320,7 @@ function requireUpdatable(state: State, timerIndex: number, hasSchedule: boolean
   throw stateError(state, timerIndex, "update", `it's ${finishedStateOf(status)}`, "Use schedule to run it again");
 }
 
-/** Merges `updates` into `before`, removing options that are null. A new schedule or target replaces the old one entirely. */
+/** Merges `updates` into `before`, removing options that are null. A new target replaces the old one entirely. */
 function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string | undefined): RawOptions {
   const dropped = [
     ...(hasOneOf(updates, scheduleChoices)

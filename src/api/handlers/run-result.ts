@@ -15,7 +15,7 @@ import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "./reads.ts";
 
-/** Identifies a run. Defaults to the timer's due or running run, or else its most recently finished one. */
+/** Identifies a run. Defaults to the timer's due or running run, a pending job's next run, or else the most recently finished one. */
 export interface AwaitedRun {
   /** A timer ID or a run ID. If it's scoped to a tenant, the run must belong to that tenant. */
   readonly id: string;

@@ -388,7 +388,7 @@ function itemOf(
   return Object.fromEntries(Object.entries(item).filter(([, value]) => value !== undefined)) as unknown as SearchItem;
 }
 
-// Text matching, over a run's IDs, tags, errors, payload and log lines.
+// Text matching, over a run's timer ID, task, tags, errors, payload and log lines.
 //
 // Text matches any substring, ignoring case. A payload property is matched as `name:value`. Numbers only match in full, so that `4711`
 // doesn't find every timestamp containing those digits.

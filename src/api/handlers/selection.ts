@@ -1,7 +1,7 @@
 /**
  * Implements `selection.change`, a bulk change. Timers are selected in time slices, like any list. Each one is then rechecked, and all the
  * records are written as a single log entry, so a crash leaves either all of them changed or none. `../jobs/change-jobs.ts` handles
- * selections by queue or search terms, which can be too large for that.
+ * selections by queue, search terms, or `asOf`, which can be too large for that.
  */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
@@ -38,7 +38,7 @@ type ResponseItem = SelectionResponse["timers"][number];
 
 /** If finished timers were selected by default, triggering a task would rerun all of its jobs. */
 const unfinishedStates: readonly TimerState[] = ["scheduled", "running", "retrying", "waiting", "paused", "orphaned"];
-/** The maximum number of unchanged timers listed in a response. */
+/** The maximum number of unchanged timers listed in a response, unless they were selected by ID. */
 export const maxUnchanged = 100;
 /** The records must fit in a single log entry. */
 const maxRecordBytes = 8 * 1024 * 1024;

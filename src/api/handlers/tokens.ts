@@ -1,4 +1,4 @@
-/** Implements the operations on access tokens. Callers generate the secrets, so only digests ever reach Kron. */
+/** Implements the operations on access tokens. Callers generate the secrets, so these operations only see digests. */
 
 import { isEqualPayload } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";

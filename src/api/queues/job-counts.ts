@@ -164,7 +164,7 @@ export class JobCounts {
     }
   }
 
-  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. The newest 10,000 aren't evicted. */
+  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. Up to 10,000 stay in memory. */
   #countEvicted(history: HistorySource): Promise<void> {
     const count = async (): Promise<void> => {
       const { tombstones, timers } = this.#state;

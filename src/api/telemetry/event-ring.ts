@@ -2,8 +2,8 @@
  * The buffer between a runtime and its remote event subscribers, on the socket and over HTTP.
  *
  * Each event is stored once, and each subscriber has a cursor. The ring holds an event only until every cursor that wants it has moved past
- * it, so it's empty while subscribers keep up. When it's full, it evicts the oldest event and reports that to each cursor that still
- * wanted it. A slow subscriber therefore never delays the engine or another subscriber.
+ * it. When it's full, it evicts the oldest event and reports that to each cursor that still wanted it. A slow subscriber therefore never
+ * delays the engine or another subscriber.
  */
 
 import { wellFormed } from "../../core/model/logged-error.ts";

@@ -101,7 +101,7 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
       stats.latenessSeconds,
     ),
     histogram("kron_attempt_seconds", "Attempt duration.", stats.attemptSeconds),
-    counter("kron_journal_entries_total", "Entries in the journal.", journal.entries),
+    counter("kron_journal_entries_total", "Entries ever committed to the journal.", journal.entries),
     gauge("kron_journal_pending_entries", "Entries waiting to be written to disk.", journal.pendingEntries),
     gauge("kron_journal_pending_bytes", "Bytes waiting to be written to disk.", journal.pendingBytes),
     gauge("kron_journal_writable", "Whether the disk accepts writes.", journal.isWritable),
@@ -160,7 +160,7 @@ type Load = Pick<ApiMetrics, "timers" | "waiting" | "workersAlive" | "workersWai
 /** Returns the load gauges, which a server also reports per tenant. */
 export function loadMetrics(load: Load & { readonly running: number | readonly Sample[] }): Metric[] {
   return [
-    gauge("kron_timers", "Timers, including finished ones.", load.timers),
+    gauge("kron_timers", "Timers in memory, including recently finished ones.", load.timers),
     gauge("kron_attempts_running", "Running attempts, by where they run (server or workers).", load.running),
     gauge("kron_runs_waiting", "Due runs waiting for a worker or a slot.", load.waiting),
     gauge("kron_workers", "Workers with a live heartbeat.", load.workersAlive),
@@ -482,7 +482,7 @@ export function gauge(name: string, help: string, samples: number | boolean | re
   return { kind: "gauge", name, help, samples: typeof samples === "object" ? samples : [{ value: Number(samples) }] };
 }
 
-/** Creates a counter, which only resets when the process restarts. */
+/** Creates a counter. */
 export function counter(name: string, help: string, samples: number | readonly Sample[]): Metric {
   return { ...gauge(name, help, samples), kind: "counter" };
 }

@@ -35,7 +35,7 @@ export interface ApiStatus {
 /** Cumulative counters and current gauges. */
 export interface ApiMetrics {
   readonly timers: number;
-  /** Attempts in progress in this process and on workers, respectively. */
+  /** Attempts in progress. `runningHere` counts all that aren't on workers, including those in attached apps. */
   readonly runningHere: number;
   readonly runningWithWorkers: number;
   /** Due runs waiting for a worker or a slot. */

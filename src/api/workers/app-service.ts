@@ -5,10 +5,10 @@
  * | method         | parameters                   | effect                                                           |
  * | -------------- | ---------------------------- | ---------------------------------------------------------------- |
  * | `app.attach`   | `{ id, tokens, format, … }`  | opens the attempt link (see `engine/execution/app-protocol.ts`)  |
- * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback is in this app                  |
+ * | `app.schedule` | a registration, as a tuple   | schedules a timer, and registers its callback if it has one      |
  * | `app.register` | `{ ids }`                    | registers this app's callbacks for existing timers               |
  * | `app.tasks`    | `{ tasks, queues, options }` | registers the tasks that this app handles                        |
- * | `app.notify`   | `{ source, rules }`          | replaces the notification rules                                  |
+ * | `app.notify`   | `{ source, rules }`          | replaces that source's notification rules                        |
  * | `app.enqueue`  | `{ jobs }`, as registrations | enqueues jobs atomically                                         |
  * | `app.ready`    | `{ concurrency, isCeiling }` | starts sending it runs                                           |
  * | `app.drain`    | null                         | stops sending it runs                                            |
@@ -51,7 +51,7 @@ export interface AppServiceOptions {
   readonly isOwn?: ((key: string) => boolean) | undefined;
   /** Called when an app that this runtime spawned is ready. `key` is the key it was spawned with. */
   readonly onReady?: ((key: string) => void) | undefined;
-  /** Called when a spawned app becomes unresponsive. Other apps simply have their connection closed. */
+  /** Called when a spawned app is stuck in a handler that should have stopped. Other apps simply have their connection closed. */
   readonly onBlocked?: ((key: string) => void) | undefined;
 }
 

@@ -21,12 +21,12 @@ export interface TimerOutcome {
   readonly cancelledRuns?: readonly Run[];
 }
 
-/** The outcome of an accepted record that doesn't involve a timer. */
+/** The outcome of an accepted record that has no timer or run to return. */
 export interface Accepted {
   readonly kind: "accepted";
 }
 
-/** The outcome of applying one record. Run records return the updated run. */
+/** The outcome of applying one record. Most run records return the updated run. */
 export type Outcome = Run | TimerOutcome | Rejection | Accepted;
 
 /** The effects of an entry: each record's outcome, and the timer indexes and runs that changed. The lists may contain duplicates. */

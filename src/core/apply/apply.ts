@@ -86,8 +86,8 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
 }
 
 /**
- * Applies a request's records, or rejects them all if it's a duplicate. Returns the position of its last record. A request that changed
- * nothing isn't recorded, so it can be retried.
+ * Applies a request's records, or rejects them all if it's a duplicate or fails `checkEnqueues`. Returns the position of its last record.
+ * A request that changed nothing isn't recorded, so it can be retried.
  */
 function applyRequest(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
   const [, id, count] = entry[at] as RequestRecorded;

@@ -1,6 +1,6 @@
 /**
  * Verifies that every occurrence of every timer got exactly one outcome. It works from the records alone and recomputes due times from the
- * schedule, which `apply` never does.
+ * schedule, whereas `apply` trusts the ones in the records.
  *
  * Time zone data changes over time, so a small deviation from today's rules in a non-UTC zone is reported as a note rather than a problem.
  */
@@ -167,7 +167,7 @@ export class TimerVerifier {
     return this.#runCount.get(timerIndex) >= (this.#state.definitionOf(timerIndex).times ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Starts tracking a timer that no record created: one loaded from a snapshot, or a job created by `apply`. */
+  /** Resets a timer's tracking from the state, such as for one loaded from a snapshot or a job created by `apply`. */
   adopt(timerIndex: number): void {
     const { timers } = this.#state;
     const nextMs = timers.nextAtMs.get(timerIndex);

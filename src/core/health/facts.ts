@@ -22,7 +22,7 @@ export interface HealthFacts {
 export interface RuntimeFacts {
   /**
    * `leading` means that the facts come from the engine that's scheduling. With `no-leader`, they come from a node that may be out of date.
-   * With `unknown`, they're stored data, and Kron may be running.
+   * With `unknown`, Kron is shutting down, or they're stored data and Kron may be running.
    */
   readonly role: "leading" | "no-leader" | "stopped" | "unknown";
   /** When the leader took over, or when Kron stopped. */

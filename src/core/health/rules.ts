@@ -1,8 +1,8 @@
 /**
  * The nine health checks, as pure functions from facts to findings. `assess.ts` turns the findings into a response.
  *
- * A rule that has raised an issue clears it at a lower threshold, so that a value near the limit doesn't flap. That's why rules need to know
- * which issues are already open.
+ * The rate and backlog rules clear an issue at a lower threshold than they raise it, so that a value near the limit doesn't flap. That's
+ * why rules need to know which issues are already open.
  */
 
 import type { Tenant } from "../model/ids.ts";

@@ -118,8 +118,8 @@ export const defaultMisfire: MisfirePolicy = Object.freeze({ mode: "once", withi
 /** A one-time timer has no later occurrence to fall back on, so it runs no matter how late it is. */
 export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: maxDurationMs });
 
-// Targets are what runs execute. Callbacks live in a process, which must register them each time it starts. Other targets are fully
-// described by the definition, so any runtime can execute them.
+// Targets are what runs execute. Callbacks and tasks live in a process, which must register them each time it starts. Other targets are
+// fully described by the definition, so any runtime can execute them.
 
 /** What a timer's runs execute. */
 export type TargetSpec = CallbackTarget | ModuleTarget | CommandTarget | HttpTarget | TaskTarget;

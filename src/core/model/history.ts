@@ -69,7 +69,8 @@ export interface FinishedRun extends HistoryRow {
   readonly group?: string | undefined;
   readonly isOneShot: boolean;
   /**
-   * In its logged form, or undefined if there's none. For recurring timers, payloads over about 250 bytes are only stored for dead runs.
+   * In its logged form, or undefined if there's none. If it comes from a recurring timer and is over about 250 bytes, it's only stored for
+   * dead runs.
    */
   readonly payload: unknown;
   /** Whether the payload belongs to this run rather than to its timer. */

@@ -323,7 +323,7 @@ export type RunTriggered = readonly [
 ];
 /**
  * Retries a timer's last run, which has finished without succeeding, as a new run with the same idempotency key and scheduled time.
- * `payload` and `by` are as in `RunTriggered`.
+ * `payload` and `by` are as in `RunTriggered`, except that a job ignores `payload`.
  */
 export type RunReopened = readonly [kind: typeof Kind.RUN_REOPENED, timer: number, payload: unknown, by?: string];
 /**

@@ -69,7 +69,7 @@ export interface RunMetadata {
   readonly startedBy?: string;
   /** The W3C Trace Context of the span that enqueued the run. */
   readonly traceparent?: string;
-  /** The first attempt's start delay. Only stored if it can't be derived from the run's other times: with jitter, or after a failure. */
+  /** The first attempt's start delay. Only stored if it can't be derived from the run's other times, as with jitter or after a failure. */
   readonly lateMs?: number;
   /** How many times the handler has snoozed. */
   readonly snoozeCount?: number;

@@ -1,4 +1,4 @@
-/** Parses the `notify` option. Errors avoid echoing its strings, since any of them could be a secret webhook URL. */
+/** Parses the `notify` option. Errors avoid echoing webhook URLs, which are secrets. */
 
 import { describe } from "../../primitives/describe.ts";
 import { maxRuleIntervalMs } from "../apply/apply-notifications.ts";

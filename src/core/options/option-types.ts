@@ -32,7 +32,7 @@ export interface OptionSpec {
 /** Options, or the properties of one, by name. */
 export type OptionSpecs = Readonly<Record<string, OptionSpec>>;
 
-/** An option that any timer can have, whatever its schedule and target. */
+/** A row of `policyOptions`: a timer option other than those that choose its schedule and target. */
 export type PolicySpec = OptionSpec & {
   /**
    * Set if tasks and jobs accept the option too, and a timer without it inherits its task's value. This is the option's bit in

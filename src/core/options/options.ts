@@ -50,7 +50,7 @@ export type InstantInput = string | number | { getTime(): number };
 
 /**
  * Decides what happens after a failed attempt. Return `false` to give up, a duration to set the delay, or `true` (or nothing) to follow the
- * retry policy. It may be async. If it throws, Kron logs a warning with the run and follows the policy.
+ * retry policy. It may be async. If it throws, Kron writes a warning to the run's log and follows the policy.
  */
 export type RetryWhen = (error: unknown, attempt: number) => RetryDecision | PromiseLike<RetryDecision>;
 

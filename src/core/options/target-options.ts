@@ -54,9 +54,9 @@ export interface TargetOptions {
   readonly isolate?: Isolation | undefined;
   /** The thread's heap limit, at least 16 MiB. Defaults to Node's own limit. Only with `module`. */
   readonly maxHeap?: SizeInput | undefined;
-  /** Replaces the thread after this many attempts. By default it's never replaced. Only with `module`. */
+  /** Replaces the thread after this many attempts. No limit by default. Only with `module`. */
   readonly maxRunsPerThread?: number | undefined;
-  /** Replaces the host process when its resident memory exceeds this. No limit by default. Only with `module`. */
+  /** Runs the module in a child process, which is replaced when its RSS exceeds this. No limit by default. Only with `module`. */
   readonly maxMemory?: SizeInput | undefined;
   /** A program and its arguments, up to 1,000 strings, such as `["pg_dump", "--file", "x.sql"]`. With `shell`, a single string. */
   readonly command?: readonly string[] | string | undefined;
@@ -211,7 +211,7 @@ const parsers: Readonly<
   task: ({ task }, labelFor) => ({ kind: "task", task: parseTaskName(task, labelFor("task")) }),
 };
 
-/** Validates a task name: 1 to 200 characters, none of them invisible. Throws `KRON_OPTION_INVALID`. */
+/** Validates a task name: 1 to 200 characters, with no control characters. Throws `KRON_OPTION_INVALID`. */
 export function parseTaskName(value: unknown, label: string): string {
   const name = parseArgument(parseNonEmptyString(value, label, maxTaskNameLength), label);
   if (unsafeCharacterAt(name) < 0) return name;

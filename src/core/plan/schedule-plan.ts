@@ -50,7 +50,7 @@ export interface TimerRequest {
   readonly isDeclared?: boolean | undefined;
   /** Set by `update`, which either edits the timer or moves it to a new time, and by `enqueue` with `unique: "waiting"`. */
   readonly intent?: "edit" | "move" | "coalesce" | undefined;
-  /** Set for an imported timer. Its schedule counts from `fromMs`, and a one-time timer runs no matter how old it is. */
+  /** Set for an imported timer. Its schedule counts from `fromMs`, and the one-day cutoff for a declared `at` doesn't apply. */
   readonly imported?:
     | { readonly fromMs?: number | undefined; readonly isPaused: boolean; readonly runCount?: number | undefined }
     | undefined;
@@ -236,7 +236,7 @@ function isSameExceptInherited(existing: TimerDefinition, requested: TimerDefini
   return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(requested));
 }
 
-/** Returns the record that marks a recurring timer's due occurrences as missed before its schedule changes, if any are due. */
+/** Returns the record that marks a recurring timer's due occurrences as missed, ahead of an update, resume, or cancel, if any are due. */
 export function planMissedOccurrences(
   { state, recurrences, nowMs }: PlanContext,
   timerIndex: number,

@@ -62,7 +62,7 @@ export type SyncStep =
       readonly id: string;
       readonly declared: DeclaredTimer;
       readonly changes: readonly OptionChange[];
-      /** Whether the timer was created by something other than this config. */
+      /** Whether the timer was created or changed by something other than this config. */
       readonly adopts: boolean;
     }
   | {

@@ -1,5 +1,5 @@
 /**
- * A two-way map between IDs and timer indexes that allocates no string or object per ID. Each ID costs 13 bytes plus its UTF-8.
+ * A two-way map between IDs and timer indexes that allocates no string or object per ID. Each ID costs about 14 bytes plus its UTF-8.
  *
  * The bytes live in a slab. They're indexed by a hash table whose buckets are chains through the timer indexes. The table grows by one
  * bucket per ID (Litwin, "Linear hashing", VLDB 1980), splitting buckets in order, so it never rehashes everything at once, and removals

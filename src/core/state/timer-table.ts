@@ -1,5 +1,5 @@
 /**
- * All timers, stored as one column per field. A timer costs about 40 bytes plus its ID, and 60 more once it has run.
+ * All timers, stored as one column per field. A timer costs about 45 bytes plus its ID, and about 75 more once it has run.
  *
  * A timer's *index* is its position in the columns, and is reused after the timer is evicted. A *reference* combines the index with a
  * generation counter. Records hold references, so a change meant for an evicted timer can never reach the one that took over its index.
@@ -41,7 +41,7 @@ export class TimerTable {
   readonly status = byteColumn();
   /** The time from which `every` and `after` count, or the value of `at`. */
   readonly anchorMs = floatColumn();
-  /** The scheduled time of the earliest occurrence without an outcome, or 0 if there's none. */
+  /** The scheduled time of the earliest occurrence that hasn't been run, missed, or skipped, or 0 if there's none. */
   readonly nextAtMs = floatColumn();
   readonly createdAtMs = floatColumn();
   /** The scheduled time of the latest occurrence that was run, missed, or skipped. */
@@ -49,7 +49,7 @@ export class TimerTable {
   /** The log timestamp at which the latest scheduled run was created. */
   readonly lastDueAtMs = floatColumn();
   readonly lastFinishedAtMs = floatColumn();
-  /** When the latest scheduled (not manual) run finished. `overlap: "delay"` counts from this. */
+  /** When the latest scheduled (not manual) run finished. The overlap policy uses it to skip occurrences that fell due mid-run. */
   readonly busyUntilMs = floatColumn();
   readonly lastTookUs = floatColumn();
   readonly lastOutcome = byteColumn();
@@ -72,7 +72,7 @@ export class TimerTable {
   /** The bounds of `aheadOf`, or 0 if there's no such span. */
   readonly aheadFromMs = floatColumn();
   readonly aheadToMs = floatColumn();
-  /** When Kron started waiting for the next success, or 0 if it isn't waiting for one. See `apply-alerts.ts`. */
+  /** When Kron started waiting for the next success: 0 if it isn't waiting, and 1 once it's reported late. See `apply-alerts.ts`. */
   readonly expectedMs = floatColumn();
   /** The duration of the longest successful run. Only tracked while a rule subscribes to `slow`. */
   readonly longestMs = floatColumn();
@@ -86,7 +86,7 @@ export class TimerTable {
    */
   readonly reopenScheduledAtMs = floatColumn();
   readonly reopenKeyRun = floatColumn();
-  /** When a recurring timer's failures were dismissed, or 0 if they weren't. Its next success, death, or miss resets this. */
+  /** When the job or the timer's failures were dismissed, or 0 if they weren't. The next succeeded, dead, or missed outcome resets it. */
   readonly dismissedAtMs = floatColumn();
 
   readonly ids = new IdTable();
@@ -95,7 +95,7 @@ export class TimerTable {
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
   readonly payloads = new PayloadTable();
-  /** Each timer's most recent error. Cleared when a run succeeds on its first attempt. */
+  /** The most recent error from each timer's finished runs. Cleared when a run succeeds on its first attempt. */
   readonly lastErrors = new Map<number, LoggedError>();
   /** The trace context of the call that scheduled a one-time timer, until its run inherits it. See `setTraceparent`. */
   readonly traceparents = new Map<number, string>();

@@ -44,7 +44,7 @@ export function fromLoggedToken([name, digest, role, tenant, notBeforeMs, expire
   return { name, digest, role, tenant, notBeforeMs, expiresAtMs };
 }
 
-/** Returns whether a token can be used at `nowMs`. */
+/** Returns a token's state at `nowMs`. Only a `valid` token can be used. */
 export function tokenStateOf(
   { notBeforeMs, expiresAtMs }: Pick<Token, "notBeforeMs" | "expiresAtMs">,
   nowMs: number,

@@ -27,7 +27,7 @@ export interface Tombstone {
   /** Its `Status`, and the `outcomeCode` of that row. */
   readonly status: number;
   readonly lastOutcome: number;
-  /** Whether the application's code declares it. */
+  /** Whether it was ever scheduled by a declaration. */
   readonly isDeclared: boolean;
   /** How many history rows it had, capped at 255. */
   readonly rowCount: number;

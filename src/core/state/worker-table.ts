@@ -1,6 +1,6 @@
 /**
  * Registered workers, including attached apps, which users never see as workers. A lost worker is retained until more recently lost ones
- * push it out, and always for as long as it has runs.
+ * push it out, and always for as long as it has runs. An app with no runs is evicted as soon as it's lost.
  */
 
 import { type Tenant, tenantOf, tenantSeparator } from "../model/ids.ts";

@@ -14,7 +14,7 @@ export interface NodeView {
   readonly isUp: boolean;
   /** `unresponsive` means it hasn't responded for an election timeout. `behind` means it's still catching up. */
   readonly health: "ok" | "behind" | "unresponsive" | null;
-  /** The term of its last response. */
+  /** Null unless the responding node can observe its term. */
   readonly term: number | null;
   /** The index of the last entry on its disk, and how many committed entries it's missing. */
   readonly match: number | null;

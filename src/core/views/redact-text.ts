@@ -70,7 +70,7 @@ function hideNamedValues(text: string, namePattern: RegExp, valuePattern: RegExp
 /** `NAME=value` in a shell command. The value runs to the first unquoted space or operator. */
 const variableAssignment = /(?<![^\s;&|("'])([A-Z_][A-Z\d_]*)=((?:"[^"]*"|'[^']*'|\\.|[^\s;&|"'\\])+)/g;
 
-/** Like `redactText`, but also hides the value of every environment variable that the command line sets. */
+/** Like `redactText`, but also hides the value of every uppercase variable that the command line sets. */
 export function redactCommandLine(text: string): string {
   const redacted = text.replace(variableAssignment, (match, name: string, value: string) =>
     isVariableReference(value) ? match : `${name}=${redactedPlaceholder}`,

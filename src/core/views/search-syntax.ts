@@ -24,7 +24,7 @@ export interface SearchFilter {
   readonly tags?: readonly string[];
   readonly outcome?: readonly RunOutcome[];
   readonly state?: readonly SearchState[];
-  /** Each must be a case-insensitive substring of the ID, the task, a tag, an error, the payload, or a log line. */
+  /** Case-insensitive substrings that must each be in the ID, task, tags, errors, payload, or log. Numeric values only match in full. */
   readonly text?: readonly string[];
   /** A case-insensitive substring of an error. */
   readonly error?: string;
@@ -57,7 +57,7 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
 
 type TermParser = (value: string, context: TimeContext) => SearchFilter;
 
-/** The `name:value` terms. Anything else in that form, such as `customer:4711`, is searched for as text. */
+/** The `name:value` terms, besides `state:` and `outcome:`. Any other, such as `customer:4711`, is searched for as text. */
 const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>([
   ["is", parseKind],
   ["id", (value) => (value.endsWith("*") ? { prefix: value.slice(0, -1) } : { id: value })],

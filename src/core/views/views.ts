@@ -78,7 +78,7 @@ export interface TimerView {
   readonly lastScheduledAtMs: number | undefined;
   /** When the most recent run finished. */
   readonly lastFinishedAtMs: number | undefined;
-  /** How long the most recent attempt took. */
+  /** How long the last attempt of the most recently finished run took. */
   readonly lastDurationMs: number | undefined;
   /** The outcome of the most recent run, or missed or skipped occurrence. */
   readonly lastOutcome: RunOutcome | undefined;
@@ -103,10 +103,7 @@ export interface TimerView {
    * the timer is cancelled and re-created, unless it was evicted in between.
    */
   readonly fencingToken: number;
-  /**
-   * What's blocking the timer's runs: a global pause, a missing handler, a queue limit, or the concurrency limit. Lists only report the
-   * pause.
-   */
+  /** What's blocking the timer's runs, such as a pause, a missing handler, or a limit. Lists only report a global or tenant pause. */
   readonly delayedBy?: string;
   /** The latest progress that its running attempt has reported, as in `RunView`. Omitted from lists. */
   readonly progress?: unknown;
@@ -125,9 +122,9 @@ export interface TimerRow {
 
 /** A process that executes runs. */
 export interface ProcessName {
-  /** `KRON_PROCESS_NAME`, falling back to `process.title` and then to the package and script name. */
+  /** `KRON_PROCESS_NAME`, falling back to the PM2 app name, a custom `process.title`, or the package and script name. */
   readonly name: string;
-  /** `KRON_HOST_NAME`, falling back to the machine's hostname. */
+  /** `KRON_HOST_NAME`, falling back to the hostname. If that's a container ID, the platform's service name is used when available. */
   readonly host: string;
   readonly pid: number;
 }
@@ -158,7 +155,7 @@ export interface RunDiagnostics {
   readonly lateMs?: number;
   /** Only set if it started at least a second late. */
   readonly waitedFor?: WaitReason;
-  /** Who triggered it manually: the CLI user, a token's name, or the `by` option of `trigger`. */
+  /** Who triggered or retried it manually: the CLI user, a token's name, or the `by` option of `trigger`. */
   readonly startedBy?: string;
   /** Its log lines at level `info` and above: the first 10 and the most recent, up to 100 in total. */
   readonly log?: readonly LogLine[];
@@ -219,7 +216,7 @@ export interface AttemptView {
   /** How it was forcibly stopped. Absent if it finished on its own. */
   readonly termination?: Termination;
   readonly process?: ProcessName;
-  /** The worker that ran it, and its fencing token. Only set for tasks. */
+  /** The worker that ran it, and its fencing token. Absent if it ran in the runtime or an attached app. */
   readonly workerId?: string;
   readonly fencingToken?: number;
 }
@@ -228,7 +225,7 @@ export interface AttemptView {
 export interface HistoryEntry extends RunDiagnostics {
   readonly timerId: string;
   readonly outcome: RunOutcome;
-  /** Undefined for `MISSED` and `SKIPPED_OVERLAP`, which have no run. */
+  /** Undefined for `MISSED` and `SKIPPED_OVERLAP`, and for a job that was cancelled before it became a run. */
   readonly runId: string | undefined;
   /** Whether the run was triggered manually. */
   readonly isManual: boolean;
@@ -258,7 +255,7 @@ export interface HistoryEntry extends RunDiagnostics {
   readonly reason?: string;
   /** For a cancelled run, how its last attempt was forcibly stopped. */
   readonly termination?: Termination;
-  /** The worker that ran the last attempt, and its fencing token. Only set for tasks. */
+  /** The worker that ran the last attempt, and its fencing token. Absent if it ran in the runtime or an attached app. */
   readonly workerId?: string;
   readonly fencingToken?: number;
   /** The most recently reported progress, as in `RunView`. */

@@ -50,8 +50,8 @@ import {
 } from "./registration.ts";
 
 /**
- * The result of `schedule`. `queued` means that the call is held in memory until `start()`. `replaced` means that a later call for the same
- * timer superseded it.
+ * The result of `schedule`. `queued` means that the call is held in memory until `start()`, or takes effect once its transaction commits.
+ * `replaced` means that a later call for the same timer superseded it.
  */
 export interface ScheduleResult {
   readonly timerId: string;

@@ -151,7 +151,7 @@ function idTakenError(id: string, existingTimer: string, task: string | undefine
     "KRON_ID_TAKEN",
     `The ID "${name}" belongs to ${existingTimer}, so task "${task}" can't use it`,
     {
-      hint: `Use a different ID, such as "${task}:${name}", or cancel the existing timer first`,
+      hint: `Use a different ID, such as "${task}:${name}", or remove the existing timer first`,
     },
   );
 }

@@ -215,7 +215,7 @@ class WorkerMonitor {
     this.heartbeat(number);
   }
 
-  /** Returns the wall-clock time of a worker's last message, or undefined if the worker is unknown. */
+  /** Returns the wall-clock time of a worker's last message, or undefined if the worker is unknown or lost. */
   lastSeenAtMs(number: number): number | undefined {
     const monitored = this.#byNumber.get(number);
     if (monitored === undefined) return undefined;

@@ -57,7 +57,7 @@ export class FinishedTimers {
   /** A ring buffer of the most recently finished timers, whose callbacks we retain. */
   readonly #recentlyFinished: FinishedTimer[] = [];
   #next = 0;
-  /** Check for a surplus again once this many timers have finished. */
+  /** Check for a surplus again once the state holds this many finished timers. */
   #nextCheckAtCount: number;
   /** The number of timers that have finished since the last check. */
   #newCount = 0;

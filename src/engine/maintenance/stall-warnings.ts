@@ -20,7 +20,7 @@ import { isTaskRoute, type TaskRouter } from "../scheduling/task-router.ts";
 
 /** Warn when a run has waited this long for a slot. */
 const maxSlotWaitMs = 60_000;
-/** Warn when a task has had no process for this long. A restarting app registers its tasks again sooner than this. */
+/** Warn about a task with no process once its oldest job has been due for this long, which gives a restarting app time to register. */
 const maxTaskWaitMs = 10_000;
 /** How many timers to check for callbacks per event loop iteration, which takes about a millisecond. */
 const timersPerTurn = 10_000;

@@ -11,7 +11,7 @@ import type { State } from "../../core/state/state.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "./recurrences.ts";
 
-/** How long an orphaned timer's due occurrence waits for a callback before it's recorded as missed. */
+/** How long an orphaned recurring timer's due occurrence waits for a callback before it's recorded as missed. */
 export const orphanSweepMs = 60_000;
 
 /** The dependencies of `Occurrences`. */
@@ -30,7 +30,7 @@ export interface DueRun {
   readonly missedCount: number;
 }
 
-/** What `take` did: nothing yet, proposed a record that accounts for all due occurrences, or found one that the caller must run. */
+/** What `take` did: nothing yet, proposed a record that starts no run, or found an occurrence that the caller must run. */
 export type TakeResult = "nothing" | "proposed" | DueRun;
 
 /** Applies the misfire and overlap policies to due occurrences. */
@@ -133,7 +133,7 @@ export function isDelayedByRun(state: State, timerIndex: number, definition: Tim
   return !hasTimerCapacity(state, timerIndex, definition);
 }
 
-/** Returns the time up to which occurrences from `dueMs` on overlap another run and are skipped, or -1 if none does. */
+/** Returns the time up to which occurrences from `dueMs` on overlap another run and are skipped, or an earlier time if none does. */
 function overlapsUntilMs(
   state: State,
   timerIndex: number,

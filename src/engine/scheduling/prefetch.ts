@@ -57,7 +57,7 @@ export interface PrefetchDeps {
   readonly canBuffer: () => boolean;
   /** Whether the run's timer is below its own concurrency limit. */
   readonly hasTimerSlot: (run: Run) => boolean;
-  /** Takes a slot and executes the job. `monotonicMs` is the current time, passed along to save a clock read. */
+  /** Executes the job, which already has its slot. `monotonicMs` is the current time, passed along to save a clock read. */
   readonly dispatch: (run: Run, monotonicMs: number) => void;
 }
 
@@ -255,7 +255,7 @@ export class PrefetchBuffer {
     }
   }
 
-  /** Call when a timer is cancelled or updated, since its buffered jobs may no longer be allowed to start. */
+  /** Call when a timer is updated, since its buffered jobs may no longer be allowed to start. */
   releaseForTimer(timerIndex: number): void {
     if (this.#buffers.size === 0 || this.#deps.logWriter.state.timers.runningRuns.get(timerIndex) === 0) return;
     for (const run of this.#deps.logWriter.state.runs.ofTimer(timerIndex)) this.release(run);

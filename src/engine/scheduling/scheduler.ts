@@ -8,7 +8,7 @@
  * - An **executor** starts the first job of its best lane whose gates are all open (`starter.ts` and `slots.ts`).
  * - A **gate** is a condition that can block a start, such as a concurrency limit or a rate limit.
  *
- * A due timer stays a timer until an executor takes it. The backlog therefore has at most one entry per timer, and the misfire policy is
+ * A due timer stays a timer until an executor takes it. Its overdue occurrences therefore share one lane entry, and the misfire policy is
  * applied when the work is taken.
  */
 

@@ -1,8 +1,8 @@
 /**
  * Works out where due work belongs: its queue, its group, and its **route**, which identifies the executors that can run it.
  *
- * A task's route is its name. Other routes start with a null character, which no task name can: one for each set of callbacks that attached
- * apps have (see `callback-groups.ts`), and one for the targets that only this process executes. They all share an unnamed queue.
+ * A task's route is its name. Other routes start with a null character, which no task name can: those for the callbacks that attached apps
+ * have (see `callback-groups.ts`), `localRoute`, and `slotlessRoute`. All but the last share one unnamed queue.
  */
 
 import { bypassesConcurrencyLimit } from "../../core/model/definition.ts";

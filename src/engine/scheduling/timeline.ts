@@ -23,7 +23,7 @@ import type { SchedulerDeps, SchedulerParts } from "./scheduler.ts";
 import { dueRecord } from "./start-records.ts";
 import { localRoute } from "./task-router.ts";
 
-/** Smaller clock steps are harmless to one-time timers. */
+/** The smallest forward clock step that holds back one-time timers. See `onClockStep`. */
 const minSuspectStepMs = 3_600_000;
 /** Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from the lane earlier. */
 const runRankOffset = -(2 ** 53);
@@ -205,8 +205,8 @@ export class Timeline {
   }
 
   /**
-   * Handles expired orphan deadlines. A timer that still has no callback is orphaned, and its occurrences are missed. Returns whether any
-   * expired.
+   * Handles expired orphan deadlines. A timer that still has no callback is orphaned, and if it's recurring, its occurrences are missed.
+   * Returns whether any expired.
    */
   expireOrphanDeadlines(monotonicMs: number): boolean {
     const { orphanDeadlines } = this.#deps;
@@ -277,7 +277,7 @@ export class Timeline {
     if (reason !== undefined) this.#logWait(timerIndex, reason);
   }
 
-  /** Breaks due time ties in definition order. Timer indexes won't do, because they're reused. */
+  /** Breaks due time ties by which timer was scheduled first. Timer indexes won't do, because they're reused. */
   #rankOf(timerIndex: number): number {
     return this.#state.timers.rank.get(timerIndex);
   }

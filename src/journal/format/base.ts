@@ -10,7 +10,7 @@ import { KronError } from "../../primitives/errors.ts";
 export interface Base {
   /** The last entry the snapshot covers, or 0 if none. The journal synced that entry before the snapshot was taken. */
   readonly index: number;
-  /** The term of the entry at `index`. Always 0 outside a cluster. */
+  /** The term of the entry at `index`. 0 for a standalone journal on local disk. */
   readonly term: number;
   /** The 16-byte ID of the journal that the snapshot belongs to. */
   readonly uuid: Uint8Array;

@@ -45,7 +45,7 @@ const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
  * is set, in which case the reader must set it too.
  *
  * Throws `KRON_PAYLOAD_INVALID` if the value can't be encoded, exceeds `maxBytes` (a frame's 16 MiB), or would be rejected by a reader
- * (class instances that need custom extensions, maps with non-string keys, or nesting deeper than 40).
+ * (see `msgpack-scan.ts`).
  */
 export function packValue(value: unknown, allowUndefined = false, maxBytes = maxBodyBytes): PackedBytes {
   let fault = packAndScan(value, allowUndefined, maxBytes);

@@ -1,6 +1,6 @@
 /**
- * Prepares the data directory. A directory that's new or used only by Kron is made private. Any other directory that other users can access
- * is rejected.
+ * Prepares the data directory. A directory that's empty or already has a journal is made private. Any other directory that other users can
+ * access is rejected.
  */
 
 import { dirname, join } from "node:path";

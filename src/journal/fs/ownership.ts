@@ -45,7 +45,7 @@ export function dataDirectory(configuredPath: string | undefined, uid = currentU
   return canRestrictAccess(names, stats.uid === uid) ? path : join(path, subdirectoryName);
 }
 
-/** Whether a directory containing `names` is Kron's alone, so it's safe to restrict its permissions. */
+/** Whether Kron may restrict the permissions of a directory containing `names`: it already has a journal, or it's ours and empty. */
 export function canRestrictAccess(names: readonly string[], isOurs: boolean): boolean {
   // A fresh ext4 volume contains `lost+found`.
   const isEmpty = names.every((name) => name === "lost+found");

@@ -111,7 +111,7 @@ export class LeaderLease {
     const nowMs = this.#clock.monotonicMs();
     this.#reportStall(nowMs);
     const ageMs = nowMs - Math.max(this.#times[RenewalTime.main] ?? 0, this.#times[RenewalTime.thread] ?? 0);
-    // Another node can become the leader as soon as the lease expires, so we stop our runs before then. If this process was suspended, we
+    // Another node can become the leader as soon as the lease expires, so we step down before then. If this process was suspended, we
     // try a renewal first, since it may still be the leader.
     const wasNearExpiry = this.#isNearExpiry;
     // No listeners means the state is still loading, so no run depends on the lease yet.

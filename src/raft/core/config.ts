@@ -12,7 +12,7 @@ export interface Config {
   readonly storage: Storage;
   /** Returns a random number in [0, 1) for each election timeout. Each node must get a different sequence. */
   readonly random: () => number;
-  /** When restarting, the last applied index. Later entries are handed out again. Defaults to the snapshot's index. */
+  /** When restarting, the last applied index. Later entries are handed out again. Defaults to `storage.firstIndex() - 1`. */
   readonly applied?: number;
   /** Maximum size in bytes of the entries in one `MsgApp`. A single entry may exceed it. */
   readonly maxSizePerMsg?: number;

@@ -61,7 +61,7 @@ export class RawNode {
     this.#hardState = config.storage.initialState().hardState;
   }
 
-  /** Advances the logical clock by one tick. After the process has been suspended, call this for every missed tick before anything else. */
+  /** Advances the logical clock by one tick. A leader that was suspended must catch up on missed ticks before anything else. */
   tick(): void {
     tick(this.#raft);
   }

@@ -1,6 +1,6 @@
 /**
  * Cluster membership and node addresses as of a log index. They change only through committed entries and are included in snapshots, so
- * every node agrees on them. This is the only source of truth.
+ * every node agrees on them.
  */
 
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";

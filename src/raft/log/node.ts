@@ -1,9 +1,9 @@
 /**
  * Drives the Raft core with a real clock, journal, and transport.
  *
- * Messages, proposals, and ticks go into the `RawNode`. Outgoing messages are sent immediately, so heartbeats never wait for the disk. The
- * exception is a message that acknowledges data, which is held until that data is synced. One write is in flight at a time, and the next
- * one accumulates behind it. Committed entries go to the listener in order.
+ * Messages, proposals, and ticks go into the `RawNode`. Votes and append responses are held until earlier writes are synced. Other
+ * outgoing messages, such as heartbeats, don't wait for the disk. One write is in flight at a time, and the next one accumulates behind
+ * it. Committed entries go to the listener in order.
  */
 
 import type { CancelWait, Clock, ReplicaJournal, ReplicaState } from "../../ports.ts";
@@ -29,8 +29,8 @@ export interface Timing {
 }
 
 /**
- * `standard` is for nodes in one data center. `edge` is for small boards, and wakes up a quarter as often. Failover takes up to twice
- * `electionMs`, plus the time to sync the votes: 5 s at most. Election timeouts back off if disks are slower than that.
+ * `standard` is for nodes in one data center. `edge` is for small boards, and wakes up a quarter as often. Failover normally takes up to
+ * twice `electionMs`, plus the time to sync the votes. Election timeouts back off if elections keep failing.
  */
 export const timings = {
   standard: { heartbeatMs: 100, electionMs: 1_000 },
@@ -69,7 +69,7 @@ export interface NodeOptions {
   readonly listener: NodeListener;
   /** Returns a snapshot for followers that need compacted entries, or undefined if there is none. */
   readonly snapshot: () => Snapshot | undefined;
-  /** The wall time of the last applied entry. Breaks the tie when two clocks disagree. */
+  /** The wall time of the last applied entry that had records. Breaks the tie when two clocks disagree. */
   readonly logTimeMs: () => number;
 }
 

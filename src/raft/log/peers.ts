@@ -90,7 +90,7 @@ export class Peers {
 
   /**
    * Compares our clock with those of `others` that were heard from within `withinMs`. Only a leader has measurements. `logTimeMs` is the
-   * time of the last applied entry.
+   * time of the last applied entry that had records.
    */
   compareClocks(others: readonly number[], withinMs: number, logTimeMs: number): ClockComparison {
     const clocks = new Map([[0, { offsetMs: 0, errorMs: 0 }]]);
@@ -153,7 +153,7 @@ function agreesWithOurs({ offsetMs, errorMs }: ClockOffset): boolean {
 
 /**
  * Returns the keys of the clocks that differ from the median by more than `maxClockSkewMs`, or undefined if we only have our own. With an
- * even number, any time between the two middle ones counts as right.
+ * even number of clocks, the median is the whole range between the middle two.
  *
  * Two clocks have no useful median. If they disagree we prefer the earlier one, since it can't run anything early, unless it's also earlier
  * than the log. `logOffsetMs` is the log's time relative to our clock.

@@ -236,7 +236,7 @@ function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   };
 }
 
-/** With TLS, a certificate's subject alternative names must include `kron-node` or the specific node's name, such as `kron-node-3`. */
+/** A certificate's subject alternative names must include `kron-node` or the specific node's name, such as `kron-node-3`. */
 function checkCertificate({ socket }: FrameSocket, { tls }: Credentials, id: number): KronError | undefined {
   if (tls === undefined) return undefined;
   const names =

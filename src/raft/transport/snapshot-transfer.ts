@@ -104,8 +104,8 @@ const maxAttempts = 10;
 const retryDelayMs = 200;
 
 /**
- * Downloads `offer` from a peer to `path`, and syncs it. Resumes a partial file left by an earlier call. If the hash doesn't match, empties
- * the file and rejects with `KRON_SNAPSHOT_CORRUPT`. Network and disk errors propagate.
+ * Downloads `offer` from a peer to `path`, and syncs it. Resumes a partial file left by an earlier call. If a fresh download's hash
+ * doesn't match, empties the file and rejects with `KRON_SNAPSHOT_CORRUPT`. Network and disk errors propagate.
  */
 export async function fetchSnapshot(
   from: Peer,

@@ -63,7 +63,7 @@ export class RemoteEvents {
     this.#replay = replay;
   }
 
-  /** Replays missed events from `log`. Without one, such as when the log is on another machine, they're lost. */
+  /** Replays missed events from `log`. Without one, such as when the store was passed as a pool, they're lost. */
   static withLog(hub: EventHub, logger: Logger, log: LogLocation | undefined): RemoteEvents {
     const replay: Replay | undefined =
       log && (async (...args) => (await import("../storage/replay-events.ts")).replayInChildProcess(log)(...args));
@@ -266,7 +266,7 @@ function emit(sink: EventSink, name: EventName, event: unknown): void {
       sink.emit(name, parseError(value));
       break;
     default:
-      // Safe to cast, because it came from a process running the same version.
+      // Safe to cast, because it came from a process that speaks the same protocol version.
       (sink.emit as (name: EventName, event: unknown) => void).call(
         sink,
         name,

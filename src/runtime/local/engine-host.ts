@@ -247,7 +247,7 @@ export class EngineHost {
     return new Promise((resolve) => (this.#onDrained === undefined ? resolve() : this.#onDrained.push(resolve)));
   }
 
-  /** Calls `listener` after a deleted directory has been recreated. Only the journal, snapshot and history are restored. */
+  /** Calls `listener` after a deleted directory has been recreated. Only the files in `retained-files.ts` are restored. */
   onRecreated(listener: () => void): void {
     this.#onRecreated = listener;
   }

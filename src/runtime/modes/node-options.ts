@@ -60,7 +60,7 @@ export interface NodeSettings {
   readonly raft: NetworkAddress;
   /** The addresses that others should use, if they differ from the listen addresses. */
   readonly advertised: { readonly http: NetworkAddress | undefined; readonly raft: NetworkAddress | undefined };
-  /** Whether the node is part of a cluster. */
+  /** Whether the flags specify a cluster. A node whose directory already belongs to one is clustered either way. */
   readonly isClustered: boolean;
   /** Nodes to contact if the directory isn't part of a cluster yet. */
   readonly join: readonly string[];
@@ -68,7 +68,7 @@ export interface NodeSettings {
   readonly peers: PeerList["peers"] | undefined;
   /** Certificates for connections between nodes. If undefined, the TLS key is derived from the cluster token. */
   readonly raftFiles: CredentialFiles | undefined;
-  /** If undefined, the stored token is used, or a new one is generated. */
+  /** Required in a cluster. A standalone server falls back to `resolveClusterToken`. */
   readonly clusterToken: string | undefined;
   /** Certificates for HTTPS. If undefined, the node serves plain HTTP. */
   readonly credentialFiles: CredentialFiles | undefined;
@@ -203,7 +203,7 @@ export function hasWeakToken({ clusterToken }: NodeSettings, addresses: readonly
 
 function tokenError(): KronError {
   const message = `The cluster token must be at least ${minTokenLength} printable ASCII characters, with no spaces`;
-  return optionError("--cluster-token", message, "Omit it and the server will generate a random 64-character token");
+  return optionError("--cluster-token", message, "Outside a cluster, you can omit it to have one generated");
 }
 
 function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: NodeFlags): CredentialFiles | undefined {

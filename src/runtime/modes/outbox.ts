@@ -83,7 +83,7 @@ export interface OutboxDeps {
   readonly finished: (id: string, options: FinishedOptions) => Promise<RunResult>;
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
-  /** Whether this process should also pick up other processes' jobs. */
+  /** Whether this process keeps polling while the table is empty. Other processes stop once they've fully backed off. */
   readonly isPrimaryPoller: () => boolean;
 }
 

@@ -312,7 +312,7 @@ export class ServerNode {
     return server;
   }
 
-  /** Closes everything in reverse order, except that the audit log goes last so that it can record the shutdown. */
+  /** Runs the closers in reverse order, then closes the runtime. The audit log is closed last. */
   async #close(closeRuntime: () => Promise<void>): Promise<void> {
     const [closeAudit, ...others] = this.#closers;
     for (const close of others.reverse()) await close();
@@ -379,7 +379,7 @@ export interface NodeStatus extends Pick<ApiStatus, "state" | "role" | "startedA
   readonly raft: string;
   readonly pid: number;
   readonly version: string;
-  /** Attempts running on this node or on its workers. */
+  /** All running attempts, including those on workers, in attached apps, and on other nodes. */
   readonly running: number;
   readonly waiting: number;
   readonly workers: number;

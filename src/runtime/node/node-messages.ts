@@ -30,7 +30,7 @@ export interface KnownLeader {
 export type ToNode =
   /** Renews the app's lease whenever `ticks` stalls. Omit `app` to stop the heartbeat. */
   | { readonly kind: "heartbeat"; readonly app?: { readonly id: string; readonly ticks: Int32Array } }
-  /** Requests a `caughtUp` message once the local journal has every committed entry. */
+  /** Requests a `caughtUp` message once the local journal has every committed entry, or the wait fails or times out. */
   | { readonly kind: "catchUp" }
   /** Requests a `metrics` message with the same `id`. */
   | { readonly kind: "metrics"; readonly id: number; readonly input: InputOf<"runtime.metrics"> }

@@ -146,7 +146,7 @@ export class DirectoryOpener<Journal> {
     return { journal, snapshot, history, isJournalDamaged: this.#isJournalDamaged };
   }
 
-  /** Closes whatever has been opened, and rejects with `error` wrapped in a `KronError`. */
+  /** Closes whatever has been opened, and rejects with `error`. A file system error is wrapped in a `KronError`. */
   async abandon(error: unknown): Promise<never> {
     try {
       await this.#snapshot?.backend.close();

@@ -54,7 +54,7 @@ const maxTries = 20;
 
 /**
  * Reads `directory`. Rejects like `readSnapshot`, with `KRON_DATA_VERSION`, or with a disk error. If the journal is damaged, that's
- * reported in `reading.verdict`, and the state includes everything before the damage.
+ * reported in `journalResult.verdict`, and the state includes everything before the damage.
  */
 export async function readDirectory(
   directory: string,

@@ -418,7 +418,7 @@ const intervalMs = 60_000;
 
 /**
  * Stops unauthenticated requests from flooding the audit log. After the first hundred, it records one per minute, plus a count of the rest,
- * which comes to about a megabyte a day at most. Authenticated requests are always recorded.
+ * which comes to about a megabyte a day at most. Records of authenticated requests aren't throttled.
  */
 export class ThrottledAuditLog implements AuditLog {
   readonly #log: AuditLog;

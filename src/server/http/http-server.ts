@@ -169,7 +169,7 @@ interface AppDeps extends RouteDeps {
   readonly createServer: (handle: (request: IncomingMessage, response: ServerResponse) => void) => Server;
 }
 
-/** The request body limit, which matches Kron for Python's. */
+/** The default request body limit, which matches Kron for Python's. `job.enqueue` has a higher one. */
 export const maxBodyBytes = 2 * 1024 * 1024;
 /** Long enough for any URL-encoded ID. */
 const maxParamLength = 3 * maxTimerIdBytes;

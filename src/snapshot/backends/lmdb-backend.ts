@@ -51,7 +51,10 @@ export async function openLmdbBackend(path: string, options: LmdbBackendOptions)
   return new LmdbBackend(path, options, "verified", await mapPrivateCopy(disk, path));
 }
 
-/** `verified` is safe to read, and `own` also to update. A failed update leaves the file `suspect` until it's verified again. */
+/**
+ * `verified` is safe to read, and `own` also to update. A failed update leaves the file `suspect`, unless the disk was full. The next write
+ * then verifies and replaces it.
+ */
 type FileState = "missing" | "verified" | "own" | "suspect";
 
 class LmdbBackend implements SnapshotBackend {

@@ -1,8 +1,8 @@
 /**
  * LMDB trusts its files, so a damaged one can crash whichever process reads it. We let a child process read the whole file first.
  *
- * Only a child that has opened the file can declare it damaged. Anything else that goes wrong is `KRON_SNAPSHOT_FAILED`, which never causes
- * a snapshot to be quarantined.
+ * We check the header ourselves. After that, only a child that has opened the file can declare it damaged. If the child fails in any other
+ * way, the error is `KRON_SNAPSHOT_FAILED`, which never causes a snapshot to be quarantined.
  */
 
 import type { Disk } from "../../ports.ts";

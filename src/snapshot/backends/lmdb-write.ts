@@ -74,7 +74,7 @@ function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
   createFile(disk, path, bytes);
 }
 
-/** Like `writeLmdb`, but the lock file must already exist. Never rejects. */
+/** Like `writeLmdb`, but resolves to the thread's result, even a failure. The lock file must already exist. */
 async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
   const gate = new Int32Array(new SharedArrayBuffer(4));
   const job: LmdbJob = { ...write, gate };

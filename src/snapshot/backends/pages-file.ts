@@ -313,7 +313,7 @@ export class PagesWriter {
   /** Remembered so that `finish` fails even if the caller of `put` swallowed the error. */
   #failure: Error | undefined;
 
-  /** Creates the file. This and every other method can throw `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. */
+  /** Creates the file. This and the methods that write can throw `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. */
   constructor(disk: Disk, path: string) {
     this.#disk = disk;
     this.#path = path;

@@ -58,7 +58,7 @@ export class ByteWriter {
     this.#length = at + 1;
   }
 
-  /** Writes a signed integer as a zigzag varint. Its magnitude must not exceed 2^52. */
+  /** Writes a signed integer as a zigzag varint. Its magnitude must be less than 2^52. */
   signed(value: number): void {
     this.number(value < 0 ? -2 * value - 1 : 2 * value);
   }

@@ -14,7 +14,7 @@ export interface SnapshotMeta {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
   readonly recordCount: number;
-  /** Timestamp of the last applied entry. */
+  /** Timestamp of the last applied entry that had records. */
   readonly atMs: number;
   readonly runtimeId: string;
   readonly process: string;

@@ -40,7 +40,7 @@ export class ExchangeError extends Error {
   }
 }
 
-/** Many servers close idle connections after 5 s, so we close them sooner, unless the server advertises its own timeout. */
+/** Many servers close idle connections after 5 s, so we close them sooner. A server's `Keep-Alive` header can shorten this further. */
 export const agentOptions = { keepAlive: true, maxFreeSockets: 16, timeout: 4_000 } as const;
 
 /** A connection pool for any number of servers. */
@@ -56,8 +56,10 @@ export class HttpConnections {
   }
 
   /**
-   * Sends a request, and resolves once the response headers arrive. Both this and reading the response reject with an `ExchangeError` or
-   * with `signal.reason`. Aborting `connecting` only has an effect until a connection is established.
+   * Sends a request, and resolves once the response headers arrive. Rejects with an `ExchangeError` or with `signal.reason`, as does
+   * reading the response, except that a server closing the connection mid-body causes Node's own `ECONNRESET` error.
+   *
+   * Aborting `connecting` only has an effect until a connection is established.
    */
   send(message: HttpMessage, signal: AbortSignal, connecting?: AbortSignal): Promise<IncomingMessage> {
     const { isSecure, body, timeout = 0, ...rest } = message;
@@ -132,7 +134,7 @@ export interface HttpResponse {
   readonly isTruncated: boolean;
 }
 
-/** Buffers a response, up to `maxBytes` of its body. Rejects with the same errors as `send`. */
+/** Buffers a response, up to `maxBytes` of its body. See `send` for errors. */
 export function readResponse(response: IncomingMessage, maxBytes: number): Promise<HttpResponse> {
   const { statusCode: status = 0, headers } = response;
   return new Promise((resolve, reject) => {

@@ -2,8 +2,8 @@
  * Limits the number and lifetime of a listener's unauthenticated connections.
  *
  * At the limit, we close the oldest connection from the address that has the most. Rejecting the newcomer instead would let anyone lock
- * everyone else out by holding idle sockets. This way an address can only displace its own connections, or those of a busier address, and
- * clients that share an address (behind a proxy, or on a Unix socket) still get in if they authenticate promptly.
+ * everyone else out by holding idle sockets. This way an address can only displace its own connections, or those of an address with at
+ * least as many, and clients that share an address (behind a proxy, or on a Unix socket) still get in if they authenticate promptly.
  */
 
 import type { Socket } from "node:net";
