@@ -17,10 +17,12 @@ import { bodyRows, type Model, switchView, type UpdateResult } from "./model.ts"
 import {
   filterJobs,
   jobId,
+  listedItems,
   moveJobCursor,
   moveSelection,
   openSelectedItem,
   openSelectedJob,
+  selectedItem,
   selectedJob,
   selectedQueue,
   stateTabs,
@@ -158,7 +160,11 @@ export function editLimits(model: Model, queue: QueueView): UpdateResult {
 
 /** Keeps the selection on `queue` while the user types, even if the list is reordered. */
 function pinSelection(model: Model, queue: QueueView): Model {
-  return model.view === "queue" ? model : { ...model, selectedKey: `queue ${queue.name}` };
+  if (model.view === "queue") return model;
+  // Overview only lists a few queues, so the selection may have to stay on the issue that's about this one.
+  const queueKey = `queue ${queue.name}`;
+  const isListed = listedItems(model).some(({ key }) => key === queueKey);
+  return { ...model, selectedKey: isListed ? queueKey : selectedItem(model)?.key };
 }
 
 /** Returns the value of a `key:value` argument, or undefined if it's missing or blank. */
