@@ -3,7 +3,6 @@
 import { readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
-import * as zlib from "node:zlib";
 import { KronError } from "../primitives/errors.ts";
 
 let cached: { readonly version: string; readonly directory: string | undefined } | undefined;
@@ -21,10 +20,13 @@ export function installSpecifier(): string {
 }
 
 /**
- * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. Only detects versions without `zlib.crc32`.
+ * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. It looks for the newest API that Kron uses.
  */
-export function checkNodeVersion(crc32: unknown = zlib.crc32, nodeVersion: string = process.version): void {
-  if (typeof crc32 === "function") return;
+export function checkNodeVersion(
+  newestApi: unknown = process.getBuiltinModule,
+  nodeVersion: string = process.version,
+): void {
+  if (typeof newestApi === "function") return;
   const message = `Kron requires Node.js 20.19+, 22.13+, or 24+, but this is ${nodeVersion}`;
   throw new KronError("KRON_PLATFORM_UNSUPPORTED", message);
 }
