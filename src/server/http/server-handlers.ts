@@ -338,7 +338,7 @@ async function serverMetrics(
     counter("kron_http_requests_total", "HTTP requests by route and status.", http.requests.counts),
     histogram(
       "kron_http_request_seconds",
-      "HTTP request duration, excluding worker polls and event streams.",
+      "HTTP request duration, excluding long polls and event streams.",
       http.requests.seconds.read(),
     ),
     gauge("kron_http_connections", "Open HTTP connections.", http.connections),
@@ -348,12 +348,16 @@ async function serverMetrics(
 
 const boundsSeconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 5] as const;
 /** Long polls and streams would skew the latency histogram. */
-const longLivedRoutes: ReadonlySet<string> = new Set([routes["worker.poll"].id, routes.events.id]);
+const longLivedRoutes: ReadonlySet<string> = new Set([
+  routes["worker.poll"].id,
+  routes["run.wait"].id,
+  routes.events.id,
+]);
 
 /** Counts requests by route and status. */
 export class RequestCounters {
   readonly #counts = new Map<string, { readonly route: string; readonly status: number; count: number }>();
-  /** Request durations, excluding worker polls and event streams. */
+  /** Request durations, excluding long polls and event streams. */
   readonly seconds = new Buckets(boundsSeconds);
 
   /** Records a request. `route` is its OpenAPI operation ID, or `none` if no route matched. */
