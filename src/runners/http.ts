@@ -93,7 +93,7 @@ export class HttpRunner implements TargetRunner {
       if (isExchangeError && error.isStale && idempotentMethods.has(method)) {
         return this.#send(target, request, signal, redirects);
       }
-      // Other errors include a body that was cut off, and an invalid header value, for example from an environment variable.
+      // Anything but an `ExchangeError` is an invalid header value, for example from an environment variable.
       return networkFailure(request, isExchangeError ? error.cause : error);
     }
   }

@@ -57,7 +57,7 @@ export class HttpConnections {
 
   /**
    * Sends a request, and resolves once the response headers arrive. Rejects with an `ExchangeError` or with `signal.reason`, as does
-   * reading the response, except that a server closing the connection mid-body causes Node's own `ECONNRESET` error.
+   * reading the response.
    *
    * Aborting `connecting` only has an effect until a connection is established.
    */

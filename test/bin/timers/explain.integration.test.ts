@@ -43,7 +43,7 @@ test("prints a description, the fields, the next runs, and DST effects", () => {
 });
 
 test("explains where an interval is measured from", () => {
-  const expected = 'Every 15m, measured from the end of each run (or from its due time, with a non-default overlap).\n';
+  const expected = "Every 15m, measured from the end of each run (or from its due time, with a non-default overlap).\n";
   assert.is(kron(["explain", "15m"]).stdout, expected);
 });
 
