@@ -17,7 +17,7 @@ import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive, ScannedBlock } from "./archive.ts";
 import { type Block, termsOf } from "./block.ts";
 import { historyPath, isHistoryName, listHistory, pruneRecordFileName, segmentName } from "./history-files.ts";
-import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
+import { maxBlocksPerSegment, roundUpToSector, SegmentReader, type StoredBlock } from "./segment.ts";
 import { type BlockFilter, type Header, mayMatch, mergeSummaries, type Series, type Summary } from "./summary.ts";
 
 /** The dependencies of `SegmentFiles`. */
@@ -104,9 +104,10 @@ export class SegmentFiles implements Archive {
     }
     const terms = termsOf(bytes, header);
     if (last === undefined || !Array.isArray(last.index)) return this.#createSegment(block, terms);
-    this.#write(last, bytes, last.summary.bytes);
-    last.index.push({ header, at: last.summary.bytes, terms });
-    last.summary = mergeSummaries(last.summary, header);
+    const at = this.#appendOffset(last);
+    this.#write(last, bytes, at);
+    last.index.push({ header, at, terms });
+    last.summary = { ...mergeSummaries(last.summary, header), bytes: at + header.bytes };
   }
 
   async sync(): Promise<void> {
@@ -199,7 +200,14 @@ export class SegmentFiles implements Archive {
       summary: { ...index.map(({ header }): Summary => header).reduce(mergeSummaries), bytes },
       index,
     };
-    if (canTruncate && bytes < size) disk.truncate(this.#openForWrite(segment, bytes), bytes);
+    const isPadded = (): boolean =>
+      size === roundUpToSector(bytes) &&
+      this.#read(path, (reader) => reader.read(bytes, size - bytes).every((byte) => byte === 0)) === true;
+    if (canTruncate && bytes < size && !isPadded()) {
+      const file = this.#openForWrite(segment, bytes);
+      disk.truncate(file, bytes);
+      disk.truncate(file, roundUpToSector(bytes));
+    }
     return segment;
   }
 
@@ -245,14 +253,20 @@ export class SegmentFiles implements Archive {
 
   #seal(segment: Segment, blocks: readonly StoredBlock[]): void {
     const { disk } = this.#deps;
-    const at = segment.summary.bytes;
+    const at = this.#appendOffset(segment);
     const file = this.#openForWrite(segment, at);
-    const { index, trailer } = new SegmentReader(disk, file).seal(blocks, segment.summary);
+    const { index, trailer } = new SegmentReader(disk, file).seal(blocks, { ...segment.summary, bytes: at });
     writeFully(disk, file, index, at);
     // An earlier failed write may have left extra bytes.
     disk.truncate(file, trailer.bytes);
     segment.summary = trailer;
     segment.index = trailer;
+  }
+
+  /** Skips the padding that the last sync added. */
+  #appendOffset(segment: Segment): number {
+    const { bytes } = segment.summary;
+    return this.#openFiles.get(segment)?.unsyncedAt === undefined ? roundUpToSector(bytes) : bytes;
   }
 
   #write(segment: Segment, bytes: Uint8Array, at: number): void {
@@ -276,6 +290,8 @@ export class SegmentFiles implements Archive {
     if (openFile.hasSyncFailed) {
       writeFully(disk, file, new SegmentReader(disk, file).read(at, segment.summary.bytes - at), at);
     }
+    // A power loss can garble a sector that's being written, so later blocks must not share one with these.
+    if (Array.isArray(segment.index)) disk.truncate(file, roundUpToSector(segment.summary.bytes));
     openFile.unsyncedAt = undefined;
     try {
       await syncFile(disk, file);

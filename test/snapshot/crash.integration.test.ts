@@ -89,6 +89,7 @@ async function checkRecovery(disk: SimDisk, expectedLog: ExpectedLog, what: stri
 const fates = ["new", "old", "garbage"] as const;
 const keepsAll: CrashChoice = { sector: () => "new", size: () => "new", names: (count) => count };
 const losesAll: CrashChoice = { sector: () => "old", size: () => "old", names: () => 0 };
+const garblesAll: CrashChoice = { sector: () => "garbage", size: () => "new", names: (count) => count };
 const mixed = (): CrashChoice => ({
   sector: () => random.pick(fates),
   size: () => random.pick(["new", "old"]),
@@ -103,7 +104,7 @@ test("power loss before any disk operation loses no acknowledged changes", async
   disk.failIf = (call, path) => {
     if (call === "read" || call === "openRead" || call === "exists" || call === "stat") return undefined;
     const now = { acknowledged: expectedLog.acknowledged, committed: new Map(expectedLog.committed) };
-    for (const [name, choice] of Object.entries({ keepsAll, losesAll, mixed: mixed() })) {
+    for (const [name, choice] of Object.entries({ keepsAll, losesAll, garblesAll, mixed: mixed() })) {
       images.push({
         disk: disk.crash(choice),
         expectedLog: now,
