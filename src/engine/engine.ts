@@ -94,6 +94,8 @@ export class Engine implements LogWriterListener {
   readonly apps: Apps;
   /** Orders the changes to each timer. */
   readonly locks = new KeyedMutex();
+  /** The number of `enqueue` batches that have been proposed, but not yet applied or rejected. */
+  pendingEnqueues = 0;
   /** Notifies the worker API of events. */
   readonly signals = new WorkerSignals();
   /** Each returns the newest format that some group of the log's readers supports, or 0 while that's unknown. */

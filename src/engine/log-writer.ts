@@ -181,13 +181,6 @@ export class LogWriter implements LogSink {
     this.#flush(nowMs);
   }
 
-  /** Whether a record of this kind has been proposed, but not yet applied or rejected. */
-  hasPending(kind: LogRecord[0]): boolean {
-    return [this.#batch, ...this.#inFlight.keys()].some((entry) =>
-      entry.some((record) => typeof record !== "number" && record[0] === kind),
-    );
-  }
-
   /** Resolves once every proposal so far has been applied or rejected. */
   caughtUp(): Promise<void> {
     this.#flush();

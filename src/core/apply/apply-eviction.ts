@@ -21,7 +21,7 @@ export function evictTimers(state: State, atMs: number, references: readonly num
     if (timerIndex === undefined || !state.evictable.has(timerIndex)) continue;
     const definition = state.definitionOf(timerIndex);
     // Only a job gets a tombstone. For the rest, remove any tombstone left by an earlier timer with this ID.
-    if (isOneShot(definition)) tombstones.push(tombstoneOf(state, timerIndex, definition));
+    if (isOneShot(definition)) tombstones.push(tombstoneOf(state, timerIndex));
     else state.tombstones.delete(timers.ids.read(timerIndex));
     detach(state, timerIndex);
     timerIndexes.push(timerIndex);
@@ -55,7 +55,10 @@ function detach({ timers, changes, evictable, definitions }: State, timerIndex: 
   definitions.release(timers.definition.get(timerIndex));
 }
 
-function tombstoneOf({ timers }: State, timerIndex: number, { target }: TimerDefinition): NamedTombstone {
+/** Returns the tombstone that evicting a job would leave. */
+export function tombstoneOf(state: State, timerIndex: number): NamedTombstone {
+  const { timers } = state;
+  const { target } = state.definitionOf(timerIndex);
   return {
     id: timers.ids.read(timerIndex),
     lastRow: timers.lastRow.get(timerIndex),

@@ -629,7 +629,7 @@ export class Commands {
       const { finishedTimers, logWriter } = this.#engine;
       const restoreAndChange = (): Promise<Result> => finishedTimers.restore(id)?.then(change) ?? change();
       // For speed, `enqueue` doesn't lock an ID that it's creating, so an unknown job may be in flight.
-      const mayBeInFlight = this.#timers.indexOf(id) === undefined && logWriter.hasPending(Kind.TIMER_CREATED);
+      const mayBeInFlight = this.#engine.pendingEnqueues > 0 && this.#timers.indexOf(id) === undefined;
       return mayBeInFlight ? logWriter.caughtUp().then(restoreAndChange) : restoreAndChange();
     });
   }

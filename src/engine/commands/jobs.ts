@@ -1,5 +1,6 @@
 /** Enqueues jobs, singly or in atomic batches. */
 
+import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
 import { hasPendingRun } from "../../core/apply/apply-job.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
@@ -134,8 +135,10 @@ export class Jobs {
     // Without the lock, an `update` could write back the payload that this call replaces, or a pending `cancel` could swallow the call.
     const mayChangeTimer = ({ id, intent }: Registration): boolean =>
       intent === "coalesce" || locks.whenUnlocked(id) !== undefined || data.timers.indexOf(id) !== undefined;
+    // A batch that waits for a restore locks all of its IDs, so that later calls can't overtake it and its jobs aren't evicted again.
+    const locked = jobs.some((job) => this.#needsRestore(job)) ? jobs : jobs.filter(mayChangeTimer);
     // Only requests with the same priority share the lock, because each is compared with the job's stored priority.
-    const modes = new Map(jobs.filter(mayChangeTimer).map(({ id, definition }) => [id, definition.priority]));
+    const modes = new Map(locked.map(({ id, definition }) => [id, definition.priority]));
     try {
       return locks.share(modes, enqueue);
     } catch (error) {
@@ -190,7 +193,9 @@ export class Jobs {
       resolve(results);
       return;
     }
+    this.#engine.pendingEnqueues += 1;
     this.#propose([...planned.values()], requestId, (outcome, error) => {
+      this.#engine.pendingEnqueues -= 1;
       if (outcome === undefined) reject(error);
       else if (outcome.kind !== "rejected") resolve(results);
       // A concurrent call took one of the IDs, or a job or shared definition is gone. Nothing changed, so start over with the new state.
@@ -199,26 +204,28 @@ export class Jobs {
     });
   }
 
-  /**
-   * Restores the evicted jobs that are about to get another run, if their previous run matters: a run at a fixed time needs a key that
-   * differs from the last one, a dead job must stop counting as dead, and a declared job must keep its declaration. Returns undefined if
-   * there are none.
-   */
+  /** Restores the evicted jobs that the batch needs. Returns undefined if there are none. */
   #restoreReused(jobs: readonly Registration[]): Promise<unknown> | undefined {
+    const reused = jobs.filter((job) => this.#needsRestore(job));
+    if (reused.length === 0) return undefined;
+    for (const job of reused) this.#restoreTried.add(job);
+    return Promise.all(reused.map(({ id }) => this.#engine.finishedTimers.restore(id)));
+  }
+
+  /**
+   * Whether an evicted job is about to get another run, and its previous run matters: a run at a fixed time needs a key that differs from
+   * the last one, a dead job must stop counting as dead, and a declared job must keep its declaration.
+   */
+  #needsRestore(job: Registration): boolean {
     const { data, finishedTimers } = this.#engine;
-    const restoring = jobs.flatMap((job) => {
-      // The job may be in memory only because its eviction hasn't committed yet.
-      if (data.timers.indexOf(job.id) !== undefined) return finishedTimers.restore(job.id) ?? [];
-      const tombstone = data.tombstones.get(job.id);
-      if (tombstone === undefined || this.#restoreTried.has(job)) return [];
-      const { status, isDeclared } = tombstone;
-      const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
-      const isDead = status === Status.DEAD || status === Status.DISMISSED;
-      if (!getsRun || (job.atMs === undefined && !isDead && !isDeclared)) return [];
-      this.#restoreTried.add(job);
-      return finishedTimers.restore(job.id) ?? [];
-    });
-    return restoring.length === 0 ? undefined : Promise.all(restoring);
+    const timerIndex = data.timers.indexOf(job.id);
+    // An eviction that's in flight will commit before this job's record does.
+    if (timerIndex !== undefined && !finishedTimers.isEvicting(timerIndex)) return false;
+    const previous = timerIndex === undefined ? data.tombstones.get(job.id) : tombstoneOf(data, timerIndex);
+    if (previous === undefined || this.#restoreTried.has(job)) return false;
+    const { status, isDeclared } = previous;
+    const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
+    return getsRun && (job.atMs !== undefined || isDeclared || status === Status.DEAD || status === Status.DISMISSED);
   }
 
   #plan(job: Registration): PlannedJob {

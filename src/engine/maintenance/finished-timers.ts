@@ -183,12 +183,16 @@ export class FinishedTimers {
    * If you've just read the timer, pass it as `viewed` to avoid a second read.
    */
   restore(id: string, viewed?: TimerRow): Promise<boolean> | undefined {
-    const { timers, tombstones, evictable } = this.#state;
+    const { timers, tombstones } = this.#state;
     const timerIndex = timers.indexOf(id);
     if (timerIndex === undefined) return tombstones.get(id) === undefined ? undefined : this.#restore(id, viewed);
-    if (!evictable.has(timerIndex) || this.#evicting?.timers.includes(timers.reference(timerIndex)) !== true)
-      return undefined;
-    return this.#evicting.settled.then(() => this.restore(id) ?? true);
+    return this.isEvicting(timerIndex) ? this.#evicting?.settled.then(() => this.restore(id) ?? true) : undefined;
+  }
+
+  /** Whether the timer is part of an eviction that hasn't committed yet. */
+  isEvicting(timerIndex: number): boolean {
+    const { timers, evictable } = this.#state;
+    return evictable.has(timerIndex) && this.#evicting?.timers.includes(timers.reference(timerIndex)) === true;
   }
 
   /** Pins `ids` against eviction until `work` completes. `work` may add more IDs to the set. */

@@ -181,6 +181,18 @@ test("a declared job that's evicted and then rescheduled isn't run again by the 
   );
 });
 
+test("a cancel doesn't overtake a batch that's waiting for an evicted job to be restored", async () => {
+  const shop = new Shop();
+  await shop.enqueue("refund", "dead");
+  await shop.forceEviction();
+  const jobs = [
+    { task: "refund", id: "dead", unique: "waiting" as const },
+    { task: "mail", id: "new", after: "1h" },
+  ];
+  await Promise.all([shop.call("job.enqueue", { jobs }), shop.call("timer.cancel", { id: "new" })]);
+  is(shop.rig.view("new").state, "cancelled");
+});
+
 test("queries about a job return the same results before eviction, after it, and after a restore", async () => {
   const shop = new Shop();
   await shop.enqueue("mail", "sent", { payload: [1], tags: ["customer:4711"], timeout: "1m" });
