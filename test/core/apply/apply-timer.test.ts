@@ -215,12 +215,12 @@ test("TIMER_UPDATED can keep the due time only if the schedule is unchanged", ()
   assert.is(lab.nextAtMs("a"), 12_000);
 });
 
-test("a timer switched to a fixed delay during a manual run is due again once that run finishes", () => {
+test("a timer switched to a fixed delay doesn't wait for a manual run to finish", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const run = lab.run([Kind.RUN_TRIGGERED, timer, 1, null]);
   lab.do(updateRecord(timer, definitionOf({ overlap: "delay" }), 0));
-  assert.is(lab.nextAtMs("a"), 0);
+  assert.is(lab.nextAtMs("a"), 11_000);
   lab.succeed(run);
   assert.is(lab.nextAtMs("a"), 11_000);
 });
