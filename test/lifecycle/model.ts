@@ -41,11 +41,11 @@ export class Model {
   /** `origin` is the model from before any of the calls. */
   #race(calls: readonly BoundCall[], results: Outcome[1], origin: Model): Outcome[] {
     const remaining = [...calls.entries()].filter(([index]) => results[index] === undefined);
-    if (remaining.length === 0) return this.#withLateWaiters(origin).map((model) => [model.settle(), results]);
+    if (remaining.length === 0) return this.#withLateWaiters(origin, calls).map((model) => [model.settle(), results]);
     const outcomes = remaining.flatMap(([index, call]) => {
       const effects = [(model: Model): Result => model.#call(call)];
       // A waiting `schedule` call never executes if a later one replaces it.
-      const isFollowed = calls.slice(index + 1).some(({ op, id }) => op === "schedule" && id === call.id);
+      const isFollowed = calls.slice(index + 1).find(({ op, id }) => id === call.id && op !== "end")?.op === "schedule";
       if (call.op === "schedule" && isFollowed) effects.push(() => "replaced");
       // Kron decides whether to retry when an attempt ends, but records that later, possibly after a change to the settings.
       const { settings } = origin.timer(call.id);
@@ -65,9 +65,10 @@ export class Model {
   }
 
   /** Returns this model, along with those in which `finished` didn't see a job finish because another run was requested right away. */
-  #withLateWaiters(origin: Model): Model[] {
+  #withLateWaiters(origin: Model, calls: readonly BoundCall[]): Model[] {
     let models: Model[] = [this];
-    for (const id of ids) {
+    const requests = calls.filter(({ op }) => ["enqueue", "schedule", "trigger", "retry"].includes(op));
+    for (const id of new Set(requests.map(({ id }) => id))) {
       if (origin.timer(id).finished !== "pending" || this.timer(id).finished === "pending") continue;
       models = models.flatMap((model) => {
         const late = clone(model);
