@@ -268,6 +268,12 @@ async function drain(): Promise<void> {
       // `pause` rejects if the timer has finished.
       if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
+    // Pausing a job also holds its retry, which would otherwise never finish.
+    for (const { id, state, options } of await timers.list()) {
+      const isHeld = state === "paused" && (options.after ?? options.at) !== undefined;
+      if (isHeld && (await timers.runs()).some(({ timerId }) => timerId === id))
+        await timers.resume(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
+    }
     // A job is `waiting` while its task is at its rate limit.
     const isPending = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
     while ((await timers.runs()).length > 0 || (await timers.list()).some(isPending)) await sleep(100);
