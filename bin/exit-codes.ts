@@ -13,7 +13,7 @@ export const ExitCode = {
   FAILURE: 1,
   /** Usage error: an unknown command or option, or an invalid value, configuration or cron expression. */
   USAGE: 2,
-  /** The data directory, journal, timer, run, or queue wasn't found. */
+  /** Something the command needs wasn't found, such as a data directory, file, timer, run, queue, or token. */
   NOT_FOUND: 3,
   /** The runtime is unreachable, or the connection was lost. */
   UNREACHABLE: 4,

@@ -85,7 +85,7 @@ const overlapLabels = {
   delay: "schedule the next run once the current one finishes",
   skip: "skip the new run",
   allow: "run concurrently",
-  queue: "queue each new run",
+  queue: "queue one new run and skip the rest",
   replace: "cancel the current run and start the new one",
 } as const;
 

@@ -221,7 +221,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    *
    * With `after` or `at`, it schedules a job. For an existing job, it requests a run only if the due time is new, and otherwise just edits
    * the job. `after` counts from each call, so it acts as a debounce, and `at` is new if it differs from the job's current `at`. Rejects
-   * with `KRON_ID_TAKEN` if the ID belongs to another task.
+   * with `KRON_ID_TAKEN` if the ID belongs to another task, unless the call is a declaration.
    *
    * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` doesn't count as a new time, so it
    * never runs the job again. See the [job lifecycle](docs/guide/lifecycle.md).
@@ -612,8 +612,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * critical issue. See docs/operations/health.md.
    *
    * @example
+   * ```ts
    * const { status, issues } = await kron.health();
    * if (status === "critical") console.error(issues.map((issue) => issue.message));
+   * ```
    */
   async health(): Promise<Health> {
     return this.#lifecycle.health(undefined);

@@ -88,7 +88,7 @@ function Search({
       failedCount > 0 && `${formatCount(failedCount)} failed`,
       waitingCount > 0 && `${formatCount(waitingCount)} waiting`,
     ),
-    `Searched ${coverage}${texts.length > 0 ? " (IDs, tags, payloads, errors, and logs)" : ""}.`,
+    `Searched ${coverage}${texts.length > 0 ? " (IDs, tasks, tags, payloads, errors, and logs)" : ""}.`,
     prunedUntilMs !== undefined && `History before ${times.when(prunedUntilMs)} may have been pruned.`,
     isDamaged === true && "Some history is damaged or missing; run kron doctor.",
   );

@@ -299,10 +299,10 @@ export class Client implements Disposable {
 
   /**
    * Resolves when a run finishes, whatever the outcome, or immediately if it already has. `id` is a run ID or a timer ID. For a timer, this
-   * waits for its due or running run, or else returns its latest.
+   * waits until a job has finished, or a recurring timer has no due or unfinished run, then returns the most recent result.
    *
-   * The wait survives lost connections. Rejects with the signal's reason if `signal` is aborted, or with the last connection error if no
-   * server responds within `deadline`.
+   * The wait survives lost connections. Rejects with the signal's reason if `signal` is aborted, or with the last connection error once
+   * no server has responded for at least `deadline`.
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     const { runId, signal } = parseFinishedOptions(options);

@@ -94,7 +94,7 @@ export class LogWriter implements LogSink {
     return this.#failure;
   }
 
-  /** False while the disk is full. */
+  /** False while writes are being rejected, for example because the disk is full. */
   get isWritable(): boolean {
     return this.#isWritable;
   }

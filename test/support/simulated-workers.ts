@@ -109,7 +109,7 @@ export class SimulatedWorkers {
     ]);
   }
 
-  /** Retries until the log accepts the report, since the result must be recorded. */
+  /** Retries until the engine responds, whether it accepts the report or rejects it. */
   async #report(workerId: string, report: Report, requestId: string | undefined): Promise<ReportResult> {
     for (;;) {
       const results = await this.#api.report(workerId, undefined, [report], requestId).catch(() => undefined);

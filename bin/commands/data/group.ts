@@ -114,6 +114,7 @@ function addImportCommands(program: KronCommand): void {
     )
     .option("--skip-invalid", "Skip invalid lines instead of failing")
     .option("--as-config", "Print a kron.config.json instead of importing")
+    .note("Like cron, imported schedules default to this machine's time zone, not UTC. To change that, pass --tz.")
     .example("kron import crontab --user --dry-run", "Preview the timers for your own crontab")
     .example(
       "kron import crontab /etc/crontab /etc/cron.d",

@@ -37,7 +37,7 @@ export async function importLines(
     await importInto(context, parser, { onConflict, isDryRun: dryRun }, counts);
   } catch (error) {
     const importedCount = dryRun ? 0 : counts.created + counts.replaced;
-    const note = `note: up to ${pluralize(importedCount, "timer")} may already be imported; rerun with --on-conflict skip to continue`;
+    const note = `note: already imported at least ${pluralize(importedCount, "timer")}; rerun with --on-conflict skip to continue`;
     if (importedCount > 0) context.output.message(note);
     throw error;
   }

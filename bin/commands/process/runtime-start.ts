@@ -75,7 +75,7 @@ type StopReason =
 /** How often we send a status line to systemd. This timer also keeps the process alive. */
 const statusIntervalMs = 30_000;
 
-/** Runs a runtime until it gets a signal or a shutdown request, or fails. SIGHUP reloads the configuration. */
+/** Runs a runtime until it gets a signal or a shutdown request, or fails. Outside a terminal, SIGHUP reloads the configuration. */
 class RuntimeService {
   readonly #deps: ServiceDeps;
   readonly #kron: Kron;

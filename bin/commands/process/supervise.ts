@@ -136,7 +136,9 @@ function checkIsWatchable(path: string): void {
   });
 }
 
-/** The first signal starts a graceful shutdown, the second forces it, and the third exits immediately. SIGHUP reloads. */
+/**
+ * The first signal starts a graceful shutdown, the second forces it, and the third exits immediately. Outside a terminal, SIGHUP reloads.
+ */
 class SignalHandler {
   readonly close: () => void;
   /** Set once the shutdown has been forced. */

@@ -132,7 +132,7 @@ export function parseWaitTimeout({ wait = false, waitTimeout }: WaitOptions): nu
 
 /**
  * Waits for a run to finish, printing each failed attempt along the way. Without a `runId`, waits for the timer's due or active run, or
- * else returns its latest. Keeps waiting across runtime restarts.
+ * a pending job's next run, or else returns the latest. Keeps waiting across runtime restarts.
  */
 export async function waitForResult(
   context: CommandContext,

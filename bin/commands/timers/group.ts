@@ -66,7 +66,7 @@ function addSearch(program: KronCommand): void {
       "Filters: task:mail group:acme tag:customer:4711 id:mail:17 id:mail:* error:timeout since:yesterday until:2h late:5m.",
     )
     .note(
-      "Any other word is matched against IDs, tags, errors, payloads, and log lines. A single result is shown in full.",
+      "Any other word is matched against IDs, tasks, tags, errors, payloads, and log lines. A single result is shown in full.",
     )
     .example("kron search 4711", "Find everything that mentions 4711")
     .example('kron search "dead mail since:yesterday"', "Find dead runs since yesterday that mention mail")
@@ -130,7 +130,7 @@ function addChangeCommands(timer: KronCommand): void {
     if (action)
       command.example(
         `kron ${noun} ${verb} --prefix ${prefix} --dry-run`,
-        `Preview the change for every ${noun} whose ID starts with "${prefix}"`,
+        `Preview the change for ${noun}s whose IDs start with "${prefix}"`,
       );
   }
   addBulkCommand(timer, "retry")
@@ -156,7 +156,7 @@ function addBulkCommand(timer: KronCommand, action: BulkCommand): KronCommand {
   return timer
     .command(`${action} [timer...]`)
     .optionsGroup("Select timers (all filters must match):")
-    .option("--all", "Select every timer")
+    .option("--all", "Select every timer that matches --state or its default")
     .option("--prefix <text>", "Filter by ID prefix")
     .repeatableOption("--tag <tag>", "Filter by tag (repeatable)")
     .option("--task <name>", "Filter by task")
@@ -267,7 +267,7 @@ function addQueueCommands(program: KronCommand): void {
   add("clear <queue>", "Cancel a queue's pending jobs, or remove its dead ones")
     .choices(
       "--state <states>",
-      "Only jobs in these states (comma-separated; default: all pending jobs)",
+      "Only jobs in these states (comma-separated; default: all except dead)",
       clearableStates,
     )
     .option("--dry-run", "Count the jobs without changing anything")

@@ -22,7 +22,7 @@ export interface RunResult<Result = unknown> {
 export interface FinishedOptions {
   /** Stops waiting without affecting the run. For example, `AbortSignal.timeout(5_000)`. */
   readonly signal?: AbortSignal | undefined;
-  /** The run to wait for. Defaults to the timer's due or running run, or else its latest. */
+  /** The run to wait for. Defaults to the timer's due or unfinished run, a pending job's next run, or else the latest one. */
   readonly runId?: string | undefined;
 }
 

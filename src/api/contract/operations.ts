@@ -820,7 +820,7 @@ export const operations = {
     summary: "Wait for a run's result, by run ID or timer ID",
     input: object({ id: string("A timer ID or a run ID"), runId: optional(runId) }),
     output: typed<HistoryEntry>(
-      "the run's history entry, once it has finished; `runId` defaults to the run that is due or running, or else the latest",
+      "the run's history entry, once it has finished; `runId` defaults to the due or unfinished run, a pending job's next run, or else the latest",
     ),
     http: "GET /v1/finished/:id",
   },

@@ -71,9 +71,9 @@ export interface TaskView {
   readonly runningCount: number;
   /** Runs waiting for their next attempt. */
   readonly retryingCount: number;
-  /** Dead jobs, plus recurring timers whose last run is dead. */
+  /** Dead jobs, plus recurring timers whose last run is dead, unless dismissed. */
   readonly deadCount: number;
-  /** The limit that is holding back waiting runs, such as `rate 10/1m` or `concurrency`, or null. */
+  /** The global pause or the limit that is holding back waiting runs, such as `rate 10/1m` or `concurrency`, or null. */
   readonly delayedBy: string | null;
 }
 
@@ -129,7 +129,7 @@ export interface RuntimeView {
   readonly due: number;
   /** Handlers that ignored their abort signal and may still be running. */
   readonly abandoned: number;
-  /** False while the disk is full. */
+  /** False while writes are being rejected, for example because the disk is full. */
   readonly isWritable: boolean;
 }
 
@@ -190,7 +190,7 @@ export interface RuntimeStats {
   readonly clock: ClockSteps;
   /** Unfinished runs. */
   readonly liveRuns: number;
-  /** Disk usage of the data directory. */
+  /** Disk usage of the journal and snapshots. */
   readonly sizes: DirectorySizes;
   /** Free space on the data directory's disk, or null if unknown. */
   readonly freeBytes: number | null;
@@ -224,7 +224,7 @@ export interface ClockSteps {
   readonly lastDeltaMs: number | null;
 }
 
-/** Disk usage, excluding the preallocated segment and quarantined files. */
+/** Disk usage of the journal and snapshots, excluding the preallocated segment and quarantined files. */
 export interface DirectorySizes {
   readonly segments: number;
   readonly journalBytes: number;
@@ -299,7 +299,7 @@ export interface ApiEvent {
 
 /** A filter for events. */
 export interface EventsQuery {
-  /** Undefined matches all tenants. Null matches only timers and workers without a tenant. */
+  /** Undefined matches all tenants. Null matches only events without a tenant. */
   readonly tenant?: Tenant | undefined;
   /** Defaults to all types. */
   readonly types?: readonly ApiEventType[] | undefined;
@@ -314,7 +314,7 @@ export interface EventBatch {
   readonly events: readonly ApiEvent[];
   /** Events that the subscriber missed by reading too slowly or reconnecting too late. */
   readonly lostCount: number;
-  /** False if even more events may be missing, because the journal no longer has their entries. */
+  /** False if even more events may be missing, for example because the journal no longer has their entries. */
   readonly isExact: boolean;
 }
 

@@ -28,9 +28,7 @@ const maxListedTimers = 20;
 const indefinitePauseForecastMs = 3_600_000;
 const maxPauses = 1_000;
 
-/**
- * Starts a pause, or updates its end time and reason. Throws `KRON_OPTION_INVALID`, or `KRON_QUEUE_FULL` if too many tenants are paused.
- */
+/** Starts a pause, or updates its end time and reason. Throws on invalid input, or `KRON_QUEUE_FULL` if too many tenants are paused. */
 export async function pauseAll({ engine }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
   const { pauses } = engine.data;
   const tenant = parseTenant(input.tenant);

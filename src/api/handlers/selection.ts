@@ -119,8 +119,7 @@ export function validateSelection(input: Input): void {
     all !== true &&
     [ids, prefix, tags, task, state, error, queue, query?.trim() || undefined].every((filter) => filter === undefined)
   ) {
-    const hint =
-      "Filter by ids, prefix, tags, task, queue, query, state or error, or pass all: true to select every timer";
+    const hint = "Filter by ids, prefix, tags, task, queue, query, state or error, or pass all: true";
     throw optionError("selection", "The selection has no filter", hint);
   }
   parseTags(tags);

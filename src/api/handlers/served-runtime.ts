@@ -135,7 +135,7 @@ export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Prom
   return { asOfEntry: snapshots.snapshotIndex, before, after: directorySizes(dataDir, disk) };
 }
 
-/** Measures a data directory's disk usage. */
+/** Measures the disk usage of a data directory's journal and snapshots. */
 export function directorySizes(directory: string, disk: Disk): DirectorySizes {
   const names = disk.list(directory);
   const bytesOf = (path: string): number => disk.stat(path)?.bytes ?? 0;

@@ -1,6 +1,6 @@
 /**
  * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, whose thread, process,
- * worker, or machine died, doesn't count, and the run resumes as soon as possible. Jitter is seeded from the log, so all nodes agree on it.
+ * worker, or machine died, counts toward `maxInterruptions` instead. Jitter is seeded from the log, so all nodes agree on it.
  */
 
 import { unreachable } from "../../primitives/assert.ts";
@@ -17,7 +17,7 @@ export interface RetryPolicy {
   readonly backoff: "fixed" | "linear" | "exponential";
   /** The delay before attempt 2, in milliseconds. */
   readonly baseMs: number;
-  /** The cap on any delay, in milliseconds. */
+  /** The cap on the backoff delay, in milliseconds. */
   readonly maxDelayMs: number;
   /** Whether to randomize each delay between 0 and its full length ("full jitter"), which spreads out retries. */
   readonly jitter: boolean;

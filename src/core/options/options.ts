@@ -66,7 +66,7 @@ export interface RetryOptions {
   readonly backoff?: RetryPolicy["backoff"] | undefined;
   /** The delay before the second attempt. Defaults to 30 seconds, capped at the timer's interval and at `maxDelay`. */
   readonly base?: DurationInput | undefined;
-  /** The cap on any delay. Defaults to one hour, or to `base` if that's longer. */
+  /** The cap on the backoff delay. Defaults to one hour, or to `base` if that's longer. */
   readonly maxDelay?: DurationInput | undefined;
   /** Whether to randomize each delay between 0 and its full length. Unlike a timer's `jitter`, this is a boolean. Defaults to false. */
   readonly jitter?: boolean | undefined;

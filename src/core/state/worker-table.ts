@@ -11,7 +11,7 @@ import type { QueueDeclaration } from "../policy/queue.ts";
 /** The ID prefix for attached apps. It can't clash with a real worker, since tenant names are never empty. */
 export const appIdPrefix = tenantSeparator;
 
-/** An app that's unresponsive for this long loses its attempts, unless it's known to be merely CPU-bound. */
+/** An app that's unresponsive for this long loses its attempts, unless it's known to be merely CPU-bound or blocked. */
 export const appLeaseMs = 10_000;
 
 /** Whether a worker ID belongs to an attached app. */

@@ -35,14 +35,14 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_SUCCEEDED`: The attempt succeeded, and the run is finished. Has `durationMs` and `result`.
  * - `RUN_FAILED`: The attempt threw, rejected, or returned a failing exit code or status. Has `durationMs` and
  *   `error`.
- * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `termination`.
+ * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs` and `error`, plus `termination` if it was forcibly stopped.
  * - `RUN_LOST`: A crash or shutdown interrupted the attempt, or its process or thread exited. Has `durationMs` and `error`.
  * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
  * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
  * - `RUN_SNOOZED`: The handler threw a `SnoozeError`, so the run is scheduled again. Has `retryAtMs`.
  * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`.
- * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason` and
- *   `termination`.
+ * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason`, plus `termination` if
+ *   an attempt was forcibly stopped.
  */
 export type RunEventType = TypesOf<"run">;
 

@@ -189,7 +189,7 @@ function runWidths(columns: number): RunWidths {
 function runHeadings({ timer, runId, runner, progress }: RunWidths): Row {
   const names = [cell("TIMER", timer), ...(runId === 0 ? [] : [cell("RUN", runId)])];
   names.push(cell("STATE", 9), cell("ATTEMPT", 8));
-  return row([`  ${[...names, cell("AGE", 11), cell("RUNNER", runner), cell("PROGRESS", progress)].join(" ")}`, "dim"]);
+  return row([`  ${[...names, cell("AGE", 11), cell("TARGET", runner), cell("PROGRESS", progress)].join(" ")}`, "dim"]);
 }
 
 function runRow(model: Model, run: RunInfo, index: number, widths: RunWidths): Row {

@@ -154,7 +154,7 @@ function local(ms: number, zone: Zone): string {
   return formatInstant(roundedMs + zone.offsetMs(roundedMs));
 }
 
-/** Formats a duration using its two largest units: `2d 4h`, `3m 02s`, `45s`. */
+/** Formats a duration using its two largest units: `2d 04h`, `3m 02s`, `45s`. */
 export function shortDuration(ms: number): string {
   return formatShortDuration(ms, true);
 }
