@@ -21,12 +21,17 @@ export type StartupPrediction =
 /** Whether a concurrent writer made the results inconsistent. */
 export function isStale({
   journalResult,
+  snapshots,
   start,
 }: {
   readonly journalResult: JournalReadResult;
+  readonly snapshots: readonly InspectedSnapshot[];
   readonly start: StartupPrediction;
 }): boolean {
-  return journalResult.verdict.kind === "dropped" || (!start.isPossible && start.isStale);
+  if (!start.isPossible && start.isStale) return true;
+  // If every snapshot is damaged, that explains the missing entries, and another pass would only find the same.
+  const isExplained = !start.isPossible && snapshots.length > 0 && snapshots.every(({ error }) => error !== undefined);
+  return journalResult.verdict.kind === "dropped" && !isExplained;
 }
 
 /** The result of replaying the journal. */

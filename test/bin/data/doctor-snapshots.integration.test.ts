@@ -128,6 +128,15 @@ test("reports missing entries and that Kron can't start when both snapshots are 
   }
 });
 
+test("doesn't mistake two damaged snapshots for a concurrent writer and start over", async () => {
+  const dataDir = copyOf(directories[1] as string);
+  for (const name of [snapshotName(dataDir), `${snapshotName(dataDir)}.1`]) damageFile(join(dataDir, name));
+  const phases: string[] = [];
+  const progress = { begin: (phase: string) => void phases.push(phase), add: () => undefined };
+  await examine({ dataDir, nowMs: Date.now, progress });
+  assert.is(phases.filter((phase) => phase === "verifying snapshots").length, 1);
+});
+
 test("reports a missing latest snapshot that the journal depends on", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
