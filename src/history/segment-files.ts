@@ -8,7 +8,15 @@
  */
 
 import { defaultRetention, type Retention } from "../core/model/history.ts";
-import { ignoreErrors, readSmallFile, removeIfExists, replaceFile, syncFile, writeFully } from "../journal/fs/files.ts";
+import {
+  ignoreErrors,
+  readSmallFile,
+  removeIfExists,
+  replaceFile,
+  roundToSectors,
+  syncFile,
+  writeFully,
+} from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { readError } from "../snapshot/errors.ts";
@@ -17,7 +25,7 @@ import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive, ScannedBlock } from "./archive.ts";
 import { type Block, termsOf } from "./block.ts";
 import { historyPath, isHistoryName, listHistory, pruneRecordFileName, segmentName } from "./history-files.ts";
-import { maxBlocksPerSegment, roundUpToSector, SegmentReader, type StoredBlock } from "./segment.ts";
+import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
 import { type BlockFilter, type Header, mayMatch, mergeSummaries, type Series, type Summary } from "./summary.ts";
 
 /** The dependencies of `SegmentFiles`. */
@@ -201,12 +209,12 @@ export class SegmentFiles implements Archive {
       index,
     };
     const isPadded = (): boolean =>
-      size === roundUpToSector(bytes) &&
+      size === roundToSectors(bytes) &&
       this.#read(path, (reader) => reader.read(bytes, size - bytes).every((byte) => byte === 0)) === true;
     if (canTruncate && bytes < size && !isPadded()) {
       const file = this.#openForWrite(segment, bytes);
       disk.truncate(file, bytes);
-      disk.truncate(file, roundUpToSector(bytes));
+      disk.truncate(file, roundToSectors(bytes));
     }
     return segment;
   }
@@ -266,7 +274,7 @@ export class SegmentFiles implements Archive {
   /** Skips the padding that the last sync added. */
   #appendOffset(segment: Segment): number {
     const { bytes } = segment.summary;
-    return this.#openFiles.get(segment)?.unsyncedAt === undefined ? roundUpToSector(bytes) : bytes;
+    return this.#openFiles.get(segment)?.unsyncedAt === undefined ? roundToSectors(bytes) : bytes;
   }
 
   #write(segment: Segment, bytes: Uint8Array, at: number): void {
@@ -291,7 +299,7 @@ export class SegmentFiles implements Archive {
       writeFully(disk, file, new SegmentReader(disk, file).read(at, segment.summary.bytes - at), at);
     }
     // A power loss can garble a sector that's being written, so later blocks must not share one with these.
-    if (Array.isArray(segment.index)) disk.truncate(file, roundUpToSector(segment.summary.bytes));
+    if (Array.isArray(segment.index)) disk.truncate(file, roundToSectors(segment.summary.bytes));
     openFile.unsyncedAt = undefined;
     try {
       await syncFile(disk, file);

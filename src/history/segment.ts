@@ -8,7 +8,7 @@
  */
 
 import { crc32 } from "../journal/format/frame.ts";
-import { readFully } from "../journal/fs/files.ts";
+import { readFully, roundToSectors } from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { termsOf } from "./block.ts";
@@ -81,14 +81,14 @@ export class SegmentReader {
     for (let at = 0; at >= 0 && at < size; ) {
       const bytes = contents?.subarray(at, at + headerBytes) ?? this.read(at, headerBytes);
       const header = readHeader(bytes);
-      const padding = bytes.subarray(0, roundUpToSector(at) - at);
+      const padding = bytes.subarray(0, roundToSectors(at) - at);
       // The index table repeats the headers, but those never come after the last block in row order.
       const isNext = header !== undefined && header.lastSeq > (blocks.at(-1)?.header.lastSeq ?? 0);
       if (isNext && header.kind !== "segment" && at + header.bytes <= size) {
         blocks.push({ header, at });
         at += header.bytes;
       } else if (padding.length > 0 && padding.every((byte) => byte === 0)) {
-        at = roundUpToSector(at);
+        at = roundToSectors(at);
       } else {
         contents ??= this.read(0, size);
         at = contents.indexOf(blockMagic, at + 1, "latin1");
@@ -194,11 +194,4 @@ function writeEntries(terms: readonly Int32Array[], count: number, entries: Data
     }
   }
   return next;
-}
-
-const sectorBytes = 512;
-
-/** Returns the first offset at or after `at` that starts a disk sector. Syncing pads an unsealed segment with zeros up to there. */
-export function roundUpToSector(at: number): number {
-  return Math.ceil(at / sectorBytes) * sectorBytes;
 }
