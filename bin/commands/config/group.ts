@@ -1,7 +1,7 @@
 /** Defines the configuration commands: `config`, `sync`, `notify` and `install-service`. */
 
 import { KronCommand } from "../../command.ts";
-import { addConfigOptions } from "../process/group.ts";
+import { addConfigOptions, configFileOption } from "../process/group.ts";
 
 /** Adds the configuration commands to `program`. */
 export function addConfigCommands(program: KronCommand): void {
@@ -11,10 +11,7 @@ export function addConfigCommands(program: KronCommand): void {
     .example("kron config print --config /etc/kron/kron.config.mjs", "Inspect a specific config file")
     .withoutServiceDetection()
     .handler(() => import("./config-print.ts"), "configPrint");
-  const sync = program
-    .command("sync")
-    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)");
-  addSyncOptions(sync)
+  addSyncOptions(program.command("sync").option(...configFileOption))
     .description("Apply the timers in kron.config.{ts,js,mjs,json}")
     .option("--allow-empty", "Allow --prune even if the config file declares no timers")
     .example("kron sync --dry-run", "Preview the changes")
@@ -26,7 +23,7 @@ export function addConfigCommands(program: KronCommand): void {
     .description("Send a test alert to each notification channel")
     .command("test")
     .description("Send a test alert to each notification channel")
-    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .option(...configFileOption)
     .note(
       "If Kron is running, it sends the alerts using its current rules. Otherwise, this command uses the rules in the config file or, if there are none, the rules from the last start. Exits with 1 if an alert isn't delivered.",
     )
@@ -49,7 +46,7 @@ function addServiceCommand(program: KronCommand): void {
     .command("install-service [args...]")
     .withoutStore()
     .description("Write a systemd unit for the scheduler or an app")
-    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .option(...configFileOption)
     .option("--app <file>", "Run this app with `kron supervise` instead of running `kron runtime start`")
     .option("--node <file>", "Run this app without a supervisor (for apps that set the cluster option)")
     .option("--as-server", "Run `kron server start`, with the flags that follow --")

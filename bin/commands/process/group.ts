@@ -254,10 +254,16 @@ function addWorkerCommand(program: KronCommand): void {
 /** The fixed values of `--durability`, which also accepts `group:<duration>`. */
 const durabilityChoices = ["always", "everysec"] as const;
 
+/** The flag and help text for `--config`. */
+export const configFileOption = [
+  "--config <file>",
+  "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)",
+] as const;
+
 /** Adds `--config` and the flags that override the config file's settings. */
 export function addConfigOptions(command: KronCommand): KronCommand {
   return command
-    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .option(...configFileOption)
     .optionWithSuggestions("--log-level <level>", "Minimum log level (env: KRON_LOG_LEVEL)", logLevels)
     .option("--concurrency <count>", "Maximum concurrent runs (env: KRON_CONCURRENCY)")
     .optionWithSuggestions(
