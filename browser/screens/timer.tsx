@@ -347,36 +347,31 @@ function PauseDialog({
       />
     );
   }
-  if ((options.after ?? options.at) !== undefined) {
-    return (
-      <ConfirmDialog
-        title={`Resume ${shortId(id)}?`}
-        description="If it's overdue, it will run now, unless it's past its misfire cutoff."
-        confirmLabel="Resume"
-        close={close}
-        onConfirm={() => callApi("timer.resume", { id })}
-      />
-    );
-  }
+  const isJob = (options.after ?? options.at) !== undefined;
+  const description = isJob
+    ? "If it's overdue, it will run now, unless it's past its misfire cutoff."
+    : "It will run on its schedule again.";
   return (
     <ConfirmDialog
       title={`Resume ${shortId(id)}?`}
-      description="It will run on its schedule again."
+      description={description}
       confirmLabel="Resume"
       close={close}
       onConfirm={() => callApi("timer.resume", { id, catchUp })}
     >
-      <fieldset>
-        <legend>Runs missed while paused</legend>
-        <div class="options">
-          {[false, true].map((value) => (
-            <label key={value}>
-              <input type="radio" name="catch-up" checked={catchUp === value} onChange={() => setCatchUp(value)} />
-              <span>{value ? "Apply the misfire policy" : "Skip them"}</span>
-            </label>
-          ))}
-        </div>
-      </fieldset>
+      {!isJob && (
+        <fieldset>
+          <legend>Runs missed while paused</legend>
+          <div class="options">
+            {[false, true].map((value) => (
+              <label key={value}>
+                <input type="radio" name="catch-up" checked={catchUp === value} onChange={() => setCatchUp(value)} />
+                <span>{value ? "Apply the misfire policy" : "Skip them"}</span>
+              </label>
+            ))}
+          </div>
+        </fieldset>
+      )}
     </ConfirmDialog>
   );
 }
