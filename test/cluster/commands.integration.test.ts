@@ -8,7 +8,7 @@ import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { Page } from "../ui/browser-rig.ts";
-import { leaderOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
+import { ensureFirstNodeLeads, leaderOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
 
 const test = suite("cluster commands");
 
@@ -50,6 +50,11 @@ test.before(async () => {
   const nodes = await startCluster();
   leader = await leaderOf(nodes);
   [follower, otherFollower] = nodes.filter((node) => node !== leader) as [ServerProcess, ServerProcess];
+});
+
+// A busy machine can cause an election between tests. The tests after the token is replaced don't depend on which node leads.
+test.beforeEach(async () => {
+  if (adminToken === token) await ensureFirstNodeLeads([leader, follower, otherFollower]);
 });
 
 test.after(async () => {
