@@ -144,6 +144,8 @@ export class App {
   missedChecks = 0;
   /** Whether its heartbeat thread has reported since that message. */
   isCpuBound = false;
+  /** Whether the previous check found its process suspended. */
+  wasSuspended = false;
   /** Whether the next check includes this app. We don't wake an idle local process with pings. */
   isWatched = false;
   isRegistering = false;
@@ -650,6 +652,7 @@ export class Apps {
     if (this.#isBlocked(app, condition)) this.markLost(app, "stopped responding", true);
     else if (isLeaseExpired(app, condition)) this.markLost(app, `was unresponsive for ${app.missedChecks - 1} s`);
     else {
+      app.wasSuspended = condition === "stopped";
       if (session?.pings.length === 0) ping(session, () => undefined);
       this.#watch(app);
     }
@@ -660,7 +663,8 @@ export class Apps {
    * app that's merely suspended or partitioned gets its full lease to deliver their results.
    */
   #isBlocked(app: App, condition: ProcessCondition): boolean {
-    const isWorking = condition === "unknown" ? app.isCpuBound : condition !== "stopped";
+    // A process that has only just resumed hasn't had time to respond.
+    const isWorking = condition === "unknown" ? app.isCpuBound : condition !== "stopped" && !app.wasSuspended;
     const minChecks = app.session !== undefined && isWorking ? unresponsiveAfterChecks : leaseChecks + 1;
     return app.missedChecks >= minChecks && [...this.#leases.heldBy(app)].some((lease) => this.#isPastDeadline(lease));
   }

@@ -29,6 +29,18 @@ function lastEvent(rig: EngineRig, id = "t"): string | undefined {
   return rig.runEvents(id).at(-1);
 }
 
+test("a suspended process keeps its runs if it's checked after it resumes but before it responds", async () => {
+  const { rig, app } = await startBusyApp(1_000);
+  await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+  app.halt("stopped");
+  await rig.clock.advance("7s");
+  app.halt("cpu-bound");
+  await rig.clock.advance("1s");
+  await app.wake();
+  await rig.clock.advance("1s");
+  equal([rig.runEvents("t"), app.closeReasons], [singleRunEvents, []]);
+});
+
 test("a handler in an app gets the same context as a local one, and its logs, progress, and result are recorded", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
