@@ -97,12 +97,17 @@ export function* readAudit(
   return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, tornBytes, gaps, isBehind };
 }
 
-/** Like `readAudit`, but returns only the summary. */
+/** Like `readAudit`, but returns only the summary, and also throws if the log starts after the `known` record. */
 export function verifyAudit(disk: Disk, directory: string, options: AuditReadOptions = {}): AuditSummary {
   const reader = readAudit(disk, directory, options);
   for (;;) {
     const next = reader.next();
-    if (next.done === true) return next.value;
+    if (next.done !== true) continue;
+    const { firstSeq } = next.value;
+    // Otherwise, a forged log could pass by starting at a later number.
+    if (options.known !== undefined && options.known.seq < firstSeq)
+      throw tamperedError(`starts at record seq=${firstSeq}, so the known record was pruned or removed`, directory);
+    return next.value;
   }
 }
 

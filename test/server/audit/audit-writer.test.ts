@@ -2,6 +2,7 @@ import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { auditBytes, auditPaths } from "../../../src/server/audit/audit-record.ts";
+import { verifyAudit } from "../../../src/server/audit/read-audit.ts";
 import { type SectorFate, SimDisk, simSectorBytes } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
@@ -77,6 +78,23 @@ test("prunes the oldest files at the size limit and records the pruning", async 
   disk.drop(oldest);
   const cut = readAll(disk).summary;
   assert.ok(cut.firstSeq > cut.expiredSeq + 1, "a file removed by someone else isn't accounted for");
+});
+
+test("fails verification if the log starts after the known record", async () => {
+  const disk = new SimDisk();
+  const { log } = openLog(disk, { maxFileBytes: 2_000 });
+  for (let count = 0; count < 10; count += 1) {
+    log.record(eventOf(`${count}`));
+    await log.flushed();
+  }
+  await log.close();
+  const [known] = readAll(disk).records;
+  assert.is(verifyAudit(disk, directory, { known }).records, 10);
+  disk.drop(`${directory}/kron.audit.0000000000000001.jsonl`);
+  assert.throws(
+    () => verifyAudit(disk, directory, { known }),
+    (error: unknown) => isKronError(error, "KRON_AUDIT_TAMPERED"),
+  );
 });
 
 test("continues a log started by another implementation", async () => {
