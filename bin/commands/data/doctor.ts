@@ -10,6 +10,7 @@ import {
 } from "../../../src/admin/doctor/next-start.ts";
 import { findLockHolder, hasEndpoint, type RuntimePresence } from "../../../src/admin/presence.ts";
 import type { TaskView } from "../../../src/api/contract/results.ts";
+import { outlivesRuntime } from "../../../src/core/apply/apply.ts";
 import { describeHealth } from "../../../src/core/health/describe.ts";
 import type { Health } from "../../../src/core/health/health.ts";
 import { splitScopedId } from "../../../src/core/model/ids.ts";
@@ -490,6 +491,8 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
   if (run.state === "waiting")
     return taskDelay(pendingContext, run.timerIndex) ?? "waiting for a slot or an earlier run";
   if (runtime.state === "running") return `attempt ${run.attempt} is running`;
+  if (run.worker !== 0 || outlivesRuntime(pendingContext.state, run))
+    return `attempt ${run.attempt} may still be running in another process; the next start will wait for its lease`;
   return `attempt ${run.attempt} was running when the process exited; the next start will record it as interrupted`;
 }
 

@@ -64,7 +64,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   if (start.isPossible && history.ranges.some(({ lastSeq }) => lastSeq > count)) {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingRows(node)) };
   }
-  reportHistory(history, report);
+  reportHistory(history, "To get the rows back, restore the database from a backup", report);
   // A PostgreSQL store uses the database's clock, not this machine's.
   reportState(verifier, state.untrustedClock?.untilMs, report);
   const pending = findPending(state, nowMs, recurrenceOf, maxPendingListed);

@@ -126,7 +126,9 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   if (start.isPossible && history.ranges.some(({ lastSeq }) => lastSeq > count)) {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingByReplay(directory, disk)) };
   }
-  reportHistory(history, report);
+  const remedy =
+    "To rebuild what the journal still has and write off the rest, stop Kron and run `kron journal compact`";
+  reportHistory(history, remedy, report);
   const files = checkFiles(directory, journalResult, runtime, report);
   const space = checkSpace(directory, files, report);
   checkAuditLog(directory, disk, report);
@@ -254,7 +256,7 @@ export function reportJournal(
   }
   if (runtime.state === "crashed") {
     const message =
-      "Kron didn't shut down cleanly, or this directory was copied while it was running; the next start will recover";
+      "Kron didn't shut down cleanly, or its data was copied while it was running; the next start will recover";
     report.note("unclean-shutdown", message);
   }
 }
@@ -280,21 +282,20 @@ async function countMissingByReplay(directory: string, disk: Disk): Promise<numb
   return history.missingRows;
 }
 
-/** Reports damaged and missing history. */
-export function reportHistory({ damaged, missingRows }: HistoryInspection, report: Report): void {
+/** Reports damaged and missing history. `remedy` is a sentence that says what to do about it. */
+export function reportHistory({ damaged, missingRows }: HistoryInspection, remedy: string, report: Report): void {
   const [first] = damaged;
-  const remedy = "stop Kron and run `kron journal compact`, which rebuilds what it can from the journal";
   if (first !== undefined) {
     const where = `Cannot read ${pluralize(damaged.length, "block")} of history (first: series "${first.series}", row ${first.firstSeq})`;
     report.problem(
       "history-damaged",
-      `${where}; ${pluralize(missingRows, "row")} missing. No timers were lost. Check the disk, then ${remedy}`,
+      `${where}; ${pluralize(missingRows, "row")} missing. No timers were lost. Check the disk. ${remedy}`,
     );
   } else if (missingRows > 0) {
     const summary = `${pluralize(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
     report.problem(
       "history-missing",
-      `${summary}: files were truncated or deleted. No timers were lost. To fix this, ${remedy} and writes off the rest`,
+      `${summary}, because data was truncated or deleted. No timers were lost. ${remedy}`,
     );
   }
 }

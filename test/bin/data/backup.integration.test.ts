@@ -119,7 +119,7 @@ test("after restoring a live backup, doctor only notes the unclean shutdown", as
   const notes = kronJson(["doctor", "--data-dir", restored]).notes as { message: string }[];
   assert.equal(
     notes.map(({ message }) => message),
-    ["Kron didn't shut down cleanly, or this directory was copied while it was running; the next start will recover"],
+    ["Kron didn't shut down cleanly, or its data was copied while it was running; the next start will recover"],
   );
 });
 
