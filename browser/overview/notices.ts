@@ -1,7 +1,7 @@
 /** Finds what's unusual about the next 24 hours: many timers due in the same minute, or a daylight saving change. */
 
 import type { Overview } from "../../src/api/dashboard/responses.ts";
-import { zoneChanges } from "../../src/core/time/clock-changes.ts";
+import { resolveDstPolicy, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { bidiIsolate, formatList, sentences, shortId } from "../../src/text/prose.ts";
@@ -20,6 +20,8 @@ export interface Notice {
 const effects = {
   "run once": ["runs once", "run once"],
   shifted: ["runs right after", "run right after"],
+  skipped: ["is skipped", "are skipped"],
+  "run twice": ["runs twice", "run twice"],
 } as const;
 
 /** Returns the notices, soonest first. */
@@ -33,12 +35,14 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
     const zone = findZone(timezone);
     const [change] = zone === undefined ? [] : zoneChanges(zone, times.nowMs, times.nowMs + dayMs);
     if (change === undefined) continue;
-    const affected = timers.map(({ id, schedule }) => ({
-      id,
-      effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
-    }));
     // Timers that run throughout the day aren't worth mentioning.
-    const effectSentences = (["run once", "shifted"] as const).map((effect) => {
+    const affected = timers
+      .filter(({ schedule }) => resolveDstPolicy(schedule.expression, "vixie") === "fixed")
+      .map(({ id, schedule }) => ({
+        id,
+        effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
+      }));
+    const effectSentences = (["run once", "shifted", "skipped", "run twice"] as const).map((effect) => {
       const ids = affected.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
       return (
         ids.length > 0 &&
