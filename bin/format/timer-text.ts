@@ -2,7 +2,7 @@
 
 import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/model/definition.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
-import { type CancelReason, type MissReason, missReasons } from "../../src/core/model/record.ts";
+import { outcomeReasons } from "../../src/core/model/record.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
 import { formatPolicy } from "../../src/core/options/definition-options.ts";
 import { isPlainObject } from "../../src/core/options/option-parser.ts";
@@ -76,17 +76,9 @@ function formatMisfireWindow(withinMs: number): string {
   return withinMs < oneShotMisfire.withinMs ? ` within ${formatDuration(withinMs)}` : ", no time limit";
 }
 
-const reasons: Readonly<Record<string, string>> = {
-  ...missReasons,
-  overlap: "the previous run hadn't finished",
-  "timer-cancelled": "the timer was cancelled",
-  requested: "requested by a user",
-  replaced: "replaced by a later run",
-} satisfies Record<MissReason | CancelReason | "overlap", string>;
-
 /** Explains why an occurrence was missed, skipped or cancelled. */
 export function formatReason(reason: string): string {
-  return reasons[reason] ?? printable(reason);
+  return outcomeReasons[reason] ?? printable(reason);
 }
 
 /** For example: `module ./report.js (export run, process)`, `command pg_dump "a b"` or `POST https://…`. Undefined for a callback. */

@@ -16,6 +16,7 @@ import {
   jobActions,
   jobStateText,
 } from "../../src/api/dashboard/job-text.ts";
+import { outcomeReasons } from "../../src/core/model/record.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import { capitalize, formatDurationLabel, formatRoughDuration, pluralize, shortId } from "../../src/text/prose.ts";
 import { ActionButton, ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
@@ -327,7 +328,9 @@ function EarlierRuns({ id, entries }: { readonly id: string; readonly entries: r
             <span class="rest soft truncate">
               {capitalize(outcomeLabels[outcome])}
               {attempts > 1 && ` after ${attempts} attempts`}
-              {outcome === "DEAD" ? `: ${failures.at(-1)?.error.message ?? ""}` : reason && `: ${reason}`}
+              {outcome === "DEAD"
+                ? `: ${failures.at(-1)?.error.message ?? ""}`
+                : reason && `: ${outcomeReasons[reason] ?? reason}`}
             </span>
             {runId !== undefined && (
               <a class="link nowrap" href={runHref(id, runId)}>

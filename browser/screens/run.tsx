@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { RunExplanation } from "../../src/api/dashboard/responses.ts";
+import { outcomeReasons } from "../../src/core/model/record.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import {
@@ -310,7 +311,7 @@ export function Errors({
   const others = failures.filter((other) => other.error.message !== error.message);
   const attemptLabel =
     others.length === 0 && failures.length > 1
-      ? `same error on ${hasRecovered ? "" : "all "}${failures.length} attempts`
+      ? `same error on ${hasRecovered || attempt > failures.length ? "" : "all "}${failures.length} attempts`
       : `attempt ${attempt}`;
   return (
     <section aria-label="Error">
@@ -400,7 +401,7 @@ function summary({ entry, run, timer, typicalMs }: RunExplanation, times: TimeFo
   if (outcome === "DEAD")
     return sentences(`${due}. Gave up ${times.at(finishedAtMs)} after ${pluralize(attempts, "attempt")}.`, next);
   return sentences(
-    sentence(due, attempts > 1 && `finished after ${attempts} attempts`, reason),
+    sentence(due, attempts > 1 && `finished after ${attempts} attempts`, reason && (outcomeReasons[reason] ?? reason)),
     outcome === "SUCCEEDED" && usually,
     next,
   );

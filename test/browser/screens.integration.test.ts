@@ -266,6 +266,7 @@ test("pauses, resumes and triggers a timer, then cancels its run", async () => {
   await confirm("Cancel…", "Cancel run");
   await shop.clock.advance("6s");
   await waitForHeading("vacuum was cancelled");
+  await pageRig.waitForText("requested by a user");
 });
 
 test("previews the effect of pausing and resuming everything", async () => {

@@ -124,6 +124,15 @@ export const missReasons = {
 /** Why occurrences were missed. */
 export type MissReason = keyof typeof missReasons;
 
+/** The user-facing description of each `reason` in a history entry or event. */
+export const outcomeReasons: Readonly<Record<string, string>> = {
+  ...missReasons,
+  overlap: "the previous run hadn't finished",
+  "timer-cancelled": "the timer was cancelled",
+  requested: "requested by a user",
+  replaced: "replaced by a later run",
+} satisfies Record<MissReason | CancelReason | "overlap", string>;
+
 /**
  * A timer reference that means "the previous record's timer". It's needed because a new timer has no reference until its record is applied.
  */
