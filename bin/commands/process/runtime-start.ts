@@ -160,7 +160,7 @@ class RuntimeService {
   async #start(): Promise<void> {
     const runtime = await startPaused(this.#kron, () => this.#config.drainMs);
     this.#store = asTimerStore(this.#kron, runtime);
-    await this.#sync();
+    await this.#sync(this.#config);
     await runtime.ready();
   }
 
@@ -182,11 +182,11 @@ class RuntimeService {
     try {
       const before = this.#config;
       const config = await this.#deps.readConfig();
+      const { steps } = await this.#sync(config);
       this.#config = { ...config, dataDir: before.dataDir };
       const restartOptions = changedOptions(before, config);
       if (restartOptions.length > 0)
         logger.warn({ options: restartOptions }, "These options won't take effect until Kron restarts");
-      const { steps } = await this.#sync();
       logger.info({ timers: steps.length }, "Configuration reloaded");
     } catch (error) {
       outcome = "Reload failed; keeping the previous configuration";
@@ -196,9 +196,8 @@ class RuntimeService {
     notifier.ready(`${outcome}. ${formatStatus(timers, running)}`);
   }
 
-  async #sync(): Promise<SyncResult> {
+  async #sync({ source, timers }: Config): Promise<SyncResult> {
     const { logger } = this.#deps;
-    const { source, timers } = this.#config;
     assert(this.#store !== undefined, "reloads wait until the runtime has started");
     const request = { source, timers, prune: false, adopt: false, isDryRun: false, onRejected: "skip" } as const;
     const result = await syncTimers(request, this.#store);

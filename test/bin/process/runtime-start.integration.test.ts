@@ -65,6 +65,21 @@ test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", a
   assert.is((doctor.runtime as { state: string }).state, "stopped");
 });
 
+test("keeps the previous drain timeout if a reload can't sync the timers", async () => {
+  const fixture = createFixture({ drain: "20s", timers: { busy: { every: "1h", task: "mail" } } });
+  const run = start(fixture);
+  await run.waitForStderr(ready);
+  // A waiting run with a payload blocks the switch to a command.
+  const triggered = await kronAsync(["timer", "trigger", "busy", "--payload", "1", "--data-dir", fixture.dataDir]);
+  assert.is(triggered.exitCode, 0, triggered.stderr);
+  writeFileSync(fixture.file, JSON.stringify({ drain: "40s", timers: { busy: { every: "1h", command: ["true"] } } }));
+  run.child.kill("SIGHUP");
+  await run.waitForStderr(/KRON_TIMER_STATE/);
+  run.child.kill("SIGTERM");
+  await run.exited();
+  assert.match(run.stderr, /"by":"SIGTERM".*"drainMs":20000/);
+});
+
 test("a SIGHUP during startup reloads the config once Kron is ready", async () => {
   const fixture = createFixture({ timers: {} });
   const edited = JSON.stringify({ timers: { added: { every: "1h", command: ["true"] } } });
