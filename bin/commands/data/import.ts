@@ -37,7 +37,8 @@ export async function importLines(
     await importInto(context, parser, { onConflict, isDryRun: dryRun }, counts);
   } catch (error) {
     const importedCount = dryRun ? 0 : counts.created + counts.replaced;
-    const note = `note: already imported at least ${pluralize(importedCount, "timer")}; rerun with --on-conflict skip to continue`;
+    const rerunMode = onConflict === "replace" ? "replace" : "skip";
+    const note = `note: already imported at least ${pluralize(importedCount, "timer")}; rerun with --on-conflict ${rerunMode} to continue`;
     if (importedCount > 0) context.output.message(note);
     throw error;
   }

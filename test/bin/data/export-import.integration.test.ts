@@ -345,6 +345,20 @@ test("--on-conflict fails, skips, or replaces existing timers", () => {
   assert.is(importText(dataDir, extra, "--on-conflict", "merge").exitCode, 2);
 });
 
+test("a partly failed replace suggests rerunning with replace", async () => {
+  const dataDir = fresh();
+  const runtime = new Kron({ dataDir, logger: quiet });
+  await runtime.start();
+  await runtime.schedule("busy", { every: "1h", task: "mail" });
+  // A waiting run with a payload blocks the switch to a command.
+  await runtime.trigger("busy", { payload: 1 });
+  await runtime.shutdown();
+  const text = [header(), ...["new", "busy"].map((id) => timer(id, { every: "1h", command: ["true"] }))].join("\n");
+  const { exitCode, stderr } = importText(dataDir, text, "--on-conflict", "replace");
+  assert.is(exitCode, 1, stderr);
+  assert.match(stderr, /rerun with --on-conflict replace/);
+});
+
 test("import doesn't rerun an occurrence that has already run", async () => {
   const dataDir = fresh();
   const source = new Kron({ dataDir, logger: quiet });
