@@ -5,6 +5,7 @@ import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync
 import { homedir } from "node:os";
 import { delimiter, dirname, isAbsolute, join, sep } from "node:path";
 import type { Option } from "commander";
+import type { Config } from "../../../src/config/read-config.ts";
 import { syncMarkerName } from "../../../src/journal/fs/files.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { linkedDirectory, resolveLinked } from "../../../src/supervisor/linked-directory.ts";
@@ -118,17 +119,23 @@ type Workload = Pick<
 
 /** Validates the configuration now, since an error would keep the service from starting. */
 async function runtimeWorkload(context: CommandContext, options: InstallServiceOptions): Promise<Workload> {
-  const { file, drainMs, layers, dataDir, source } = await loadCommandConfig(context, options);
+  const config = await loadCommandConfig(context, options);
+  const { file, drainMs } = config;
   const command = ["runtime", "start", ...(file === undefined ? [] : ["--config", absoluteKeepingSymlinks(file)])];
   const workingDirectory = absoluteKeepingSymlinks(file === undefined ? "." : dirname(file));
-  const hasExplicitDataDir = layers.get("dataDir") !== undefined;
-  // Detect timers imported from a crontab, either directly or through `--as-config`.
-  const { name = "kron", user: isUser = false } = options;
-  const serviceDir = dataDirOf({ dataDir: hasExplicitDataDir ? dataDir : undefined, isUser, name });
-  const marks = await readMarks({ ...context, dataDir: serviceDir });
-  const sources = [source, ...marks.map(([, markedBy]) => markedBy)];
-  const hasCrontab = sources.some((candidate) => candidate.startsWith("crontab "));
-  return { command, workingDirectory, drainMs, dataDir: hasExplicitDataDir ? dataDir : undefined, hasCrontab };
+  return { command, workingDirectory, drainMs, ...(await inspectDataDir(context, config, options)) };
+}
+
+/** Finds the service's data directory, and detects timers imported from a crontab, either directly or through `--as-config`. */
+async function inspectDataDir(
+  context: CommandContext,
+  config: Config,
+  { name = "kron", user: isUser = false }: InstallServiceOptions,
+): Promise<Pick<Workload, "dataDir" | "hasCrontab">> {
+  const dataDir = config.layers.has("dataDir") ? config.dataDir : undefined;
+  const marks = await readMarks({ ...context, dataDir: dataDirOf({ dataDir, isUser, name }) });
+  const sources = [config.source, ...marks.map(([, markedBy]) => markedBy)];
+  return { dataDir, hasCrontab: sources.some((source) => source.startsWith("crontab ")) };
 }
 
 async function serverWorkload(
@@ -164,7 +171,7 @@ async function nodeWorkload(
     const message = `${printable(flag)} can't be combined with --node`;
     throw new CommandError(ExitCode.USAGE, message, "Pass the option to new Kron() instead");
   }
-  const { drainMs, dataDir } = await runtimeWorkload(context, options);
+  const { drainMs, dataDir, hasCrontab } = await runtimeWorkload(context, options);
   const directory = findProjectRoot(script, absoluteKeepingSymlinks("."));
   return {
     command: [process.execPath, script],
@@ -172,7 +179,7 @@ async function nodeWorkload(
     appDirectory: writableDirectory(directory),
     drainMs,
     dataDir,
-    hasCrontab: false,
+    hasCrontab,
     isPlainApp: true,
     mayBeNode: true,
   };
@@ -199,8 +206,7 @@ async function appWorkload(
     ...(app.isCommand && { searchPath: searchPathFor(app.script) }),
     // Runs get one drain timeout, and then the app gets another.
     drainMs: 2 * app.policy.stopTimeoutMs,
-    dataDir: config.layers.has("dataDir") ? config.dataDir : undefined,
-    hasCrontab: false,
+    ...(await inspectDataDir(context, config, options)),
   };
 }
 
@@ -419,6 +425,8 @@ function serviceSection(options: UnitOptions): string[] {
     ? options.args
     : ["--data-dir", dataDirOf(options), ...(options.args.length === 0 ? [] : ["--", ...options.args])];
   const words = [...command, ...args].map((word, at) => quoteExecWord(word, at === 0));
+  // In systemd, an environment file overrides `Environment=`, and /etc/environment often sets PATH.
+  const canLoadSystemEnvironment = !isPlainApp && options.searchPath === undefined;
   return [
     "[Service]",
     ...(isPlainApp
@@ -434,7 +442,9 @@ function serviceSection(options: UnitOptions): string[] {
       : []),
     `WorkingDirectory=${escapeWorkingDirectory(workingDirectory)}`,
     ...(options.searchPath === undefined ? [] : [`Environment=${quoteListedPath(`PATH=${options.searchPath}`)}`]),
-    ...(hasCrontab ? ["# cron loads this file for its jobs too.", "EnvironmentFile=-/etc/environment"] : []),
+    ...(hasCrontab && canLoadSystemEnvironment
+      ? ["# cron loads this file for its jobs too.", "EnvironmentFile=-/etc/environment"]
+      : []),
     ...(runAs === undefined || isUser ? [] : [`User=${runAs}`]),
     ...(dataDir === undefined && !isUser ? [`StateDirectory=${name}`, "StateDirectoryMode=0700"] : []),
     ...(mayBeNode

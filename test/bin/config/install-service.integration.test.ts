@@ -102,10 +102,13 @@ test("disables the sandbox for a data directory with imported crontab timers", (
   const crontab = join(directory, "crontab.txt");
   const dataDir = join(scratchDirectory(), "data");
   writeFileSync(crontab, "@daily date > /srv/today\n");
-  const unit = (): string => kron(["install-service", "--dry-run", "--data-dir", dataDir]).stdout;
-  assert.match(unit(), /^ProtectSystem=strict$/m);
+  const unit = (...workload: string[]): string =>
+    kron(["install-service", "--dry-run", "--data-dir", dataDir, "--run-as", "jobs", ...workload]).stdout;
+  const workloads = [[], ["--app", programPath], ["--node", programPath]];
+  for (const workload of workloads) assert.match(unit(...workload), /^ProtectSystem=strict$/m);
   const imported = kron(["import", "crontab", crontab, "--data-dir", dataDir]);
   assert.match(imported.stdout, /These commands write files, .*install-service.* \(line 1\)/, imported.stderr);
+  for (const workload of workloads) assert.match(unit(...workload), /^# No sandboxing/m);
   assert.not.match(unit(), /^ProtectSystem=/m);
 });
 

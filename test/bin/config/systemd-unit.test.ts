@@ -143,6 +143,11 @@ test("a unit with crontab timers is as permissive as cron", () => {
   assert.not.match(unit, /^(Protect|Private|NoNew)/m);
 });
 
+test("/etc/environment can't override a unit's own PATH or KRON_HOME", () => {
+  for (const app of [{ searchPath: "/opt/node/bin" }, { isPlainApp: true }])
+    assert.not.match(renderSystemdUnit({ ...options, ...app, hasCrontab: true }), "/etc/environment");
+});
+
 test("a custom data directory is writable, and a user unit has no sandbox", () => {
   const customUnit = renderSystemdUnit({ ...options, dataDir: "/srv/my data" });
   assert.match(customUnit, /--data-dir "\/srv\/my data"\n/);
