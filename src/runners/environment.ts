@@ -34,15 +34,25 @@ export function missingVariables(text: string, environment: Environment): string
   );
 }
 
-/** Replaces the references in `text` with their values. Throws `KRON_OPTION_INVALID`, naming the option `optionName`, if a variable isn't set. */
+/**
+ * Replaces the references in `text` with their values. Throws `KRON_OPTION_INVALID`, naming the option `optionName`, if a variable isn't
+ * set or is private to Kron.
+ */
 export function resolveReferences(text: string, environment: Environment, optionName: string): string {
   return text.replace(referencePattern, (reference, name: string) => {
     if (reference.startsWith("$$")) return reference.slice(1);
-    const value = privatePattern.test(name) ? undefined : environment[name];
+    const details = { variable: name, option: optionName };
+    if (privatePattern.test(name)) {
+      throw new KronError("KRON_OPTION_INVALID", `Environment variable ${name} is private to Kron`, {
+        hint: `${optionName} refers to it. Use a variable whose name doesn't start with KRON_`,
+        details,
+      });
+    }
+    const value = environment[name];
     if (value !== undefined) return value;
     throw new KronError("KRON_OPTION_INVALID", `Environment variable ${name} is not set`, {
       hint: `${optionName} refers to it. Set it in the environment of the process that runs Kron`,
-      details: { variable: name, option: optionName },
+      details,
     });
   });
 }

@@ -197,6 +197,7 @@ test("a reference to an unset variable or a Kron secret fails before the command
     const { code, message, hint } = failureOf(outcome);
     assert.is(code, "KRON_OPTION_INVALID");
     assert.match(message, new RegExp(name));
+    assert.match(message, name.startsWith("KRON_") ? /private/ : /not set/);
     assert.match(hint, /env\.X/);
     assert.is(printed(), undefined);
   }

@@ -89,7 +89,7 @@ export class AlertScheduler {
         const rule = index + 1;
         this.#deps.logger.warn(
           { rule, variable },
-          `Notifications for rule ${rule} can't be sent because ${variable} isn't set`,
+          `Notifications for rule ${rule} can't be sent because ${variable} isn't set or is private to Kron`,
         );
       }
     }
