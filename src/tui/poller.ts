@@ -83,7 +83,7 @@ export class Poller {
   async execute(action: Action): Promise<void> {
     const { dispatch } = this.#options;
     try {
-      if (this.#source === undefined) throw new Error("Kron isn't running");
+      if (this.#source === undefined) throw new Error("Not connected to Kron");
       const result = await this.#source.execute(action);
       dispatch(typeof result === "string" ? { kind: "done", text: result } : { kind: "confirm", ...result });
     } catch (error) {

@@ -255,6 +255,21 @@ test("distinguishes an unresponsive scheduler from a live or stopped one", () =>
   );
 });
 
+test("doesn't report an unresponsive scheduler as stopped", () => {
+  const reason = "Process 4711 isn't responding";
+  for (const event of [
+    { kind: "files", holder: 4711 },
+    { kind: "lost", reason },
+  ] as const) {
+    for (const key of ["t", "p", "C"]) {
+      const screen = layout(after(timerListModel(), event, ...keys(key)), 80, 24)
+        .map(rowText)
+        .join("\n");
+      ok(!/(not|isn't) running/.test(screen), screen);
+    }
+  }
+});
+
 test("pausing the event feed freezes it and counts new events", () => {
   const shown = after(timerListModel(), ...keys("7"), { kind: "events", timerId: undefined, items: events });
   const paused = after(shown, ...keys(" "), { kind: "events", timerId: undefined, items: events.slice(0, 2) });

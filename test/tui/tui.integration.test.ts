@@ -73,7 +73,7 @@ terminalTest("shows data from disk while Kron is stopped, and connects when it s
   terminal.press("Enter");
   await terminal.shows(/\[endless\][\s\S]*No runs yet/);
   terminal.press("t");
-  await terminal.shows(/Kron isn't running *$/m);
+  await terminal.shows(/Not connected to Kron *$/m);
   const after = await startRuntime(stopped, 3);
   await terminal.shows(/● live/);
   terminal.press("q");
@@ -239,7 +239,7 @@ terminalTest("keeps the last data on screen when Kron exits, and reconnects", as
   await terminal.shows(/● live[\s\S]*Next up[\s\S]*ticker/);
   await runtime.kill();
   const lost = await terminal.shows(/Disconnected since/);
-  match(lost, /✗ not running/);
+  match(lost, /✗ disconnected/);
   match(lost, /Status unknown[\s\S]*Next up/);
   terminal.press("3");
   await terminal.shows(/\[3 Timers\]/);

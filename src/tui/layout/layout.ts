@@ -96,7 +96,8 @@ const unresponsiveAfterMs = 5_000;
 function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   if (connection.kind === "connecting") return ["◌ connecting", "info"];
   if (connection.kind === "files" && connection.holder !== undefined) return ["✗ unresponsive", "bad"];
-  if (connection.kind === "lost" || connection.kind === "files") return ["✗ not running", "bad"];
+  if (connection.kind === "files") return ["✗ not running", "bad"];
+  if (connection.kind === "lost") return ["✗ disconnected", "bad"];
   const sinceStatsMs = nowMs - statsAtMs;
   if (sinceStatsMs >= unresponsiveAfterMs) return [`✗ no response for ${shortDuration(sinceStatsMs)}`, "bad"];
   if (stats?.status.isWritable === false) return ["✗ disk full", "bad"];

@@ -12,13 +12,13 @@ export function withoutEffects(model: Model): UpdateResult {
 
 /** Closes any overlay and runs `action`. */
 export function runAction(model: Model, action: Action): UpdateResult {
-  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
+  if (model.connection.kind !== "live") return showNotice(model, "Not connected to Kron", true);
   return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "execute", action }] };
 }
 
 /** Opens a confirmation prompt. */
 export function askToConfirm(model: Model, confirmation: Confirmation): UpdateResult {
-  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
+  if (model.connection.kind !== "live") return showNotice(model, "Not connected to Kron", true);
   return withoutEffects({ ...model, overlay: { ...confirmation, kind: "confirm", text: "" } });
 }
 
