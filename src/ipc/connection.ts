@@ -8,6 +8,11 @@ import type { CancelWait, Clock } from "../ports.ts";
 import { atEndOfTurn, maxWaitMs } from "../system/system.ts";
 import type { Session } from "./session.ts";
 
+/** Larger output is written in pieces, because a completed write is our only sign that the peer is still reading. */
+const maxWriteBytes = 256 * 1024;
+/** Once the session has ended, how long the peer has to accept each piece of the remaining output. */
+const stallTimeoutMs = 30_000;
+
 /** Options for `Connection`. */
 export interface ConnectionOptions {
   readonly clock: Clock;
@@ -30,6 +35,8 @@ export class Connection {
   #isClosed = false;
   #cancelTimer: CancelWait | undefined;
   #timerAtMs = Number.POSITIVE_INFINITY;
+  /** When to give up on the remaining output. Infinity until the session has ended. */
+  #stallDeadlineMs = Number.POSITIVE_INFINITY;
   #socketError: Error | undefined;
 
   constructor(socket: Socket, session: Session, options: ConnectionOptions) {
@@ -37,6 +44,7 @@ export class Connection {
     this.#session = session;
     this.#options = options;
     session.onWake = () => this.#wake();
+    session.onClose(() => this.#resetStallDeadline());
     socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("error", (error) => {
       this.#socketError = error;
@@ -67,11 +75,11 @@ export class Connection {
       if (isPaused) this.#socket.pause();
       else this.#socket.resume();
     }
-    if (session.wakeAtMs < this.#timerAtMs) this.#arm(session.wakeAtMs);
+    this.#arm();
   }
 
   #wake(): void {
-    if (this.#session.wakeAtMs < this.#timerAtMs) this.#arm(this.#session.wakeAtMs);
+    this.#arm();
     if (this.#isFlushing || this.#isWriting || this.#isClosed) return;
     this.#isFlushing = true;
     atEndOfTurn(this.#flushNow);
@@ -86,8 +94,20 @@ export class Connection {
       return;
     }
     this.#isWriting = true;
-    this.#socket.write(bytes, () => this.#onWritten());
+    this.#write(bytes);
     this.#syncWithSession();
+  }
+
+  #write(bytes: Uint8Array): void {
+    this.#socket.write(bytes.subarray(0, maxWriteBytes), (error) => {
+      if (this.#session.isEnded) this.#resetStallDeadline();
+      if (error || bytes.length <= maxWriteBytes) this.#onWritten();
+      else this.#write(bytes.subarray(maxWriteBytes));
+    });
+  }
+
+  #resetStallDeadline(): void {
+    this.#stallDeadlineMs = this.#options.clock.monotonicMs() + stallTimeoutMs;
   }
 
   #onWritten(): void {
@@ -115,8 +135,10 @@ export class Connection {
     );
   }
 
-  #arm(atMs: number): void {
-    if (this.#isClosed || this.#isClosing) return;
+  /** Sets the timer for the next deadline, unless it's already set to fire by then. */
+  #arm(): void {
+    const atMs = Math.min(this.#session.wakeAtMs, this.#stallDeadlineMs);
+    if (atMs >= this.#timerAtMs || this.#isClosed || this.#isClosing) return;
     this.#cancelTimer?.();
     this.#timerAtMs = atMs;
     const delayMs = Math.min(maxWaitMs, Math.max(0, atMs - this.#options.clock.monotonicMs()));
@@ -127,6 +149,10 @@ export class Connection {
   #tick(): void {
     this.#timerAtMs = Number.POSITIVE_INFINITY;
     if (this.#isClosed) return;
+    if (this.#options.clock.monotonicMs() >= this.#stallDeadlineMs) {
+      this.destroy();
+      return;
+    }
     this.#session.tick();
     this.#syncWithSession();
   }

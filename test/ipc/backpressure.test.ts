@@ -1,12 +1,16 @@
 /** Slow and greedy clients against a server session, and the limits on streams, links and the send queue. */
 
+import type { Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { equal, is, ok } from "uvu/assert";
+import { Connection } from "../../src/ipc/connection.ts";
 import { CHANNEL } from "../../src/ipc/protocol.ts";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
-import { frame, helloFrame, newServer, openClient, openServer, sent, verdict } from "./session-rig.ts";
+import { frame, framesIn, helloFrame, newServer, openClient, openServer, sent, verdict } from "./session-rig.ts";
 
 const test = suite("IPC backpressure");
 
@@ -162,6 +166,52 @@ test("limits a stream's credit", () => {
   ok(!session.isEnded);
   session.feed(credit(1));
   is(verdict(session), "KRON_IPC_PROTOCOL");
+});
+
+const largeResult = "x".repeat(2_000_000);
+
+/** Starts writing `largeResult` to a peer that reads at a fixed rate. */
+async function respondToPeer(bytesPerSecond: number) {
+  const clock = new VirtualClock();
+  const { session } = openServer({ methods: { large: { kind: "unary", call: () => largeResult } } });
+  const received: Buffer[] = [];
+  const socket = new Duplex({
+    read: () => undefined,
+    write(chunk: Buffer, _encoding, done) {
+      if (bytesPerSecond === 0) return;
+      clock.wakeAfter(Math.ceil((1_000 * chunk.length) / bytesPerSecond), () => {
+        if (!socket.destroyed) received.push(Buffer.from(chunk));
+        done();
+      });
+    },
+  });
+  new Connection(socket as Socket, session, { clock, closeTimeoutMs: 1_000, onClosed: () => undefined });
+  const advance = async (seconds: number): Promise<void> => {
+    for (let second = 0; second < seconds; second++) {
+      await clock.advance("1s");
+      await new Promise(setImmediate);
+    }
+  };
+  session.feed(frame(FRAME_KIND.request, ["large", 0, null], { seq: 1 }));
+  await advance(2);
+  return { session, socket, received, advance };
+}
+
+test("closes the socket of a peer that isn't reading, but only once the session has ended", async () => {
+  const { session, socket, advance } = await respondToPeer(0);
+  await advance(60);
+  ok(!socket.destroyed);
+  session.close();
+  await advance(60);
+  ok(socket.destroyed);
+});
+
+test("a slow peer receives all remaining output after the session has ended", async () => {
+  const { session, socket, received, advance } = await respondToPeer(20_000);
+  session.close();
+  await advance(150);
+  ok(framesIn(Buffer.concat(received))[0]?.body[0] === largeResult);
+  ok(socket.destroyed);
 });
 
 test.run();
