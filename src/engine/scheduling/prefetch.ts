@@ -40,6 +40,8 @@ const smoothingFactor = 1 / 8;
 
 /** Whether this kind of timer is eligible for prefetching. The scheduler applies further conditions to each run. */
 export function canPrefetch(definition: TimerDefinition): boolean {
+  // The start ping follows the start record, so a job that's released and started again would send two.
+  if (definition.heartbeat !== undefined) return false;
   const { kind } = definition.target;
   return kind === "task" || (kind === "callback" && (definition.overlap === "allow" || isOneShot(definition)));
 }

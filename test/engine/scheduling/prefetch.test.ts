@@ -22,6 +22,8 @@ interface JobSetup {
   readonly count?: number;
   /** Each job's `retry` option. */
   readonly retry?: false | { readonly maxInterruptions: number };
+  /** Each job's `heartbeat` option. */
+  readonly heartbeat?: string;
   /** The task's `retry` option. */
   readonly taskRetry?: false;
 }
@@ -70,6 +72,14 @@ test("prefetched jobs keep slots busy during a log write", async () => {
   await rig.clock.advance("1s");
   assert.equal([work.startedAt.length, work.peakExecuting], [100, 2]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
+});
+
+test("a job with a heartbeat sends one start ping, however long it waits for a slot", async () => {
+  const { rig } = await rigWithJobs(3 * maxPrefetchWaitMs, { count: 10, heartbeat: "https://monitor.example/ping" });
+  rig.log.release();
+  await rig.clock.advance("1m");
+  const steps = rig.heartbeats.filter(({ timerId }) => timerId === "job-9").map(({ step }) => step);
+  assert.equal(steps, ["start", "success"]);
 });
 
 function queryContextOf({ engine, commands, runHistory }: EngineRig) {
