@@ -197,6 +197,7 @@ export class Engine implements LogWriterListener {
     this.#stallWarnings = new StallWarnings({
       ...options,
       apps: this.apps,
+      orphanDeadlines: this.orphanDeadlines,
       canRun: (timerIndex) => this.canRun(timerIndex),
     });
   }

@@ -15,12 +15,13 @@ import type { EventSink } from "../events/events.ts";
 import type { Apps } from "../execution/apps.ts";
 import { findDeadlocks, oldestAwaitingSlot } from "../scheduling/delay-reasons.ts";
 import type { QueueState, RouteLanes } from "../scheduling/lanes.ts";
+import type { OrphanDeadlines } from "../scheduling/orphan-deadlines.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { isTaskRoute, type TaskRouter } from "../scheduling/task-router.ts";
 
 /** Warn when a run has waited this long for a slot. */
 const maxSlotWaitMs = 60_000;
-/** Warn about a task with no process once its oldest job has been due for this long, which gives a restarting app time to register. */
+/** Warn about a task once its due jobs have had no process for this long, which gives a restarting app time to register. */
 const maxTaskWaitMs = 10_000;
 /** How many timers to check for callbacks per event loop iteration, which takes about a millisecond. */
 const timersPerTurn = 10_000;
@@ -35,6 +36,7 @@ export interface StallWarningsDeps {
   readonly events: EventSink;
   readonly logger: Logger;
   readonly apps: Apps;
+  readonly orphanDeadlines: OrphanDeadlines;
   /** Whether this process or an attached app can execute the timer. */
   readonly canRun: (timerIndex: number) => boolean;
 }
@@ -50,6 +52,8 @@ export class StallWarnings {
   #isScanRequested = false;
   /** Tasks already reported as having no process. The value is the affected tenant, or undefined if no process has the task at all. */
   readonly #missingTasks = new Map<string, Tenant | undefined>();
+  /** When `check` first found each unreported task without a process. Its jobs may be much older, if it had a backlog. */
+  #unservedSinceMs = new Map<string, number>();
 
   /** The timers whose misfires have been logged, in the most recent minute that had any. */
   #loggedMisfires = { minute: 0, oneShots: new Set<string>(), recurring: new Set<string>() };
@@ -61,6 +65,7 @@ export class StallWarnings {
   /** Ignores any waiting before `nowMs`. Call it at startup and after a clock step, when timers may look long overdue. */
   ignoreWaitsBefore(nowMs: number): void {
     this.#ignoreWaitsBeforeMs = nowMs;
+    this.#unservedSinceMs.clear();
   }
 
   /**
@@ -162,19 +167,24 @@ export class StallWarnings {
     const { tasks } = scheduler;
     for (const [task, tenant] of this.#missingTasks)
       if (tasks.hasProcessFor(task, tenant)) this.#missingTasks.delete(task);
+    const previous = this.#unservedSinceMs;
+    this.#unservedSinceMs = new Map();
     for (const [task, count, dueMs, tenant] of this.#unreported(scheduler)) {
-      if (this.#warnAtMs(dueMs, maxTaskWaitMs) <= nowMs) this.#warnAboutTask(task, count, tasks, tenant);
+      const sinceMs = previous.get(task) ?? nowMs;
+      this.#unservedSinceMs.set(task, sinceMs);
+      if (Math.max(dueMs, sinceMs) + maxTaskWaitMs <= nowMs) this.#warnAboutTask(task, count, tasks, tenant);
     }
   }
 
   /**
    * Yields waiting work that no process can take and that hasn't been reported: per task, or per tenant if only other tenants' workers have
-   * it.
+   * it. Yields nothing while a supervised app is on its way.
    */
   *#unreported({
     tasks: router,
     lanes,
   }: Scheduler): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
+    if (this.#deps.orphanDeadlines.isSuspended) return;
     for (const route of lanes.routes()) {
       const { route: task, count } = route;
       // A process that serves timers with no tenant serves all tenants.
@@ -194,13 +204,15 @@ export class StallWarnings {
     return Math.max(dueMs, this.#ignoreWaitsBeforeMs) + waitMs;
   }
 
-  /** Returns the wall-clock time at which `check` will have something new to report, or Infinity if nothing is waiting. */
+  /** Returns the wall-clock time at which `check` next has something to do, or Infinity if nothing is waiting. */
   nextReportMs(scheduler: Scheduler): number {
     let atMs = this.#hasWarnedAboutSlots
       ? Number.POSITIVE_INFINITY
       : this.#warnAtMs(this.#awaitingSlotSinceMs(scheduler), maxSlotWaitMs);
-    for (const [, , dueMs] of this.#unreported(scheduler)) {
-      atMs = Math.min(atMs, this.#warnAtMs(dueMs, maxTaskWaitMs));
+    for (const [task, , dueMs] of this.#unreported(scheduler)) {
+      const sinceMs = this.#unservedSinceMs.get(task);
+      // Only `check` starts a task's countdown, so it's due immediately for a task that it hasn't seen.
+      atMs = Math.min(atMs, sinceMs === undefined ? dueMs : Math.max(dueMs, sinceMs) + maxTaskWaitMs);
     }
     return atMs;
   }

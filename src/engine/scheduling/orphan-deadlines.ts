@@ -44,7 +44,12 @@ export class OrphanDeadlines {
   /** Suspends all deadlines while we wait for a process that will execute the timers. Afterward, each gets its full duration again. */
   suspendOrphaning(isSuspended: boolean): void {
     if (isSuspended) this.#notBeforeMs = Number.POSITIVE_INFINITY;
-    else if (this.#notBeforeMs === Number.POSITIVE_INFINITY) this.#notBeforeMs = this.#newDeadlineMs();
+    else if (this.isSuspended) this.#notBeforeMs = this.#newDeadlineMs();
+  }
+
+  /** See `suspendOrphaning`. */
+  get isSuspended(): boolean {
+    return this.#notBeforeMs === Number.POSITIVE_INFINITY;
   }
 
   /** Returns the next deadline, or Infinity if there's none. */

@@ -68,6 +68,41 @@ test("warns about a task with no process at startup, once a job has waited, or i
   );
 });
 
+test("a restarting app gets time to register a task, even if the task has an old backlog", async () => {
+  const rig = new EngineRig();
+  const codes = () => rig.eventsOf("warning").map(({ code }) => code);
+  const startApp = async (): Promise<RigApp> => {
+    const app = await RigApp.start(rig, { concurrency: 1 });
+    app.task("mail", () => rig.sleep(5_000));
+    return app;
+  };
+  let app = await startApp();
+  for (let n = 0; n < 100; n++) await rig.add(`mail-${n}`, { task: "mail", after: 0 });
+  for (let restarts = 0; restarts < 2; restarts++) {
+    await rig.clock.advance("15s");
+    app.kill();
+    await rig.clock.advance("3s");
+    app = await startApp();
+  }
+  assert.equal(codes(), []);
+  app.kill();
+  await rig.clock.advance("1m");
+  assert.equal(codes(), ["KRON_TASK_MISSING"]);
+});
+
+test("doesn't report a task as missing while a supervised app is starting", async () => {
+  const rig = new EngineRig();
+  const codes = () => rig.eventsOf("warning").map(({ code }) => code);
+  await rig.clock.advance("1m");
+  rig.engine.suspendOrphaning(true);
+  await rig.add("mail", { task: "mail", after: 0 });
+  await rig.clock.advance("2m");
+  assert.equal(codes(), []);
+  rig.engine.suspendOrphaning(false);
+  await rig.clock.advance("1m");
+  assert.equal(codes(), ["KRON_TASK_MISSING"]);
+});
+
 test("warns each time a run waits a minute because all slots are taken", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const release: (() => void)[] = [];
