@@ -122,8 +122,8 @@ export class RunLogWriter {
     this.#handle = handle;
     if (this.#hasStarted) return handle;
     const size = this.#files.size(handle);
-    // An earlier attempt filled the file, and has already written the marker for that.
-    this.#isFull = size >= this.#file.maxBytes;
+    // An earlier attempt's truncation marker takes the file past its limit. A file that's exactly at the limit has no marker yet.
+    this.#isFull = size > this.#file.maxBytes;
     if (this.#isFull) return handle;
     // Earlier output may not end with a newline, so add one to be safe.
     this.#isAtLineStart = size === 0;

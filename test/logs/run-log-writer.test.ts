@@ -106,6 +106,18 @@ test("doesn't truncate output that fits exactly", () => {
   assert.is(statSync(path).size, 100);
 });
 
+test("marks the truncation when an earlier attempt filled the file exactly", () => {
+  const path = freshPath();
+  const output = "x".repeat(100 - header.length);
+  for (const attempt of [1, 2, 3]) {
+    const { log, write } = createWriter(path, 100, { attempt });
+    write(output);
+    log.close();
+  }
+  const markers = '\u001e{"attempt":2,"at":5}\n\u001e{"truncated":100}\n';
+  assert.is(readFileSync(path, "latin1"), `${header}${output}\n${markers}`);
+});
+
 test("shares the limit between two writers of the same file", () => {
   const path = freshPath();
   const [first, second] = [createWriter(path, 200), createWriter(path, 200, { attempt: 2 })];
