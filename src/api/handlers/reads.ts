@@ -28,7 +28,7 @@ import {
   lastRowsOf,
   readEvictedTimer,
 } from "../../engine/maintenance/evicted-timers.ts";
-import { createTimerViewer, stateOf, viewRow, viewRun } from "../../engine/views.ts";
+import { createTimerViewer, runStateOf, stateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
@@ -363,7 +363,7 @@ function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterab
   const isWanted = (run: Run): boolean =>
     run.id > after &&
     run.state !== "finished" &&
-    state?.includes(run.state) !== false &&
+    state?.includes(runStateOf(run, engine.clock.nowMs())) !== false &&
     belongsToTenant(engine, run.timerIndex, tenant);
   for (const run of timerId === undefined ? data.runs.values() : data.runs.ofTimer(findTimer(data, timerId))) {
     if (run.id > lastId || remaining === 0) return;

@@ -1,5 +1,6 @@
 import { equal, is, match, ok } from "uvu/assert";
 import type { HistoryEntry, RunView } from "../../../src/core/views/views.ts";
+import { SnoozeError } from "../../../src/index.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -51,6 +52,16 @@ test("run.list returns every unfinished run", async () => {
   is((await runs(service, { timerId: "flaky" })).length, 1);
   await assertRejects(runs(service, { timerId: "flakey" }), "KRON_TIMER_NOT_FOUND");
   await assertRejects(runs(service, { state: ["finished"] }), "KRON_OPTION_INVALID");
+});
+
+test("run.list filters a snoozed run as scheduled, not retrying", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("poll", { after: 0 }, () => {
+    throw new SnoozeError("1h");
+  });
+  await service.rig.clock.advance("1s");
+  is((await runs(service, { state: ["scheduled"] })).length, 1);
+  is((await runs(service, { state: ["retrying"] })).length, 0);
 });
 
 test("run.list paginates thousands of runs", async () => {
