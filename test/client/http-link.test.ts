@@ -297,7 +297,7 @@ test("reports an unknown outcome if the server exits before responding", async (
 
 test("a request that queued for a connection counts as sent if its response is lost", async () => {
   const server = await serve(({ path }) => (path === "/v1/last" ? "hangUp" : { json: "done" }));
-  const link = linkTo(server.address);
+  const link = linkThrough(new HttpConnections({}, 64), server.address);
   // Fill the connection pool.
   const others = Array.from({ length: 64 }, () => link.request(post));
   assert.is((await failureOf(link.request({ ...post, path: "/v1/last" }))).code, "KRON_OUTCOME_UNKNOWN");
