@@ -21,7 +21,7 @@ const recurringIds = ["recurring-1", "recurring-2", "recurring-3"];
 const claimedTimerId = "claimed";
 const workerCount = 3;
 /** If a leader dies before responding to a claim, the run is retried when its lease expires. Allow that any number of times. */
-const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
+const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: 10, backoff: "fixed" } as const;
 const recurringOptions = {
   every: everyMs,
   retry,

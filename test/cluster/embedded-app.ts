@@ -16,7 +16,7 @@ export type AppMethods = typeof methods;
 
 const [ledger = "", options = ""] = process.argv.slice(2);
 const kron = new Kron(JSON.parse(options) as KronOptions);
-const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
+const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: 10, backoff: "fixed" } as const;
 const loadPauseMs = 200;
 let load: Promise<void> | undefined;
 let isLoading = false;
