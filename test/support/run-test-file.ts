@@ -57,7 +57,7 @@ export async function runTestFile(
       // Coverage is less precise for functions loaded from the compile cache.
       ...(process.env.NODE_V8_COVERAGE === undefined ? { NODE_COMPILE_CACHE: compiledPath } : {}),
       ...(tierOf(file) === "campaign" ? withoutCoverage : {}),
-      ...(isForRegistry(file) ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
+      ...(isForRegistry(file) || file.startsWith("raft/differential/") ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
       [REPORT_VARIABLE]: String(REPORT_FD),
     },
   });
