@@ -1,4 +1,4 @@
-/** Contract tests for every `Log` implementation: the journal, the Raft log, and the PostgreSQL log. */
+/** Contract tests for `Log`, run against the journal, the Raft log, and the PostgreSQL log. */
 
 import { Buffer } from "node:buffer";
 import { equal, is, ok } from "uvu/assert";
@@ -211,7 +211,7 @@ for (const [name, createLog, skipReason] of logs) {
     is(tryPropose(entryOf(2)), "KRON_STOPPED");
   });
 
-  test("stores a maximum-size entry and a burst of large entries intact", async () => {
+  test("stores a 15 MiB entry and a burst of large entries intact", async () => {
     const open = await createLog();
     const first = await open();
     const entries = [15 << 20, 3 << 20, 3 << 20, 100, 3 << 20].map((bytes, at): Entry => {

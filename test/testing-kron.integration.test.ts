@@ -66,7 +66,7 @@ test("writes no checkpoints while idle", async () => {
   await kron.shutdown();
 });
 
-test("waits for handlers that read files or sleep, but not for one that's blocked on virtual time", async () => {
+test("waits for handlers that read files or sleep, but not for one that never finishes", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory() });
   const days: number[] = [];

@@ -1,5 +1,5 @@
 /**
- * Enforces the CONTRIBUTING.md rules that the linter can't express. The rest (layers, lengths, `any`, clocks, cycles, and so on) are
+ * Enforces the CONTRIBUTING.md rules that the linter can't express. The rest (layers, `any`, clocks, cycles, and so on) are
  * configured in `biome.json` and tested in `tooling/lint.integration.test.ts`.
  */
 
@@ -76,7 +76,7 @@ test("there are no vague file names or barrel files", () => {
   );
 });
 
-test("only src/system/system.ts reads the clock or generates randomness", () => {
+test("only src/system/system.ts reads the clock or uses Math.random", () => {
   const guarded = shipped.filter(({ path }) => path.startsWith("src/") && !nondeterminismAllowed.has(path));
   assert.equal(violations(guarded, linesWith(...nondeterminismPatterns)), []);
 });

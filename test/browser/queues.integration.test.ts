@@ -444,7 +444,7 @@ test("files", "read-only users get no checkboxes or actions, and old links lead 
   }
 });
 
-test("files", "every screen and dialog fits 360 pixels, and passes axe-core in both themes", async (app, queue) => {
+test("files", "screens and dialogs fit 360 pixels, and pass axe-core in both themes", async (app, queue) => {
   const dead = await app.addJob(queue, "dead", `${queue}:dead`);
   const waiting = await app.addJob(queue, "waiting", `${queue}:${"long".repeat(30)}`);
   await app.kron.enqueue(jobs(queue, 2, "succeed", { group: "acme" }));

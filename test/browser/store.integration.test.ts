@@ -36,7 +36,7 @@ async function expectText(page: Page, route: string, text: string): Promise<void
 
 test.skipRest(skipReason);
 
-test("every screen works for existing and new tenants, and survives a failover", async () => {
+test("the dashboard works for existing and new tenants, and survives a failover", async () => {
   const store = `${stores.url}?schema=shown`;
   // A timer in the leader could be interrupted or missed when we kill it, which would show up as another issue.
   const leader = await startApplication(stores.url, "shown", "1h", ["--idle"]);

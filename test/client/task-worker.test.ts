@@ -306,7 +306,7 @@ test("a heartbeat response cancels the run with the matching fencing token", asy
   assert.is(started[1]?.aborted, undefined);
   for (const { done } of started) done({ kind: "failed", error: new Error("stopped") });
   await worker.stop(1_000);
-  // Without `noRetry`, a restarted server wouldn't know the first run was cancelled and would retry it.
+  // Only the cancelled run is reported with `noRetry`.
   assert.equal(
     server.reported.map((report) => report.outcome === "failed" && report.noRetry === true),
     [true, false],

@@ -7,8 +7,7 @@
  *
  * With `--machines`, each node gets its own network namespace and interface, so faults cause real packet loss.
  *
- * Each round prints its seed. The seed determines the faults and requests but not their timing, so a failure may take several tries to
- * reproduce.
+ * Each round prints its seed. A seed doesn't replay a round exactly, so a failure may take several tries to reproduce.
  */
 
 import { parseArgs } from "node:util";

@@ -22,7 +22,7 @@ for (const [name, inject] of Object.entries(embeddedFaults)) {
   if (name === "wrongClock" && wrongClockSkipReason !== undefined) test.skip(title, wrongClockSkipReason);
   else test(title, () => lab.withLogsOnFailure(() => inject(lab, random, network).then(() => lab.waitUntilHealthy())));
 }
-test("no acknowledged job is lost, and nothing runs early or twice", async () => {
+test("no acknowledged job is lost, and no attempt runs early or twice", async () => {
   console.log(JSON.stringify(await lab.withLogsOnFailure(() => lab.stopAndVerify())));
 });
 test.after(() => lab.close());

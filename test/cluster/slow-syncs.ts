@@ -1,4 +1,4 @@
-/** Preload this with `node --import` to simulate a slow disk. It adds `SLOW_SYNC_MS` to every `fdatasync`. */
+/** Preload this with `node --import` to simulate a slow disk. It adds `SLOW_SYNC_MS` to every asynchronous `fdatasync`. */
 
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";

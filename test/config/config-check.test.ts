@@ -35,7 +35,7 @@ test("defineConfig() returns its argument", () => {
   assert.is(defineConfig(config), config);
 });
 
-test("validateConfig() accepts every option that a file can set", () => {
+test("validateConfig() accepts runtime and config-only options", () => {
   const { runtime, drainMs, logLevel, name, timezone } = check({
     dataDir: "d",
     baseDir: "b",

@@ -1,4 +1,4 @@
-/** Runs each program in `examples/` the way its header says to. */
+/** Runs the example in each subdirectory of `examples/`. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";

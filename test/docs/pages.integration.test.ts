@@ -1,6 +1,6 @@
 /**
- * Runs every command and snippet in README.md and docs/ exactly as written. See test/README.md for how to write a testable page. To run
- * only the pages with `guide` in their path, use `node dist/test/docs/pages.integration.test.js guide`.
+ * Runs the commands and snippets in README.md and docs/, except those in excluded.ts. See test/README.md for how to write a testable page.
+ * To run only the pages with `guide` in their path, use `node dist/test/docs/pages.integration.test.js guide`.
  */
 
 // The samples start servers on fixed ports.

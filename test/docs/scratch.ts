@@ -1,5 +1,5 @@
 /**
- * The sandbox in which a page's blocks run. It has its own home directory and shims for `kron`, `npx kron`, and `npm install ../kron`, and
+ * The sandbox in which a page's blocks run. It has its own home directory and shims for `kron`, `npx`, `npm`, and `crontab`, and
  * it tracks the processes that the page leaves running.
  */
 

@@ -1,5 +1,5 @@
 /**
- * A seeded simulation that drives an engine through crashes, full disks, clock steps, lost processes, and every command, in virtual time.
+ * A seeded simulation that drives an engine through crashes, full disks, clock steps, lost processes, and user commands, in virtual time.
  * The resulting log is then verified occurrence by occurrence.
  *
  * Set `KRON_SEED=n` to replay one round, or `KRON_ROUNDS=n` to run more.
@@ -46,7 +46,7 @@ class Simulation implements WorkersHost {
   /** Invariant violations observed while attempts were executing. */
   readonly violations: string[] = [];
   readonly #random: Seeded;
-  /** Without workers, due jobs may briefly stay in the timer queue. */
+  /** Whether this round includes simulated workers. */
   readonly #hasWorkers: boolean;
   readonly #options = new Map<string, ScheduleOptions>();
   readonly #tokens = new Set<number>();
@@ -409,7 +409,7 @@ function checkLiveness(rig: EngineRig): void {
     if (["running", "retrying", "waiting", "cancelled", "completed", "dead", "missed"].includes(view.state)) continue;
     if (schedule.kind === "cron" && schedule.expression === "@reboot") continue;
     assert.ok(view.nextRunAtMs !== undefined, `${id} has a next due time: ${JSON.stringify(view)}`);
-    // After a step back, the run may end while the clock is still distrusted. Cron timers scheduled since then have to wait.
+    // After a backward clock step, the round may end with the clock still distrusted. Cron timers scheduled since then have to wait.
     if (scheduler.hasFreeSlot && !awaitsTrustedClock(data, timerIndex))
       assert.ok(view.nextRunAtMs >= rig.clock.nowMs(), `${id} is not overdue: ${JSON.stringify(view)}`);
   }

@@ -1,6 +1,6 @@
 /**
  * Runs a fuzzer's rounds in a child process with a small heap, so that a crash, an endless loop or runaway memory becomes a failure that
- * names the request. Time is measured as CPU time, which doesn't depend on the machine's load.
+ * names the request. Stalls are measured in CPU time, which doesn't depend on the machine's load.
  */
 
 import { fork } from "node:child_process";

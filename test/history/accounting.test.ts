@@ -147,7 +147,7 @@ test("a finished job expires after history.age, but a declared one-time timer do
   await kron.shutdown();
 });
 
-test("a declared task doesn't run again after history.age, whether Kron was up or down", async () => {
+test("a declared job doesn't run again after history.age, whether Kron was up or down", async () => {
   const [dataDir, clock] = [scratchDirectory(), new VirtualClock("2026-01-05T00:00:00Z")];
   const schedules = { now: { after: 0 }, soon: { after: "1s" }, at: { at: clock.nowMs() + 2_000 } };
   const runs: string[] = [];

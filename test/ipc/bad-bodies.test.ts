@@ -161,7 +161,7 @@ test("rejects msgpackr's extension types, such as records, errors, regular expre
   }
 });
 
-test("accepts undefined only in results", () => {
+test("accepts undefined in a response, but not in parameters", () => {
   is(asResponse(hex("d4 00 00")), "continues");
   is(asParams(hex("d4 00 00")), "KRON_IPC_PROTOCOL body");
 });

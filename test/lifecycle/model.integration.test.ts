@@ -1,4 +1,4 @@
-/** Runs the random sequences from `model.test.ts` in every deployment mode that has more than one process. */
+/** Runs the random sequences from `model.test.ts` against an attached app, a server, a cluster, and PostgreSQL. */
 
 import { Stores } from "../postgres/stores.ts";
 import { postgresMissing } from "../support/postgres-server.ts";

@@ -135,7 +135,7 @@ export class Model {
   }
 }
 
-/** Copies a model. `#private` fields would be lost, so the model classes only have private methods. */
+/** Copies a model. `#private` fields would be lost, so the model classes use `#` only for methods and getters. */
 function clone(model: Model): Model {
   const copy = new Model(model.hangs);
   Object.assign(copy.world, model.world);

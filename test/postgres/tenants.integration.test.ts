@@ -75,7 +75,7 @@ async function checkStarts(limit: { concurrency: number } | { rate: string }, ex
     await kron.start();
   }
   await Promise.all(tenants.map((tenant) => follower.tenant(tenant).enqueue("limited")));
-  // Jobs start in order, so once a later job has finished, only the limit can be holding the earlier ones back.
+  // Once a later job has finished, only the limit can be holding the earlier ones back.
   for (const tenant of tenants) await (await follower.tenant(tenant).enqueue("marker")).finished();
   await until(() => startCount >= expected, "the first jobs have started");
   const runs = (await Promise.all(tenants.map((tenant) => leader.tenant(tenant).runs()))).flat();

@@ -4,7 +4,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("describing values");
 
-test("describe() shows primitives by value and everything else by type", () => {
+test("describe() shows simple values literally and everything else by type", () => {
   class Account {}
   const cases: readonly (readonly [unknown, string])[] = [
     ["a", '"a"'],

@@ -1,4 +1,4 @@
-/** Tests `kron.within` with each supported database library: types, commit, and rollback. */
+/** Tests `kron.within` with each supported database library except Prisma: types, commit, and rollback. */
 
 import { execFile, execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Defining, counting, and operating queues. The dispatcher's tests cover ordering and how limits are enforced. */
+/** Defining, counting, and operating queues. The scheduler's tests cover ordering and how limits are enforced. */
 
 import { equal, is, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";

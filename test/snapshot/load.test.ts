@@ -46,7 +46,7 @@ function createBusyLab(): StateLab {
   lab.entry([Kind.RUN_LOST, lost.id, lost.token, 5, 20_000, 0, boom, null, 1]);
   for (const id of ["once-1", "once-2", "once-4"]) lab.entry([Kind.TIMER_CANCELLED, lab.reference(id)]);
   for (let timerIndex = 40; timerIndex < 100; timerIndex++) lab.create(`more-${timerIndex}`, definitionOf(), 12_000);
-  // This frees two timer indexes. The later one is reused first.
+  // This causes evictions, which leave free timer indexes.
   for (const id of ["more-50", "more-60", "more-70"]) lab.entry([Kind.TIMER_CANCELLED, lab.reference(id)]);
   return lab;
 }

@@ -11,7 +11,7 @@ const after = (clock: VirtualClock, ms: number): Promise<void> =>
     clock.wakeAfter(ms, resolve);
   });
 
-test("resolvesWithin() reports whether a promise settles in time", async () => {
+test("resolvesWithin() reports whether a promise resolves in time", async () => {
   for (const [durationMs, isInTime] of [
     [999, true],
     [1_001, false],

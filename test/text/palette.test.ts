@@ -62,7 +62,7 @@ test("maps status words to tones, and tones to SGR codes", () => {
 
 test("every tone has a contrast ratio of at least 4.5 on every background, including highlighted rows", () => {
   const tones = ["plain", "dim", "strong", "title", "good", "warn", "bad", "info", "accent"] as const;
-  // Foreground and background colors of xterm, VS Code, Nord, and Solarized. Only xterm's are checked against its 16-color palette.
+  // Foreground and background colors of common terminal themes. Only xterm's are checked against its 16-color palette.
   const dark = [
     [0xe5e5e5, 0x000000],
     [0xcccccc, 0x1e1e1e],

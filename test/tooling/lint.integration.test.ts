@@ -27,7 +27,7 @@ const rejected: readonly Sample[] = [
   ["core importing dynamically", layers, "src/core/model/r5.ts", `export const x = import("../../system.ts");\n`],
   ["core re-exporting an I/O module", layers, "src/core/model/r6.ts", `export { x } from "../../raft/core.ts";\n`],
   ["ports importing an I/O module", layers, "src/ports.ts", usesType("./journal/frame.ts")],
-  ["bin/kron.ts importing an I/O module", layers, "bin/r1.ts", uses("../src/ipc/client.ts")],
+  ["a top-level bin file importing an I/O module", layers, "bin/r1.ts", uses("../src/ipc/client.ts")],
   ["Date in src", globals, "src/supervisor/r2.ts", "export const x = Date.now();\n"],
   ["setTimeout in src", globals, "src/ipc/r2.ts", "setTimeout(() => 1, 1);\n"],
   ["setInterval in src", globals, "src/ipc/r3.ts", "setInterval(() => 1, 1);\n"],

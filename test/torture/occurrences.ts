@@ -85,7 +85,7 @@ export class Occurrences {
         const within = all.filter((range) => before.includes(range) || (range.dueMs > fromMs && range.dueMs <= toMs));
         carriedOver = yield* checkGrid(rule, fromMs, next, within, nextMs, jitterMs);
       }
-      // A run that hasn't started yet serves a later request too.
+      // A later request may reuse a pending run that hasn't started yet.
       const hasOccurred = this.lastStartedMs >= fromMs || all.some(({ dueMs }) => dueMs >= fromMs);
       if (rule.kind === "once" && next === undefined && nextMs === undefined && !hasOccurred) {
         yield `its only occurrence (${rule.key}) has no outcome and isn't scheduled`;

@@ -9,7 +9,7 @@ type Options = ScheduleOptions;
 
 /**
  * Generates options with a payload that identifies them. `mark` must be unique within the directory. A one-time timer's `at` is no earlier
- * than `earliestMs`, because Kron rejects a time at which the timer last occurred.
+ * than `earliestMs`.
  */
 export function randomOptions(random: Seeded, mark: string, earliestMs: number): ScheduleOptions<Mark> {
   const overlap = random.pick(["delay", "skip", "allow", "queue", "replace"] as const);

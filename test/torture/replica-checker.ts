@@ -1,5 +1,5 @@
 /**
- * Checks the reports from a store's replicas against the final history: no acknowledged change is lost, no attempt starts twice across
+ * Checks the replicas' reports against the final history: no acknowledged change is lost, no attempt starts twice across
  * processes, and each job becomes one run. Changes that the database itself rolled back may be missing, but keys and fencing tokens are
  * still checked.
  */
@@ -62,7 +62,7 @@ export type ReplicaFact =
       readonly token: unknown;
       readonly firstMs: number;
       readonly lastMs: number;
-      /** When the first attempt started. */
+      /** When the last attempt started. */
       readonly startedMs?: number | undefined;
     }
   | { readonly kind: "unexpected-error"; readonly message: string };
@@ -81,7 +81,7 @@ const tickMs = 1_000;
 /** The rate limit of the `once` task, per second. Its runs are never retried. */
 export const onceRate = 10;
 
-/** Checks one store's facts in arrival order. */
+/** Checks the replicas' facts in arrival order. */
 export class ReplicaChecker {
   readonly problems: string[] = [];
   /** The number of handler calls. */
@@ -163,7 +163,7 @@ export class ReplicaChecker {
     }
   }
 
-  /** Allows a process's finished work to be repeated, because it's about to be killed, suspended, or partitioned. */
+  /** Allows a process's finished work to be repeated, because a fault may keep its results from being recorded. */
   allowRepeats(name: string): void {
     this.#repeatsAllowed.add(name);
   }

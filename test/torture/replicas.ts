@@ -71,7 +71,7 @@ class Fleet {
   readonly #directory: string;
   /** Undefined if the processes share a data directory. */
   #server: PostgresServer | undefined;
-  /** An unrelated transaction that stays open until the next crash or rollback. */
+  /** An unrelated transaction that stays open across rounds. */
   #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
   readonly #checker = new ReplicaChecker();

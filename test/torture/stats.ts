@@ -23,7 +23,7 @@ export interface TortureStats {
   rollbacks: number;
   openTransactions: number;
   checkpoints: number;
-  /** Acknowledged facts that were checked. */
+  /** Facts that were checked. For replicas, only acknowledged jobs and changes count. */
   facts: number;
   runs: number;
   lost: number;
@@ -106,12 +106,12 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   suspensions: "suspensions",
   disconnects: "cut connections",
   crashes: "database crashes",
-  minorFaults: "connection, temp directory, clock, and handler faults",
+  minorFaults: "minor faults",
   dumps: "dumps",
   rollbacks: "failovers or restores that lost changes",
   openTransactions: "open transactions",
   checkpoints: "checkpoints",
-  facts: "acknowledged facts checked",
+  facts: "facts checked",
   runs: "runs seen",
   lost: "attempts lost",
   periods: "schedule periods checked",

@@ -132,7 +132,7 @@ function tearSyncMarker(directory: string, random: Seeded): boolean {
     nodeDisk.write(file, noise(before.length, random), at);
     const older = readSyncMarker(nodeDisk, file, path);
     if (older !== undefined && !older.syncFailed && older.firstIndex === newest.firstIndex) return true;
-    // Undo the tear: what only this slot recorded was synced before it was relied on.
+    // Undo the tear, because the older slot can't stand in for this one.
     nodeDisk.write(file, before, at);
     return false;
   } finally {

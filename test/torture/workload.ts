@@ -127,7 +127,7 @@ function sendRandomRequest(): void {
 }
 
 function schedule(id: string): Promise<void> {
-  // Declaring a time at which the timer last occurred in an earlier process would make startup fail.
+  // Before the start, stay in the future, because redeclaring the time of a job's last run doesn't request another run.
   const earliestMs = Date.now() + (kron.state === "new" ? 1 : -100);
   const timerOptions = randomOptions(random, nextMark(), earliestMs);
   if (alwaysRecurring.has(id) && (timerOptions.payload as Mark).rule.kind === "once") return schedule(id);

@@ -63,7 +63,6 @@ async function upgrade(fleet: Fleet, mode: FleetMode): Promise<void> {
     await fleet.waitForProgress();
   }
 
-  // `journal dump` only reads directories.
   const [location = []] = fleet.locations;
   if (mode !== "postgres") assert.ok((await nextKron("journal", "dump", ...location)).includes(newRecord));
   assert.deepEqual(await fleet.finish(), []);

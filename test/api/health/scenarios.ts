@@ -52,7 +52,7 @@ export function assertHas(issue: object, expected: Readonly<Record<string, unkno
 
 const [minute, hour] = [60_000, 3_600_000];
 
-/** The four outages come first, and between them cover the first four checks. */
+/** One scenario per health check. */
 export const scenarios: readonly Scenario[] = [
   {
     name: "failure rate: a task's jobs have all died for eight days",

@@ -13,7 +13,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("schedule planning");
 const recurrences = new Recurrences(new Zones({ canonicalName: (zone) => zone, offsetMs: () => 0 }));
 
-/** Applies schedule plans to a state, the way the engine and `kron timer add` do. */
+/** Applies schedule plans to a state, the way the engine does. */
 class Lab extends StateLab {
   plan(definition: TimerDefinition, payload?: unknown, isDeclared = true) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;

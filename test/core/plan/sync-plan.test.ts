@@ -173,8 +173,8 @@ test("compares the other options when secrets are redacted, and flags the result
 
 test("fingerprints distinguish definitions and instants, and are stable", () => {
   const { definition } = declare("a", every);
-  // Changing this value invalidates every mark on disk.
   assert.is(fingerprint(definition, 5), fingerprint(definition, undefined));
+  // Changing this value invalidates every mark on disk.
   assert.is(fingerprint(definition, undefined), "6a58edd3cf4bc15d");
   const at: TimerDefinition = { ...definition, schedule: { kind: "at" } };
   assert.is.not(fingerprint(at, 5), fingerprint(at, 6));

@@ -8,7 +8,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("time zones");
 const source = intlOffsetSource();
 const zones = new Zones(source);
-// Falls on a boundary between two blocks of the zone table, whatever the block size.
+// Falls on a boundary between two blocks of the zone table.
 const blockSeconds = 4096 * 86_400;
 
 /** Creates a zone that starts at offset `first` and then applies `changes` in order. All values are in seconds. */

@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("lost processes");
 
-test("runs a due occurrence if its handler returns within the grace period", async () => {
+test("runs a due occurrence if its handler returns within `orphanAfter`", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
@@ -21,7 +21,7 @@ test("runs a due occurrence if its handler returns within the grace period", asy
   assert.is(rig.view("t").missedCount, 0);
 });
 
-test("the grace period restarts each time the handler goes away", async () => {
+test("the `orphanAfter` countdown restarts each time the handler goes away", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1h" });
   await rig.clock.advance("10s");
@@ -43,19 +43,19 @@ test("the grace period restarts each time the handler goes away", async () => {
   assert.is(rig.view("t").state, "orphaned");
 });
 
-test("a timer's own grace period can outlast the startup grace period", async () => {
+test("a timer's own `orphanAfter` countdown can outlast the one from startup", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1h" });
   rig.leave("t");
   await rig.clock.advance("4s");
   rig.leave("t");
   await rig.clock.advance("4s");
-  assert.is(rig.view("t").state, "scheduled", "the timer's own grace period isn't over");
+  assert.is(rig.view("t").state, "scheduled", "the timer's own countdown isn't over");
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "orphaned");
 });
 
-test("no timer is orphaned while orphaning is suspended, and each gets a full grace period afterward", async () => {
+test("no timer is orphaned while orphaning is suspended, and each gets the full `orphanAfter` afterward", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   await rig.add("back", { every: "10s", overlap: "skip" }, work.run);

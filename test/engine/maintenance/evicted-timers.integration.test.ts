@@ -11,7 +11,7 @@ import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("evicted timers");
 
-/** A shop whose state retains five finished timers per group. Its refund jobs die while the bank is down. */
+/** A shop whose state retains five finished timers of each kind. Its refund jobs die while the bank is down. */
 class Shop {
   readonly rig = new EngineRig({ limits: { maxEvictable: 5 }, wantsRoutineRuns: false });
   readonly refunded: unknown[] = [];
@@ -41,7 +41,7 @@ class Shop {
     return job?.action;
   }
 
-  /** Finishes enough of another tenant's jobs, including ten refunds, to evict every earlier job in their groups. */
+  /** Finishes enough of another tenant's jobs, including ten refunds, to evict every earlier completed or dead job. */
   async forceEviction(): Promise<void> {
     for (const [task, length] of [
       ["refund", 10],

@@ -211,7 +211,7 @@ test("a full write backlog rejects changes and releases their reservations", asy
   assert.is((await rig.settle(rig.commands.trigger("t", undefined, 0))).state, "running");
 });
 
-test("a timer without a handler isn't orphaned during the grace period, and its occurrences wait", async () => {
+test("a timer without a handler isn't orphaned before `orphanAfter`, and its occurrences wait", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1s", overlap: "skip" });
   rig.restart();
@@ -223,7 +223,7 @@ test("a timer without a handler isn't orphaned during the grace period, and its 
   assert.equal(rig.historySummary("t").slice(0, 2), ["MISSED(late) 3x@1", "SUCCEEDED @4"]);
 });
 
-test("after the grace period, a timer is orphaned and its occurrences are recorded as missed", async () => {
+test("after `orphanAfter`, a timer is orphaned and its occurrences are recorded as missed", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "10s", overlap: "skip" });
   await rig.add("delay", { every: "10s" });

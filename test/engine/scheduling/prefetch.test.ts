@@ -354,7 +354,7 @@ test("prefetches one-time timers with callbacks too", async () => {
 });
 
 for (const concurrency of [4, 64]) {
-  test(`a backlog of triggers keeps its timer's slots busy at a global concurrency of ${concurrency}`, async () => {
+  test(`a backlog of triggers keeps its timer's slots busy with ${concurrency} shared slots`, async () => {
     const rig = new EngineRig({ concurrency });
     const work = new Work(rig, 5);
     await rig.add("resize", { every: "1d", overlap: "allow", concurrency: 4 }, work.run);

@@ -93,7 +93,7 @@ test("a backlog goes straight to its lane at startup", async () => {
   assert.is(scheduler.lanes.timerCount, 5_000);
 });
 
-test("retries a failed task, and reruns an interrupted one in the next process", async () => {
+test("retries a failed job, and reruns an interrupted one in the next process", async () => {
   const rig = new EngineRig();
   let calls = 0;
   rig.task("mail", () => {

@@ -31,7 +31,7 @@ const golden = join("test", "golden", "journal", "records");
 
 const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
 const policies = [2, 3, 2, 30_000, 3_600_000, 0, [1, 86_400_000, 1_000], 0, 5_000, [0, 0], 0];
-/** A definition's last three fields, all unset. */
+/** A definition's `history`, `maxInterruptions`, and `inheritedOptions`, all unset. */
 const unset = [null, null, null];
 const notification = [
   [3],

@@ -36,7 +36,7 @@ test("reports an undecodable committed entry as journal corruption", async () =>
   throws(() => node.log.committed([entry]), { code: "KRON_JOURNAL_CORRUPT" });
 });
 
-test("fails over within two election timeouts without losing committed entries", async () => {
+test("fails over within 2.5 s without losing committed entries", async () => {
   const rig = await ClusterRig.of(3);
   const before = rig.propose(10);
   await rig.expectAgreement(...before);

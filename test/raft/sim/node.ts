@@ -105,7 +105,7 @@ export class SimNode implements ObservedNode {
     if (this.appliedIndex >= this.disk.storage.firstIndex()) this.disk.compact(this.state, retained);
   }
 
-  /** As in `ClusterNode`, the election timer is paused while a vote may be being written. */
+  /** As in `ClusterNode`, the election timer is paused while a vote may still be on its way to disk. */
   tick(): void {
     const isVoting = this.#appends.length > 0 && this.lead === 0;
     if (!isVoting) this.core.tick();

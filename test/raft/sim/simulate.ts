@@ -20,8 +20,8 @@ export interface Report {
 const convergenceMs = 240_000;
 
 /**
- * Runs a cluster under faults for `steps` steps, then without faults until it converges, and then usually loses a node or crashes the leader. Throws if
- * an invariant is violated.
+ * Runs a cluster under faults for `steps` steps, then without faults until it converges, and then may lose a node or crash the leader.
+ * Throws if an invariant is violated.
  */
 export function simulate(seed: number, steps: number, kind: WorldKind = "usual"): Report {
   const world = new World(seed, kind);

@@ -42,7 +42,7 @@ test("with forward=true, a follower relays the leader's response and audits the 
   const rejected = await createTimer("?forward=true", { ...timer, every: "soon" });
   assert.is(rejected.status, 400);
   assert.match(rejected.text, /KRON_DURATION_INVALID.*"hint"/);
-  assert.is((await createTimer("", timer)).status, 409, "without forward=true, the follower redirects");
+  assert.is((await createTimer("", timer)).status, 409, "without forward=true, the follower rejects it");
   assert.equal(
     follower.audited.map(({ actor, status }) => `${actor} ${status}`),
     ["operator 200", "operator 400", "operator 409"],

@@ -59,7 +59,7 @@ test("a waiting poll returns as soon as a run is due", async () => {
   assert.is(((await waiting).json as { timer_id: string }).timer_id, "later");
 });
 
-test("an abandoned poll releases its runs", async () => {
+test("a poll whose caller has disconnected claims no runs", async () => {
   const disconnect = new AbortController();
   const waiting = rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll, signal: disconnect.signal });
   await untilWaiting();
