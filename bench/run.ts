@@ -145,7 +145,7 @@ function killGroup(pid: number): void {
   }
 }
 
-/** Returns the line that names the error, without this machine's paths or addresses. */
+/** Returns the line that names the error, without paths or URLs. */
 function summarizeError(error: unknown): string {
   const lines = (error as Error).message.split("\n");
   const line = lines.find((candidate) => /^\w*error\b/i.test(candidate)) ?? lines[0] ?? "";

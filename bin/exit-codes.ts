@@ -15,7 +15,7 @@ export const ExitCode = {
   USAGE: 2,
   /** Something the command needs wasn't found, such as a data directory, file, timer, run, queue, or token. */
   NOT_FOUND: 3,
-  /** The runtime is unreachable, or the connection was lost. */
+  /** The runtime or database is unreachable, or the connection was lost. */
   UNREACHABLE: 4,
   /** Another process has locked the directory or store. Nothing was changed. */
   LOCKED: 5,

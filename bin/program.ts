@@ -34,9 +34,9 @@ export function createProgram(): KronCommand {
       "Time zone for output and for the dates and cron expressions you enter (default: $KRON_TZ, then local time; cron expressions fall back to UTC)",
     )
     .option("--utc", "Same as --tz UTC")
-    .option("--now <instant>", "Override the current time for this command")
-    .option("--color", "Force color output (same as FORCE_COLOR=1)")
-    .option("--no-color", "Disable color output (same as NO_COLOR=1)")
+    .option("--now <instant>", "Override the current time for output and filters such as --since")
+    .option("--color", "Force color output (or set FORCE_COLOR=1)")
+    .option("--no-color", "Disable color output (or set NO_COLOR=1)")
     .option("--progress", "Show progress even without a terminal")
     .version(packageVersion(), "-V, --version", "Print the version")
     .helpOption("-h, --help", "Show help")

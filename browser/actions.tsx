@@ -158,7 +158,7 @@ export interface TriggeredRun {
   /** True from the click until the run finishes. */
   readonly isBusy: boolean;
   readonly hasSucceeded: boolean;
-  /** The status message, or undefined before the click. */
+  /** The status message, or undefined until the server has responded to the click. */
   readonly message: VNode | undefined;
   /** Tracks a run that has already been triggered. */
   track(runId: string): void;

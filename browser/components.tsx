@@ -52,10 +52,7 @@ const icons = {
 /** The name of an icon. */
 export type IconName = keyof typeof icons;
 
-/**
- * A status icon. Each status has its own shape, so it doesn't rely on color. Hidden from screen readers, since the adjacent text says the
- * same.
- */
+/** A status icon. Hidden from screen readers, since the adjacent text says the same. */
 export function Icon({ name }: { readonly name: IconName }): VNode {
   const [tone, path] = icons[name];
   return (

@@ -81,7 +81,7 @@ export function timerGroupHref(timerGroup: GroupKey): string {
     : href("timers", { q: timerGroup.id });
 }
 
-/** Returns the search term that matches only this timer group's runs. */
+/** Returns the search term that matches this timer group's runs, or an empty string for "all others". */
 export function timerGroupSearchTerm({ kind, id }: GroupKey): string {
   if (kind === "others") return "";
   return searchTerm(kind === "task" ? "task" : "id", kind === "prefix" ? `${id}*` : id);

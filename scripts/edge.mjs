@@ -4,7 +4,7 @@
  * Usage: `npm run test:edge -- [riscv64 | armhf | musl …] [--tests PATTERN,…]`
  *
  * This needs Linux, root, and `mmdebstrap`. riscv64 and armhf also need QEMU user emulation (`qemu-user-static`, registered in
- * binfmt_misc). musl, Alpine's C library, runs on x64. A system with a missing prerequisite is skipped, and the output says why.
+ * binfmt_misc). musl, Alpine's C library, needs x64 and `pip`. A system with a missing prerequisite is skipped.
  *
  * The first run takes about a minute per system to unpack a minimal Debian, which is cached in KRON_EDGE_DIR (default: `kron-edge` in the
  * temporary directory).

@@ -216,15 +216,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Creates or updates a timer, and resolves once it's durable. Scheduling an identical definition again is a no-op, so it's safe to call
-   * on every boot. Pass the handler as the third argument, or set exactly one of `fn`, `module`, `command`, `http`, or `task` in `options`.
+   * Creates or updates a timer, and resolves once it's durable or, before `start()`, queued. Scheduling an identical definition again is
+   * a no-op, so it's safe to call on every boot. Pass the handler as the third argument, or set exactly one of `fn`, `module`, `command`,
+   * `http`, or `task` in `options`.
    *
    * With `after` or `at`, it schedules a job. For an existing job, it requests a run only if the due time is new, and otherwise just edits
    * the job. `after` counts from each call, so it acts as a debounce, and `at` is new if it differs from the job's current `at`. Rejects
    * with `KRON_ID_TAKEN` if the ID belongs to another task, unless the call is a declaration.
    *
    * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` doesn't count as a new time, so it
-   * never runs the job again. See the [job lifecycle](docs/guide/lifecycle.md).
+   * doesn't request another run. See the [job lifecycle](docs/guide/lifecycle.md).
    *
    * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`, `KRON_ZONE_INVALID`,
    * `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`

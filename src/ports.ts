@@ -132,7 +132,7 @@ export interface LogSink {
   committed(index: number, term: number, entry: Entry): void;
   /** Marks the end of a batch of `committed` calls. */
   settled(): void;
-  /** These entries weren't written and never will be, for example because of `KRON_DISK_FULL`. Later entries may still succeed. */
+  /** These entries weren't written and never will be, unless `error` is `KRON_OUTCOME_UNKNOWN`. Later entries may still succeed. */
   rejected(entries: readonly Entry[], error: KronError): void;
   /** The log has failed. The outcome of every uncommitted entry is unknown. */
   failed(error: KronError): void;

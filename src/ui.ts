@@ -39,7 +39,7 @@ export interface DashboardOptions<FrameworkRequest> {
   readonly authorize: (request: FrameworkRequest) => DashboardAccess | Promise<DashboardAccess>;
   /** Host names that may serve the page over plain HTTP. IP addresses and localhost are always allowed. */
   readonly hostNames?: readonly string[] | undefined;
-  /** Shown at the top of the page. */
+  /** Shown at the top of the page. A user who's restricted to a tenant sees the tenant's name instead. */
   readonly title?: string | undefined;
 }
 

@@ -5,7 +5,7 @@ import type { Context } from "../workload.ts";
 /** Every queue runs this many jobs concurrently. It's Kron's default. */
 export const concurrency = 64;
 
-/** A job's payload: about 80 bytes of JSON. */
+/** A job's payload: about 65 bytes of JSON. */
 export interface Payload {
   readonly number: number;
   readonly to: string;

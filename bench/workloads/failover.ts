@@ -7,8 +7,8 @@ import { type Sample, timeMs, type Workload } from "../workload.ts";
 export const workload: Workload = {
   name: "failover",
   title: "Failover",
-  description: `The time from losing the leader until another process has enqueued a job, with little data to load. To its peers, a suspended
-leader looks like a machine that has lost power. On PostgreSQL, that case takes as long as the lease, so we don't measure it.`,
+  description: `The time from losing the leader until each remaining process has enqueued a job, with little data to load. To its peers, a
+suspended leader looks like a machine that has lost power. On PostgreSQL, that case takes as long as the lease, so we don't measure it.`,
   columns: { failover: { title: "Failover", unit: "ms" } },
   rows: {
     directory: "Shared directory, `kill -9`",

@@ -100,7 +100,7 @@ export async function withConnection<A extends Access, T>(
       return await work(connection).finally(() => connection.client.close());
     } catch (error) {
       const isStaleRead = access === "read" && via !== "socket" && isKronError(error, "KRON_SNAPSHOT_FAILED");
-      if (access !== "runtime" && via === "socket" && isGone(error)) warnOfFallback(context, "has exited", error);
+      if (access !== "runtime" && via === "socket" && isGone(error)) warnOfFallback(context, "is unreachable", error);
       else if (!isStaleRead || attempt === maxReadAttempts) throw error;
       isOffline = true;
     }
@@ -147,7 +147,7 @@ export async function tryRuntime<T>(
     return await work(runtime);
   } catch (error) {
     if (!isGone(error)) throw error;
-    warnOfFallback(context, "has exited", error);
+    warnOfFallback(context, "is unreachable", error);
     return undefined;
   } finally {
     await runtime.client.close();

@@ -27,7 +27,7 @@ export function printList(
   else printTable(output, table());
 }
 
-/** The fields that every command's JSON starts with. */
+/** The standard header of a command's JSON output. */
 export function jsonHeader({ name, dataDir, store }: CommandContext) {
   return { version: jsonVersion, command: name, dataDir: store === undefined ? dataDir : null };
 }

@@ -118,7 +118,7 @@ function Next24Hours({ overview }: { readonly overview: Overview }): VNode | nul
   );
 }
 
-/** Recoveries, restarts, and operator actions. */
+/** Recoveries, restarts, and the queue pauses and limit overrides that are still in effect. */
 function Last24Hours({
   queues,
   starts,

@@ -23,7 +23,7 @@ export interface JobSelection {
   readonly state: JobState;
   readonly query?: string | undefined;
   readonly ids?: readonly string[] | undefined;
-  /** Excludes jobs that are newer than this. Defaults to when the dialog opens. */
+  /** Excludes jobs that entered `state` after this. Defaults to when the dialog opens. Ignored with `ids`. */
   readonly asOfMs?: number | undefined;
 }
 

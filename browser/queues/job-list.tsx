@@ -1,4 +1,4 @@
-/** The job list: a tab for each state, a filter, paging, and bulk actions. The URL has the `state`, the filter `q`, and the page, `after`. */
+/** The job list: a tab for each state, a filter, paging, and bulk actions. The URL has the `state`, filter (`q`), and page (`after`). */
 
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";

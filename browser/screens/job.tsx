@@ -234,7 +234,7 @@ function CopyDialog({ job: { id, task }, onResult, close }: ActionProps & Dialog
   return <ConfirmDialog {...confirmCopy(id)} close={close} onConfirm={copy} />;
 }
 
-/** Lists every start condition, with a button next to the first blocking one that can be fixed from the dashboard. */
+/** Lists every start condition, with a button next to the first queue pause or limit that's blocking the job. */
 function Conditions({ details: { job, conditions } }: { readonly details: JobDetails }): VNode {
   const { times } = usePageState();
   const fixable = conditions.find(

@@ -336,7 +336,7 @@ function PauseDialog({
   const [isPaused] = useState(state === "paused");
   const [catchUp, setCatchUp] = useState(false);
   if (!isPaused) {
-    const description = `It won't run until it's resumed.${runningCount > 0 ? ` ${pluralize(runningCount, "active run")} will finish.` : ""}`;
+    const description = `It won't run on its schedule until it's resumed.${runningCount > 0 ? ` ${pluralize(runningCount, "active run")} will finish.` : ""}`;
     return (
       <ConfirmDialog
         title={`Pause ${shortId(id)}?`}

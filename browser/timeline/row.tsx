@@ -60,8 +60,9 @@ interface Span extends Omit<Bucket, "index"> {
   readonly mark?: Mark | undefined;
 }
 
-/** In pixels. Runs closer than `minRunGap` merge into a line, and failures closer than `minFailureGap` merge into one block. */
+/** Runs that are typically closer than this many pixels merge into a line. */
 const minRunGap = 8;
+/** The base distance, in pixels, below which failures or misses merge into one block. */
 const minFailureGap = 12;
 /** A peak needs at least this many runs to be labeled with its count. */
 const minPeakCount = 100;
@@ -188,7 +189,6 @@ function drawDueTimes(drawing: Drawing): void {
     title: `Due ${formatInstant(drawing, atMs)}`,
     text: sentences(sentence(capitalize(times.relative(atMs))), usually),
   });
-  // A timer whose interval starts when its run finishes has no `nextAtMs` while it's running, only estimated due times.
   if (nextAtMs !== undefined && nextAtMs >= scale.toMs) {
     shapes.push(offscreenLabel(nextAtMs, drawing));
     hotspots.push({ ...due(nextAtMs), left: scale.right - 80 });

@@ -4,8 +4,8 @@
 //
 // Then, in another terminal:
 //
-//   npx kron timer trigger disk-usage --wait --config examples/crontab/kron.config.js
-//   npx kron run logs disk-usage --config examples/crontab/kron.config.js
+//   npx kron timer trigger disk-usage --wait
+//   npx kron run logs disk-usage
 //
 // To convert an existing crontab, see docs/migrate/crontab.md.
 

@@ -41,7 +41,7 @@ export function sentence(phrase: string): string {
     .replace(/(?<=[^.])$/, ".");
 }
 
-/** The source names pages by their path in the repository, in a Markdown link or on their own. This makes them relative links. */
+/** Converts repository paths such as `docs/limits.md`, bare or in a Markdown link, to links relative to docs/reference/. */
 export function resolvePageLinks(text: string): string {
   return text
     .replace(/(?<!\]\()\bdocs\/([\w/-]+\.md)(#[\w-]+)?/g, "[$1]($&)")

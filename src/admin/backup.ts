@@ -46,7 +46,7 @@ export interface WrittenBackup {
   readonly timers: number;
   readonly unfinishedRuns: number;
   readonly bytes: number;
-  /** Why the newest snapshot couldn't be used. Undefined if it was used or doesn't exist. */
+  /** Why the newest snapshot was unusable, if it was. */
   readonly snapshotCause: unknown;
   /** Whether some history was damaged and had to be left out. */
   readonly isHistoryDamaged: boolean;

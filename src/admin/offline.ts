@@ -28,7 +28,7 @@ export interface DirectoryOptions {
 
 /** The contents of a data directory or PostgreSQL store, loaded without a running scheduler. */
 export interface Offline extends DirectoryReadResult {
-  /** The full history, from both the journal and the history files. */
+  /** The run history, including the rows since the snapshot. A replay leaves those out. */
   readonly history: History;
   /** The data directory. For a store, a temporary directory that only has the downloaded snapshot. */
   readonly directory: string;
@@ -40,7 +40,7 @@ export interface Offline extends DirectoryReadResult {
 /** Bounds the retries, since a writer that checkpoints often may replace the files several times. */
 const maxAttempts = 20;
 
-/** Loads a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it has no journal, or with any error from `readDirectory`. */
+/** Loads a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it has no data, or with any error from `readDirectory`. */
 export async function openOffline(options: DirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
@@ -69,7 +69,7 @@ export function emptyDirectory(directory: string): Omit<Offline, keyof Directory
   };
 }
 
-/** Like `openOffline`, but starts from the older snapshot if it can, so that `watch` sees as many entries as the journal still has. */
+/** Like `openOffline`, but starts from entry 1 or the older snapshot if it can, so that `watch` sees as many entries as possible. */
 export async function replayDirectory(options: DirectoryOptions, watch: ReadDirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
@@ -78,7 +78,7 @@ export async function replayDirectory(options: DirectoryOptions, watch: ReadDire
   return toOffline(options, older ?? (await readDirectory(dataDir, nodeDisk, clock, { ...watch, progress })));
 }
 
-/** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
+/** Throws `KRON_PATH_NOT_FOUND` if the directory has neither a journal nor a snapshot. */
 function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): Offline {
   const { state, snapshot, journalResult } = directory;
   const store = snapshot.file?.backend;

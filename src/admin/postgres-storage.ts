@@ -39,7 +39,7 @@ export class PostgresStorage implements Storage {
     this.#options = options;
   }
 
-  /** Rejects with `KRON_STORE_FAILED`, or with `KRON_STORE_UNUSABLE` if the schema has no tables. */
+  /** Rejects like `StoreNode.open`, including with `KRON_STORE_UNUSABLE` if the schema has no tables. */
   static async open(url: string, options: StorageOptions): Promise<PostgresStorage> {
     const deps = { clock: systemClock(), random: systemRandom(), requiresTables: true };
     return new PostgresStorage(await StoreNode.open(parseStore(url), deps), options);

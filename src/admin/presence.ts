@@ -17,7 +17,7 @@ import { systemClock } from "../system/system.ts";
 /** The status of the last process to write the log. `crashed` means it exited without a clean shutdown. */
 export interface RuntimePresence {
   readonly state: "running" | "stopped" | "crashed" | "never";
-  /** The process ID, if it's still running. */
+  /** The process ID, if it's still running. Undefined for PostgreSQL. */
   readonly pid: number | undefined;
 }
 

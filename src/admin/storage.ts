@@ -20,10 +20,7 @@ import type { WritableState } from "./offline-client.ts";
 export interface Storage {
   /** Connects to the runtime. The connection outlives `close`. Rejects with `KRON_UNREACHABLE` if no runtime responds. */
   dial(): Promise<DialedRuntime>;
-  /**
-   * Like `dial`, but resolves to undefined if no runtime is running or, for a data directory, if it doesn't respond. Rejects only if a
-   * runtime is running but can't be used.
-   */
+  /** Like `dial`, but resolves to undefined if no runtime is running or, for a data directory, if it doesn't respond. */
   findRuntime(): Promise<DialedRuntime | undefined>;
   /** Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result before closing the storage. */
   read(): Promise<Offline>;

@@ -113,7 +113,7 @@ async function pollPeers(
 
 /**
  * For a member of `cluster` that has just started: logs which peers it's waiting for until `hasLeader` returns true. Rejects like
- * `discoverCluster` if it could never be part of a quorum.
+ * `discoverCluster`, or with `KRON_DIR_UNUSABLE`, if it could never be part of a quorum.
  */
 export async function waitForQuorum(
   settings: ClusterSettings,
@@ -130,7 +130,7 @@ export async function waitForQuorum(
   }
 }
 
-/** Probes each peer. Throws if this node is the misconfigured one, which we assume once half of the cluster disagrees with it. */
+/** Probes each peer. Throws if this node is the misconfigured one, as when half of the nodes disagree and no member agrees. */
 async function surveyPeers(
   settings: ClusterSettings,
   context: DiscoveryContext,

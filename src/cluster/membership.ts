@@ -301,7 +301,7 @@ export interface ClusterSettings {
   readonly http: string;
   /** The cluster's shared secret, at least 32 bytes. */
   readonly key: Uint8Array;
-  /** Addresses of existing nodes, used if the directory doesn't belong to a cluster yet. If there are none, see `discovery.ts`. */
+  /** Addresses of existing nodes to join through or fetch the state from. For a new node that has none, see `discovery.ts`. */
   readonly join: readonly string[];
   /** Certificates for connections between nodes. If undefined, the TLS key is derived from `key`. */
   readonly tls: NodeTls | undefined;

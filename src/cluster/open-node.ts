@@ -48,7 +48,7 @@ export async function openNode<Opened>(
   try {
     return await open(lockJournal);
   } catch (error) {
-    // With no known peers, there's no one to recover from. That's the case for a cluster's first node, and for a directory that was damaged
+    // With no known peers, there's no one to recover from. That's the case for a single-node cluster, and for a directory that was damaged
     // before the cluster existed.
     const hasNoPeers = knownPeerAddresses(directory, disk, settings.join).length === 0;
     const vote = readVote(directory, disk);

@@ -96,7 +96,7 @@ export interface KronOptions {
   readonly threads?: number | undefined;
   /** `"process"` keeps all modules out of this process, so that a crashing module can't take it down. Default: `"thread"`. */
   readonly isolate?: "thread" | "process" | undefined;
-  /** The directory that relative `module`, `command`, and `cwd` paths are resolved against. Default: the working directory. */
+  /** The base for relative `module` and `cwd` paths, and where commands run unless they set `cwd`. Default: the working directory. */
   readonly baseDir?: string | undefined;
   /** The time zone for `cron` timers that don't set one. Default: `KRON_TZ`, or `"UTC"` if that isn't set. */
   readonly timezone?: string | undefined;

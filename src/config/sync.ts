@@ -99,7 +99,7 @@ function pendingMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
   return marks;
 }
 
-/** Returns the marks after a completed sync. Timers that someone else has changed lose their mark. */
+/** Returns the marks after a completed sync. An undeclared timer keeps its mark only if it's unchanged and wasn't pruned. */
 function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Mark>): Map<string, Mark> {
   const marks = new Map<string, Mark>();
   for (const step of steps) {

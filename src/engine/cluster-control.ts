@@ -11,7 +11,7 @@ export interface ClusterControl {
   leaderView(): Promise<ClusterView>;
   /** Resolves once this node has applied everything that was committed at the time of the call. Rejects with `KRON_DEADLINE`. */
   catchUp(timeoutMs: number): Promise<void>;
-  /** Transfers leadership to `to`, or to the node with the longest log. Returns the new leader's ID. */
+  /** Transfers leadership to `to`, or to the most up-to-date healthy voter. Returns the new leader's ID. */
   transferLeadership(to?: number): Promise<number>;
   /** Removes a node permanently. */
   remove(id: number): Promise<void>;

@@ -72,7 +72,7 @@ export interface EngineOptions
   readonly process?: string;
   /** Probes the processes of attached apps. By default, their condition is unknown. */
   readonly processProbe?: ProcessProbe;
-  /** Adopts running handler attempts when another engine becomes leader (see `RuntimeStarted`). If omitted, they're aborted. */
+  /** Adopts this process's attempts when another engine becomes leader (see `RuntimeStarted`). If omitted, they're aborted. */
   readonly adoptAttempts?: ((attempts: readonly Attempt[]) => void) | undefined;
 }
 

@@ -2,7 +2,7 @@
  * The only writer to the log. Proposed records are batched into one entry, which is flushed in a microtask or when it's full. Once the
  * entry commits, it's applied to the state and the callers get their outcomes, so nothing is acknowledged before it's durable.
  *
- * An invalid record must not take the rest of its entry with it. When an entry can't be written, it's split into groups (the records of one
+ * An invalid record must not take the rest of its entry with it. When an entry is invalid, it's split into groups (the records of one
  * `inSameEntry` call, or a single record), and only the invalid group is rejected.
  */
 
@@ -36,7 +36,7 @@ export interface LogWriterListener {
   rejected(entry: Entry): void;
   /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `rejected`. */
   invalid(error: KronError): void;
-  /** The disk filled up (false), or is accepting writes again (true). */
+  /** The log is rejecting writes (false), usually because the disk is full, or is accepting them again (true). */
   writable(isWritable: boolean): void;
   /** The log has failed permanently. */
   failed(error: KronError): void;
@@ -367,7 +367,7 @@ export class LogWriter implements LogSink {
   }
 }
 
-/** Whether another process is now the leader. It records our attempts as lost, so nothing should be proposed again. */
+/** Whether another process is now the leader, in which case nothing should be proposed again. */
 function isLeadershipLost(error: KronError): boolean {
   return error.code === "KRON_NOT_LEADER" || error.code === "KRON_OUTCOME_UNKNOWN";
 }

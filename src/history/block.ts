@@ -53,7 +53,7 @@ const column = {
   flags: 2 * stride,
   attempts: 3 * stride,
   finishedAtMs: 4 * stride,
-  /** The remaining times are stored as deltas from a later time. */
+  /** The remaining times are stored as deltas from another of the row's times. */
   dueAgo: 5 * stride,
   startedAgo: 6 * stride,
   scheduledAgo: 7 * stride,

@@ -1,7 +1,7 @@
 /**
  * Reads the run history, first from memory and then from the archive. Rows are stored in four separately pruned series (see `seriesNames`),
- * which are merged by sequence number. A series is only read when it might hold the next row, so a query for a run that just finished never
- * touches a file.
+ * which are merged by sequence number. A series is only read when it might hold the next row, so a query for a run that just finished
+ * rarely touches a file.
  */
 
 import type {

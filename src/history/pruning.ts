@@ -31,7 +31,7 @@ export type DroppedRange = Pick<Summary, "series" | "firstSeq" | "lastSeq">;
 /** Accounts for the rows that an archive no longer has. */
 export interface PruneRecord {
   readonly dropped: readonly DroppedTotals[];
-  /** Ranges of the same series neither overlap nor touch. A series has several only if a longer `history.age` retains a segment. */
+  /** Ranges of the same series neither overlap nor touch. A series has several if a segment outlives a later one. */
   readonly ranges: readonly DroppedRange[];
   /** Missing rows that `kron journal compact` has written off. */
   readonly lostRows: number;
@@ -42,7 +42,7 @@ export const emptyPruneRecord: PruneRecord = { dropped: [], ranges: [], lostRows
 
 const maxBusySeriesShare = 1 / 8;
 
-/** Chooses the segments to drop, and why. Within a series, both the input and the output are oldest first. */
+/** Chooses the segments to drop, and why. Within a series, `segments` must be oldest first. */
 export function chooseSegmentsToDrop(
   segments: readonly Summary[],
   retention: Retention,

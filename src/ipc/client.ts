@@ -156,7 +156,7 @@ export class IpcClient {
     return this.#openSession.keepAliveFor(opened);
   }
 
-  /** Calls `listener` once the connection has closed, with `undefined` if it closed normally. */
+  /** Calls `listener` once the connection has closed, with `undefined` if this side called `close`. */
   onClose(listener: EndListener): void {
     this.#session.onClose(listener);
   }

@@ -41,7 +41,7 @@ export interface ClientHello {
   readonly minProtocol: number;
   readonly maxProtocol: number;
   readonly pid: number | undefined;
-  /** The port that the client dialed, or 0 for a Unix socket. Prevents a handshake from being relayed to another endpoint. */
+  /** The port that the client dialed, or 0 for a Unix or TLS socket. Prevents a handshake from being relayed to another endpoint. */
   readonly port: number;
   readonly nonce: Uint8Array;
 }

@@ -31,7 +31,7 @@ export interface ServerSessionOptions extends SessionOptions {
   readonly identity: Omit<ServerHello, "protocol" | "nonce">;
   readonly methods: ReadonlyMap<string, IpcMethod>;
   readonly random: Random;
-  /** The endpoint's port, or 0 for a Unix socket. */
+  /** The endpoint's port, or 0 for a Unix or TLS socket. */
   readonly port: number;
   /** From 1 to 2^32 - 1, and unique among this server's connections. */
   readonly epoch: number;

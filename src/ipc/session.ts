@@ -12,7 +12,7 @@ import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from 
 /** Logs an unexpected error. */
 export type ErrorReporter = (error: unknown, message: string) => void;
 
-/** Called when a session ends, with `undefined` if it ended normally. */
+/** Called when a session ends, with `undefined` if this side closed it without an error. */
 export type EndListener = (error: KronError | undefined) => void;
 
 /** Options common to both kinds of session. */
@@ -53,7 +53,7 @@ export abstract class Session {
     return this.#isEnded;
   }
 
-  /** The error that ended the session. Undefined while it's open or if it ended normally. */
+  /** The error that ended the session. Undefined while it's open, or if this side closed it without one. */
   get endError(): KronError | undefined {
     return this.#endError;
   }

@@ -30,7 +30,7 @@ import { decide, type FactsOf, frameTable } from "./recovery-table.ts";
 export interface Chain {
   /** The journal's ID, once known. */
   uuid: Uint8Array | undefined;
-  /** The index and term of the last valid entry, or 0 if there is none. */
+  /** The index and term of the entry before the next one expected. The term is 0 if it's unknown. */
   index: number;
   term: number;
   /** The header checksum of the last valid frame. Undefined if its segment was dropped or wasn't read. */

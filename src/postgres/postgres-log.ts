@@ -3,7 +3,7 @@
  * batch, so one statement carries many entries.
  *
  *   propose ─▶ backlog ─▶ append: one statement, conditional on epoch and position ─▶ committed
- *                            ├─ no row         another node is the leader: rejected
+ *                            ├─ no row         leadership is lost, unless an earlier attempt wrote the batch
  *                            └─ no response    resend the same batch, which can only be inserted once
  *
  * We always find out whether a batch was written, unless the database stays unreachable until the lease is lost.

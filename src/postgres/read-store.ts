@@ -33,8 +33,8 @@ export interface StoreReadResult {
 }
 
 /**
- * Loads the latest snapshot, and passes each later entry to the function that `createReplay` returns. Rejects with `KRON_STORE_FAILED`,
- * `KRON_SNAPSHOT_CORRUPT` and `KRON_JOURNAL_CORRUPT`.
+ * Loads the latest snapshot, and passes each later entry to the function that `createReplay` returns. Rejects like `readSnapshot` or
+ * `readLog`.
  */
 export async function readStoreState(node: StoreNode, createReplay = replayWithHistory): Promise<StoreReadResult> {
   const { table } = node;
@@ -85,7 +85,7 @@ export function scanStoreLog(table: LogTable, visit: (...entry: Parameters<OnEnt
 
 /** A read-only view of the history. It queries the database on demand. */
 export function historyOfStore(table: LogTable, deps: Omit<HistoryDeps, "archive">): History {
-  // No leader has epoch 0, so the table rejects every write.
+  // No leader has epoch 0, so writes have no effect.
   return new History({ ...deps, archive: new HistoryTable(table, 0) });
 }
 

@@ -237,7 +237,7 @@ export class StoreNode {
     return { ...address, node: this.#id, machine: machineId() };
   }
 
-  /** Calls `listener` once when this process's most recent term ends, or immediately if it already has. */
+  /** Calls `listener` once when this process loses its most recent lease, or immediately if it already has. */
   onDeposed(listener: (error: KronError) => void): void {
     this.#lease?.onLost(listener);
   }

@@ -79,8 +79,8 @@ export class ChurnMap<Key, Value> {
 const minGaps = 64;
 
 /**
- * A `ChurnMap` for mostly ascending integer keys, such as run IDs. They're stored in a sorted array, and a lookup is usually adjacent to the
- * previous one. Only out-of-order keys go in a map, and they come last in iteration.
+ * A `ChurnMap` for mostly ascending integer keys, such as run IDs. They're stored in a sorted array, and a lookup is usually adjacent to
+ * the previous one. Only out-of-order keys go in a map, and they come last in iteration.
  */
 export class SortedIntMap<Value extends object> {
   #keys: number[] = [];

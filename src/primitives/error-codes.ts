@@ -4,8 +4,8 @@
  */
 export const ERROR_CODES = {
   /**
-   * - **When**: You call `start()` after `shutdown()`. Calling it while Kron is starting or running is a no-op. `Worker.task()` also throws
-   *   this once the worker has started.
+   * - **When**: You call `start()` after `shutdown()`. Calling it while Kron is starting or running is a no-op. A `Worker` also throws
+   *   this if you add a task or queue after it has started.
    * - **What to do**: Create a new instance with `new Kron()`. `kron.state` shows the state of this one. On a worker, add all tasks before
    *   you start it.
    */
@@ -96,8 +96,8 @@ export const ERROR_CODES = {
    */
   KRON_DEADLINE: "the request timed out",
   /**
-   * - **When**: `kron.start()`, or a command that writes, is pointed at a cluster node's directory. These have a `kron.vote` file.
-   * - **What to do**: Run `kron server start` on this directory, and make changes through the cluster.
+   * - **When**: `kron.start()` without `cluster`, or a command that writes, opens a node's directory, which has a `kron.vote` file.
+   * - **What to do**: Start the node with `kron server start` or the `cluster` option, and make changes through the cluster.
    */
   KRON_DIR_CLUSTERED: "the data directory belongs to a cluster node, and only that node may change it",
   /**
@@ -132,8 +132,8 @@ export const ERROR_CODES = {
    */
   KRON_DISCONNECTED: "the connection was lost before the response; the request may or may not have taken effect",
   /**
-   * - **When**: There's no space for `schedule()`, `trigger()`, another change, a checkpoint, or a backup. Reads still work. The `writable`
-   *   event fires with `false`.
+   * - **When**: There's no space for `schedule()`, `trigger()`, another change, a checkpoint, or a backup. Reads still work. When Kron
+   *   starts rejecting changes, the `writable` event fires with `false`.
    * - **What to do**: Free up some space. Kron deletes old journal segments automatically. Once it can write again, `writable` fires with
    *   `true`. No acknowledged change is lost.
    */
@@ -165,8 +165,8 @@ export const ERROR_CODES = {
    */
   KRON_HTTP_FAILED: "an HTTP request got no response, or an unsuccessful status",
   /**
-   * - **When**: You pass an invalid ID to `schedule()` or a command. An ID must be 1 to 1,024 bytes of UTF-8, with no control characters and
-   *   no leading or trailing whitespace. The `kron:` prefix is reserved for jobs that Kron creates.
+   * - **When**: You pass an invalid ID to `schedule()` or a command. An ID must be 1 to 1,024 bytes of UTF-8, with no control characters
+   *   and no leading or trailing whitespace. The `kron:` prefix is reserved for jobs that Kron creates.
    * - **What to do**: Use a short, readable name such as `reports:daily`.
    */
   KRON_ID_INVALID: "a timer ID is empty, too long, or contains invalid characters",
@@ -182,7 +182,7 @@ export const ERROR_CODES = {
    */
   KRON_INTERNAL: "the other process failed with an unexpected error",
   /**
-   * - **When**: Emitted as a `warning` at startup. Kron still runs timers, but the CLI can't connect to it.
+   * - **When**: At startup. A supervisor, server, or cluster node fails to start. Otherwise it's a `warning`, and the CLI can't connect.
    * - **What to do**: Check `kron.sock` in the data directory, and find the process that's using it. If the directory's path is very long,
    *   use a shorter one.
    */
@@ -350,10 +350,9 @@ export const ERROR_CODES = {
    */
   KRON_RUN_TIMEOUT: "an attempt didn't finish within its timeout",
   /**
-   * - **When**: During `shutdown()`, handlers were still running after `drain` plus the grace period. `details.runs` has their IDs. The
-   *   directory is closed regardless.
-   * - **What to do**: Make your handlers respect `signal`, or raise `drain`. The next start records these attempts as lost and retries
-   *   them.
+   * - **When**: During `shutdown()`, handlers outlasted `drain` and didn't stop when their signals were aborted. `details.runs` lists their
+   *   runs. The directory is closed regardless.
+   * - **What to do**: Make your handlers respect `signal`, or raise `drain`. These attempts are recorded as lost and retried.
    */
   KRON_SHUTDOWN_TIMEOUT: "handlers were still running when the shutdown timed out",
   /**
@@ -438,8 +437,8 @@ export const ERROR_CODES = {
    */
   KRON_TLS_INVALID: "a certificate or its key is missing or damaged, or they don't match",
   /**
-   * - **When**: There's a problem with `kron.token` in the data directory, which the socket needs, or with `kron.tokens.json` or
-   *   `kron.cluster-token`, which a server needs.
+   * - **When**: There's a problem with `kron.token` in the data directory, which the socket needs, with a server's
+   *   `kron.tokens.json` or `kron.cluster-token`, or with a worker's token file.
    * - **What to do**: Fix the owner and mode (0600). You can also delete `kron.token` and restart Kron to create a new one. For
    *   `kron.tokens.json`, see [tokens.md](docs/operations/tokens.md).
    */

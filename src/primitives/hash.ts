@@ -1,5 +1,5 @@
 /**
- * Returns a stable, non-cryptographic 32-bit hash. `H` in cron expressions and the default jitter depend on it, so it must never change.
+ * Returns a stable, non-cryptographic 32-bit hash. `H` in cron expressions, jitter, and stored keys depend on it, so it must never change.
  *
  * It's FNV-1a over the UTF-16 code units, low byte first, with the offset basis 0x811C9DC5 XOR `seed`, followed by MurmurHash3's 32-bit
  * finalizer to improve the low bits.

@@ -21,7 +21,7 @@ export interface RunContext<Payload = unknown> {
   readonly maxAttempts: number;
   /** How many times this run has thrown a `SnoozeError`. */
   readonly snoozeCount: number;
-  /** Whether the run was triggered manually. */
+  /** Whether the run was triggered manually, or reopened by `retry`. */
   readonly isManual: boolean;
   /** The time this occurrence was scheduled for. */
   readonly scheduledAt: ReturnType<ToDate>;
@@ -41,7 +41,7 @@ export interface RunContext<Payload = unknown> {
   readonly priority: number;
   /** The job's or timer's group, if it has one. Like `priority`, it isn't inherited. */
   readonly group: string | undefined;
-  /** A frozen copy of the payload. */
+  /** A frozen copy of the payload, or the schema's output if the task has a schema. */
   readonly payload: Payload;
   /** Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects. */
   readonly idempotencyKey: string;

@@ -1,6 +1,6 @@
 /**
  * Filters the environment that child processes inherit, and resolves references such as `${env:TOKEN}` in timer definitions. References are
- * resolved for every attempt, so that secrets never reach the journal.
+ * resolved for every attempt, so that their values aren't stored with the timer.
  */
 
 import { KronError } from "../primitives/errors.ts";

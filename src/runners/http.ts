@@ -1,6 +1,6 @@
 /**
- * Runs HTTP targets, one request per attempt. Connections are kept alive between attempts and closed at shutdown, which isn't possible with
- * `fetch` because its connection pool is process-wide.
+ * Runs HTTP targets. Connections are kept alive between attempts and closed at shutdown, which isn't possible with `fetch`
+ * because its connection pool is process-wide.
  */
 
 import type { IncomingHttpHeaders } from "node:http";

@@ -33,8 +33,8 @@ export class OutboundHttp {
   readonly #connecting = new Set<AbortController>();
 
   /**
-   * `maxSockets` limits the direct connections per server. Proxy agents get no limit, because Node would reconnect for a queued request in an
-   * endless loop if the proxy denied the tunnel.
+   * `maxSockets` limits the direct connections per server. Proxy agents get no limit, because Node would reconnect for a queued request in
+   * an endless loop if the proxy denied the tunnel.
    */
   constructor(maxSockets = Number.POSITIVE_INFINITY) {
     this.#direct = new HttpConnections({}, maxSockets);

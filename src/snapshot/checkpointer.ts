@@ -6,7 +6,7 @@
  *     snapshot                        ▲ older generation      ▲ newest
  *                dropped ─────┘
  *
- * Because we retain the older generation and every segment after it, no single damaged file can lose acknowledged data.
+ * Because we retain the older generation and every segment after it, a single damaged snapshot loses no acknowledged data.
  */
 
 import { doubledMs } from "../core/model/retry.ts";

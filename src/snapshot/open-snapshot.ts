@@ -43,7 +43,8 @@ export interface OpenedSnapshot {
 
 /**
  * Opens the snapshot in a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or `KRON_JOURNAL_CORRUPT` if
- * acknowledged state would be lost. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or `KRON_SNAPSHOT_FAILED`.
+ * acknowledged state would be lost. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, `KRON_DISK_FULL`, or
+ * `KRON_SNAPSHOT_FAILED`.
  */
 export async function openSnapshot(context: SnapshotContext, journal: JournalSummary): Promise<OpenedSnapshot> {
   const { directory, disk, clock, limits } = context;

@@ -82,8 +82,8 @@ export class AppInstances {
 
   /**
    * Performs a rolling reload, waiting for each instance to become ready before moving on. Rejects with `KRON_APP_FAILED` at the first one
-   * that doesn't, in which case it and the remaining instances keep their old processes. Calls made during a reload share one follow-up
-   * reload. With `mayRestart`, an instance is restarted instead if its new process can't run alongside the old one.
+   * that doesn't, in which case it and the remaining instances keep their old processes. Calls made during a reload or restart share one
+   * follow-up. With `mayRestart`, an instance is restarted instead if its new process can't run alongside the old one.
    */
   reload(mayRestart = false): Promise<void> {
     return this.#roll((driver) =>

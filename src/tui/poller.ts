@@ -277,7 +277,7 @@ interface PollOptions {
   readonly runQuery: (query: unknown, signal: AbortSignal) => Promise<number>;
 }
 
-/** Wait this multiple of a query's cost before repeating it, so each poll uses at most 5% of the scheduler's time. */
+/** Wait this multiple of a query's `scanMs`, if it has one, before repeating it, so it uses about 5% of the scheduler's time. */
 const cooldownFactor = 20;
 const minCooldownMs = 50;
 

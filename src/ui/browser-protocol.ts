@@ -29,7 +29,7 @@ export interface Session {
   readonly canChange: boolean;
   /** The tenant the viewer is restricted to, if any. */
   readonly tenant: string | null;
-  /** A short name for this instance. `source` is its data directory or store, and is hidden from tenants. */
+  /** A short name for this instance, or the viewer's tenant. `source` is the data directory or store, and is hidden from tenants. */
   readonly title: string;
   readonly source: string | null;
   readonly version: string;

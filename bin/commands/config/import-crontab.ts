@@ -364,7 +364,7 @@ function decodeCrontab(bytes: Uint8Array, name: string): string {
   }
 }
 
-/** A note on how Kron's behavior compares with cron's. `lines` lists the affected entries, and is empty if it applies to all of them. */
+/** A note on how Kron's behavior compares with cron's. `lines` is empty if it applies to the whole crontab. */
 interface CrontabDifference {
   readonly code: string;
   readonly lines: readonly number[];
@@ -441,7 +441,7 @@ const messages = {
     "retry: false, because cron doesn't retry. A nonzero exit code marks the run as dead, whereas cron ignores it",
   output: "Output is stored with the run instead of being emailed; see `kron run logs`",
   environment:
-    "Commands inherit Kron's environment, including PATH, plus the crontab's variables. cron only sets HOME, LOGNAME, SHELL, PATH=/usr/bin:/bin, and the contents of /etc/environment. Services written by `kron install-service` load that file too",
+    "Commands inherit Kron's environment, including PATH, plus the crontab's variables. cron only sets HOME, LOGNAME, SHELL, PATH=/usr/bin:/bin, and the contents of /etc/environment. If you run `kron install-service` after importing, the service loads that file too",
   granularity: "Runs start at the top of the minute, subject to the `concurrency` limit",
   mailTo: "MAILTO and MAILFROM have no effect",
   cronTz: "CRON_TZ sets the time zone for these entries; Debian's cron only passes it to the commands",
@@ -457,7 +457,7 @@ const messages = {
   parsedDifferently:
     "Debian's cron interprets these schedules differently: it ignores everything after the 5 in 5#2 and 5/15, and rejects fri-sun. In Kron, 5#2 is the second Friday, fri-sun is Friday through Sunday, and 5/15 is 5",
   background: "Background processes keep running after the command and Kron exit, and their output isn't stored",
-  writes: "These commands write files, which works because `kron install-service` doesn't sandbox imported crontabs",
+  writes: "These commands write files, so run `kron install-service` after importing to turn off its sandbox",
   carriageReturn: "A trailing carriage return was removed; cron would have passed it to the command",
 } as const;
 

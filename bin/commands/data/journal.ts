@@ -80,7 +80,7 @@ export async function journalDump(
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, location) => {
     if (index > to || count >= limit) return false;
-    // A gap means that entries were compacted away, possibly during this dump. Only mention it if the user asked for them.
+    // A gap means that entries were compacted away, possibly during this dump. A leading gap only matters with `--from`.
     if (index > next && (options.from !== undefined || next > 1)) {
       const dropped = `entries ${next} to ${index - 1} are no longer in the journal`;
       output.message(`kron: ${dropped}; they were compacted into a snapshot`);
@@ -117,7 +117,7 @@ interface LostRange {
 
 /**
  * With `--accept-loss`, truncates a corrupt journal just before the damage. Otherwise, only prints what would be lost. Rejects with
- * `KRON_DIR_LOCKED` if the directory is in use, and also rejects if the snapshot is unusable.
+ * `KRON_DIR_LOCKED` if the directory is in use.
  */
 export async function journalRepair(
   context: CommandContext,

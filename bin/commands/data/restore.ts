@@ -30,7 +30,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
     const unfinishedRuns = state.runs.size;
     const fields = { file: path, source, uuid, snapshot: kind, asOfEntry, asOfMs, timers, unfinishedRuns };
     printResult(context, fields, () => {
-      const unfinishedNote = `${pluralize(unfinishedRuns, "run")}; any that were running will rerun on the next start`;
+      const unfinishedNote = `${pluralize(unfinishedRuns, "run")}; by default, any that were running will rerun on the next start`;
       printLabeled(output, [
         ["restored:", printable(dataDir)],
         ["as of:", `entry ${asOfEntry}, ${formatFullTime(asOfMs, displayZone(context), nowMs())}`],

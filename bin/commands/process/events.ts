@@ -14,7 +14,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts"
 import { eventJson, formatEventLine, type PrintableEvent } from "../../format/timer-text.ts";
 import { displayZone, formatLocalTime, parseTimeOption } from "../../format/times.ts";
 
-/** Each `type` is an event type, or a `kron.on()` event name that covers several types. */
+/** Each `type` is an event type, or a `kron.on()` event name, which may cover several types. */
 type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "follow"> & {
   readonly type?: readonly string[];
 };

@@ -20,7 +20,7 @@ async function loadMcp(): Promise<typeof import("./mcp.ts")> {
   }
 }
 
-/** Every event type, plus the `kron.on()` event names that cover several types. */
+/** Every event type and `kron.on()` event name, without duplicates that differ only in case. */
 const eventTypeChoices = [...eventTypeNames, ...new Set(Object.values(eventTypes))].filter(
   (word, at, all) => all.findIndex((candidate) => candidate.toUpperCase() === word.toUpperCase()) === at,
 );
@@ -141,7 +141,7 @@ function addSuperviseCommands(program: KronCommand): void {
       "Number of app processes, or max for one per CPU; each run goes to only one of them (default: 1)",
     )
     .option("--watch", "Reload the app when a source file in its directory changes")
-    .repeatableOption("--watch-path <path>", "Reload the app when this file or directory changes (repeatable)")
+    .repeatableOption("--watch-path <path>", "Like --watch, but watch this file or directory instead (repeatable)")
     .repeatableOption(
       "--watch-ignore <pattern>",
       "Ignore changes to this name or path, such as uploads or '*.json' (repeatable)",

@@ -126,7 +126,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
   const { kind, requiresLeader, summary }: Operation = operations[name];
   const { json } = operations[name].input;
   const isDryRun = kind === "change" && !allowChanges;
-  // Changes that don't go through the leader are administrative: shutdown, compaction, cluster membership.
+  // Changes without `requiresLeader` are administrative: shutdown, compaction, cluster membership.
   if (excludedOperations.includes(name) || (kind === "change" && !requiresLeader)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;
   const hidden = [...reservedFields, ...(isDryRun ? ["dryRun", "requestId"] : [])];

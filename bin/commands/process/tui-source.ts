@@ -281,7 +281,7 @@ function withTenant(run: RunView): RunView {
   return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
 }
 
-/** After a dry run, returns a confirmation prompt for exactly the timers that it matched. Otherwise, describes the result. */
+/** After a dry run, returns a confirmation prompt for exactly the timers that would change. Otherwise, describes the result. */
 function selectionOutcome(
   input: InputOf<"selection.change">,
   result: OutputOf<"selection.change">,

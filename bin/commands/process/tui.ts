@@ -48,7 +48,7 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   if (!hasData && context.isOffline)
     throw new CommandError(ExitCode.UNREACHABLE, `Data directory not found: ${dataDir}`);
   const { client, via } = await connect(context, hasData ? "read" : "runtime");
-  // The dashboard rereads the files periodically, and a progress bar would draw over it.
+  // A progress bar would draw over the dashboard.
   context.output.progress.end();
   lowerPriority();
   const clock = systemClock();

@@ -169,7 +169,7 @@ async function readStoredData(context: CommandContext, clock: Clock): Promise<St
   };
 }
 
-/** Returns a string that changes whenever a file in the directory does. */
+/** Returns a string that changes whenever one of the directory's top-level entries does. */
 function fingerprintOf(dataDir: string): string {
   const names = existsSync(dataDir) && statSync(dataDir).isDirectory() ? readdirSync(dataDir) : [];
   return names.map((name) => `${name} ${statSync(join(dataDir, name), { throwIfNoEntry: false })?.mtimeMs}`).join();

@@ -177,7 +177,7 @@ function addAuditCommands(program: KronCommand): void {
     .command("verify")
     .description("Check the audit log for tampering and gaps")
     .option("--known <seq:hash>", "Require this record from an earlier `verify --json` to still be in the log")
-    .example("kron audit verify", "Exit with 6 if a record was modified, inserted, or removed")
+    .example("kron audit verify", "Exit with 6 if the hash chain is broken")
     .example("kron audit verify --json", "Get the last record's sequence number and hash, to pass to --known later")
     .handler(loadAudit, "auditVerify");
   audit

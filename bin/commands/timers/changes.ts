@@ -177,7 +177,7 @@ export async function waitForResult(
   );
 }
 
-/** Prints each of a run's failed attempts exactly once. */
+/** Prints a run's failed attempts, without repeating any. */
 class FailureReporter {
   readonly #context: CommandContext;
   readonly #run: AwaitedRun;

@@ -26,7 +26,7 @@ export type BulkCommand = Exclude<SelectionAction, "prioritize">;
 /** A bulk change may have to scan every timer first. */
 const deadlineMs = 300_000;
 
-/** Applies the action. Exits with 1 if a timer that was selected by ID couldn't be changed. */
+/** Applies the action. Given several IDs, exits with 1 if the change is rejected for any of them. */
 export async function changeTimers(
   context: CommandContext,
   action: BulkCommand,

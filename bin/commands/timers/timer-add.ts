@@ -23,7 +23,7 @@ import { type FlagValues, flagForOption, optionsFromFlags } from "./option-flags
 const clusterNote =
   "note: the command will run in the leader's working directory; use --cwd to choose a directory that exists on every node";
 
-/** Creates or replaces a timer. Rejects if its options are invalid, or with any error that starting a runtime could raise. */
+/** Creates or replaces a timer. Rejects if its options are invalid. */
 export async function timerAdd(
   context: CommandContext,
   id: string,
@@ -58,7 +58,7 @@ export async function timerAdd(
   if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer will fail until that's fixed`);
 }
 
-/** Changes only the given options. Rejects if they're invalid, or with any error that starting a runtime could raise. */
+/** Changes only the given options. Rejects if they're invalid. */
 export async function timerUpdate(
   context: CommandContext,
   id: string,
@@ -130,10 +130,7 @@ async function hasOtherNodes(client: Caller): Promise<boolean> {
 /** The options of `kron timer add`, as commander returns them. */
 export type AddOptions = FlagValues & Options<"cron" | "cwd" | "module" | "http" | "body" | "success">;
 
-/**
- * Converts the flags and command to `schedule()` options. `zoneName` comes from `--tz`. Throws a `CommandError` if they're malformed or
- * incomplete.
- */
+/** Converts the flags and command to `schedule()` options. Throws a `CommandError` if they're malformed or incomplete. */
 export function parseAddOptions(options: AddOptions, commandWords: readonly string[], zoneName?: string): RawOptions {
   const scheduleOptions = parseTimerFlags(options, commandWords, zoneName);
   if (scheduleChoices.filter((name) => scheduleOptions[name] !== undefined).length !== 1) {

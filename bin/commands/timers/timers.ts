@@ -139,7 +139,7 @@ function timerCells({ id, definition, anchorMs, timer }: TimerRow, zone: Display
   ];
 }
 
-/** Prints everything about a timer except its history. */
+/** Prints a timer's state, main settings and unfinished runs. */
 export async function timerStatus(context: CommandContext, id: string): Promise<ExitCodeValue> {
   const status = await query(context, async (client) => {
     const row = await fetchTimer(client, id);

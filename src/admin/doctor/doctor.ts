@@ -365,7 +365,7 @@ function checkFiles(
     }
     // A running scheduler may still be writing these.
     if (leftoverPattern.test(name) && runtime.state !== "running") {
-      report.note("leftover", `${name} is an incomplete snapshot; Kron will delete it`);
+      report.note("leftover", `${name} is a leftover temporary file; Kron will delete it`);
     }
   }
   for (const name of listHistory(directory, nodeDisk).map((file) => `history/${file}`)) {
@@ -507,7 +507,7 @@ function reportUnusable(
 function describeNextStart(start: StartupPrediction): string {
   if (!start.isPossible) return "Kron can't start without it. Put it back, or restore a backup with `kron restore`";
   const source = start.from === "older-snapshot" ? "the older snapshot and the journal" : "the journal";
-  return `nothing is lost: the next start will use ${source} and rename the damaged file`;
+  return `nothing is lost: the next start will use ${source}`;
 }
 
 function reportMissing({ journalInfo, snapshots, start }: SnapshotFindings, report: Report): void {
@@ -534,10 +534,7 @@ function reportNewest(newest: InspectedSnapshot, { snapshots, journalResult }: S
   );
 }
 
-/**
- * Returns why LMDB can't be used on this machine, if it can't. Probes in a temporary directory, since `doctor` never writes to the data
- * directory.
- */
+/** Returns why LMDB can't be used on this machine, if it can't. Probes in a temporary directory, to leave the data directory alone. */
 async function checkLmdb(): Promise<string | undefined> {
   try {
     const reason = await probeLmdbInTempDir();

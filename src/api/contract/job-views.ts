@@ -115,7 +115,7 @@ export interface QueueDetails {
   readonly errors: readonly QueueError[];
   /** False if there were too many dead jobs to read them all in time, which makes the error counts lower bounds. */
   readonly hasAllErrors: boolean;
-  /** `medianMs` covers a task's last 100 successes, and is absent if there are none. */
+  /** `medianMs` covers up to 100 of a task's latest successes, and is absent if none were found. */
   readonly tasks: readonly { readonly task: string; readonly medianMs?: number | undefined }[];
   /** The live processes that handle its tasks, busiest first. */
   readonly processes: readonly QueueProcess[];
@@ -129,7 +129,7 @@ export interface QueueGroup {
   readonly runningCount: number;
 }
 
-/** The jobs in a queue that last failed with the same error. */
+/** The jobs in a queue that last failed with the same error, ignoring IDs and numbers in its message. */
 export interface QueueError {
   readonly name: string;
   readonly message: string;

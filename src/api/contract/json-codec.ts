@@ -14,7 +14,7 @@ export function toJson({ json }: Schema<unknown>, value: unknown): unknown {
   return value === undefined || value === null ? null : codecOf(json).write(value);
 }
 
-/** The inverse of `toJson`. Null becomes undefined. Throws `KRON_HTTP_FAILED` on a type mismatch. */
+/** The inverse of `toJson`. Null becomes undefined, except in `tenant` and user data. Throws `KRON_HTTP_FAILED` on a type mismatch. */
 export function fromJson<Value>({ json }: Schema<Value>, value: unknown): Value {
   return codecOf(json).read(value, "the response") as Value;
 }

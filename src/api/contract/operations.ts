@@ -243,7 +243,7 @@ const loggedMark = typed<LoggedMark>("`[id, source, settled, pending]`");
 export const operations = {
   "timer.schedule": {
     ...change,
-    summary: "Create a timer with a target, or update an existing timer's options",
+    summary: "Create a timer with a target, or replace an existing timer's options",
     input: object({
       id,
       options: openObject(

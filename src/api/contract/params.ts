@@ -65,7 +65,7 @@ export interface TimersFilter {
   readonly tags?: readonly string[] | undefined;
 }
 
-/** Selects timers for `changeSelection()`. Set at least one property. A timer must match all of them. */
+/** Selects timers for `changeSelection()`. Set at least one property besides `asOf`. A timer must match all of them. */
 export interface Selection {
   /** Timer IDs. They must all exist, unless `queue`, `query`, or `asOf` is set. */
   readonly ids?: readonly string[] | undefined;
@@ -135,9 +135,9 @@ export interface SelectionResult {
   readonly skippedCount: number;
   /** The number of timers left unchanged because of `limit`. */
   readonly remainingCount: number;
-  /** The `cursor` for the remaining timers, if any. Absent if Kron had to resend a trigger or retry request. */
+  /** The `cursor` for the remaining timers, if any. May be absent if Kron had to resend the request. */
   readonly next?: string | undefined;
-  /** Every timer listed in `ids` or changed atomically, plus the first 100 others. Empty if Kron had to resend a trigger or retry request. */
+  /** Every timer listed in `ids` or changed atomically, plus the first 100 others. May be empty if Kron had to resend the request. */
   readonly timers: readonly SelectedTimer[];
 }
 

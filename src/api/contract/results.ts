@@ -73,7 +73,7 @@ export interface TaskView {
   readonly retryingCount: number;
   /** Dead jobs, plus recurring timers whose last run is dead, unless dismissed. */
   readonly deadCount: number;
-  /** The global pause or the limit that is holding back waiting runs, such as `rate 10/1m` or `concurrency`, or null. */
+  /** The pause or limit that is holding back waiting runs, such as `rate 10/1m` or `concurrency`, or null. */
   readonly delayedBy: string | null;
 }
 
@@ -123,7 +123,7 @@ export interface RuntimeView {
   readonly running: number;
   /** The `concurrency` option. By default, queues with their own `concurrency` don't count toward it. */
   readonly concurrency: number;
-  /** Runs waiting for a slot or for the timer's previous run. */
+  /** Runs that are waiting to start, not counting retries. */
   readonly waiting: number;
   /** Timers with a due occurrence that hasn't become a run yet. */
   readonly due: number;

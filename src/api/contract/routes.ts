@@ -100,7 +100,7 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     const defaults = { ...operation, method, path, id, action: name };
     if (schemas.response !== undefined) return [[name, { ...defaults, ...schemas }]];
     const pathParams = Array.from(path.matchAll(/:(\w+)/g), ([, param = ""]) => paramName(param));
-    // `tenant` and `targets` come from the token, and `isDeclared` isn't exposed over HTTP.
+    // `tenant` comes from the token or `tenant_id`, `targets` from the token, and `isDeclared` isn't exposed over HTTP.
     const requestSchema =
       input === undefined ? undefined : without(input, ...pathParams, "tenant", "targets", "isDeclared");
     const hasProperties = requestSchema !== undefined && Object.keys(requestSchema.json.properties).length > 0;

@@ -1,6 +1,6 @@
 /**
- * Implements `failure.list`: dead runs grouped by error, with any known cause. We only report a cause that the history proves, so there are
- * none until the aggregate has caught up.
+ * Implements `failure.list`: dead runs grouped by error, with any known cause. Causes aren't reported until the aggregate has
+ * caught up, since partial history could point to the wrong one.
  */
 
 import { errorPattern, truncateWithEllipsis } from "../../core/apply/error-pattern.ts";

@@ -16,7 +16,7 @@ const minPrefixGroupSize = 20;
 const maxPrefixGroups = 100;
 const maxTasks = 10_000;
 
-/** How a timer was classified. A recurring timer's prefix number is added to `TIMER`. */
+/** How a timer was classified. Unless it's a task's job, its prefix number is added to `TIMER`. */
 const Classification = { OTHER_TENANT: 1, JOB: 2, TIMER: 3 } as const;
 const generationUnit = 2 ** 14;
 

@@ -87,8 +87,8 @@ function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessV
 }
 
 /**
- * Workers that exit cleanly are also marked lost. We only report a lost worker as unresponsive for a day, and only if no live worker covers
- * its tasks.
+ * Workers that exit cleanly are also marked lost. We only report a lost worker as unresponsive for a day, and only if one of its tasks has
+ * no live worker.
  */
 function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
   const { workers } = engine.data;

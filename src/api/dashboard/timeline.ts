@@ -117,7 +117,7 @@ class PastAggregate implements Aggregate {
   }
 
   /**
-   * Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. No window needs more than the last 1,000.
+   * Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. Only the last 1,000 steps are filled.
    */
   #spread(counts: Map<number, number>, first: number, last: number, count: number): void {
     const upTo = (step: number): number => Math.ceil((count * (step - first)) / (last - first + 1));

@@ -16,7 +16,7 @@ export function listTokens({ engine }: QueryContext): OutputOf<"token.list"> {
   return (engine.data.tokens ?? []).map(({ digest: _, ...token }) => token);
 }
 
-/** Creates a token. Rejects with `KRON_CONFLICT` if its name is taken, or with `KRON_QUEUE_FULL`. */
+/** Creates a token. Rejects with `KRON_CONFLICT` if its name is taken and `keepOldMs` isn't set, or with `KRON_QUEUE_FULL`. */
 export async function createToken(
   { engine }: QueryContext,
   { token, keepOldMs }: InputOf<"token.create">,

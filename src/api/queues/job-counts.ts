@@ -2,7 +2,7 @@
  * Counts jobs by task, tenant, and state, so that reading a queue's counts doesn't depend on how many jobs it has.
  *
  * A runtime builds the counters in the background when it starts, and from then on, only the timers that change are recounted. Pending
- * jobs sit in heaps ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have come due since the
+ * jobs sit in sets ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have come due since the
  * last one.
  */
 
@@ -164,7 +164,7 @@ export class JobCounts {
     }
   }
 
-  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. Up to 10,000 stay in memory. */
+  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. */
   #countEvicted(history: HistorySource): Promise<void> {
     const count = async (): Promise<void> => {
       const { tombstones, timers } = this.#state;

@@ -24,7 +24,7 @@ import { checkHealth } from "../health/health-monitor.ts";
 import { queueMetrics } from "./queue-metrics.ts";
 import { type ApiMetrics, type Histogram, type Stats, statsOf } from "./server-stats.ts";
 
-/** Timers with this tag get series before any others. */
+/** Timers with this tag get series before their tenant's other timers. */
 const priorityTag = "metrics";
 const maxTasks = 1_000;
 /** How long one request may spend searching the history. The next request picks up whatever is still unknown. */
@@ -352,7 +352,7 @@ async function taskMetrics(
   return [
     gauge(
       "kron_task_runs",
-      "Unfinished runs, by state.",
+      "Waiting, running and retrying runs, by state.",
       each(({ labels, waiting, running, retrying }) => samplesBy("state", labels, { waiting, running, retrying })),
     ),
     counter(

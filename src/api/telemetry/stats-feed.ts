@@ -87,7 +87,7 @@ class StatsPublisher {
     else void this.#sendInitial(stream);
   }
 
-  /** Sends the first sample immediately, and another after the first round of scanning. */
+  /** Sends a sample immediately. If no scan has completed yet, sends another after a round of scanning. */
   async #sendInitial(stream: StatsSink): Promise<void> {
     const counted = this.#count();
     stream.push(this.#sample());

@@ -73,7 +73,7 @@ export function packRegistration(registration: Registration, nowMs: number): rea
   ];
 }
 
-/** The inverse of `packRegistration`. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
+/** The inverse of `packRegistration`. Throws `KRON_IPC_PROTOCOL`, or the validation error for an invalid field. */
 export function unpackRegistration(params: unknown, nowMs: number): Registration {
   if (!Array.isArray(params) || params.length < 5) throw malformedRequest();
   const [

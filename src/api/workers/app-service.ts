@@ -235,7 +235,7 @@ export class AppService {
     return commands.schedule(registration, attach);
   }
 
-  /** Registers the app's callbacks, and returns the IDs of timers that were cancelled or no longer exist. */
+  /** Registers the app's callbacks, and returns the IDs that aren't in the state or belong to cancelled recurring timers. */
   #register(ids: readonly string[], connection: Connection): object {
     const { engine } = this.#options;
     const { timers } = engine.data;

@@ -58,7 +58,7 @@ export class EngineWorkApi {
     this.#pollers.close();
   }
 
-  /** Registers a worker or updates its registration. Rejects with `KRON_ID_INVALID` or `KRON_WORKERS_FULL`. */
+  /** Registers a worker or updates its registration. Rejects if it's invalid or can't be written, or with `KRON_WORKERS_FULL`. */
   async registerWorker(worker: WorkerRegistration): Promise<void> {
     await this.#workers.register(worker);
   }

@@ -3,14 +3,14 @@
  *
  * A *subject* is what gets a line in a message: a timer, all of a tenant's jobs for one task, or a cluster node. A *group* is a series of
  * notifications about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's
- * `batchWindow`, and later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither
- * hidden nor delayed.
+ * `batchWindow`, and later ones are `repeat` apart. Until the limit on groups is reached, a new subject starts another group rather than
+ * waiting for a repeat.
  *
  * Invariants:
  * - Rules don't share groups or incidents, so one rule can't delay another.
  * - A group has at most one live job, and the number of groups is capped, so neither an alert storm nor a broken channel piles up jobs.
  * - Nothing is added to a notification after its first attempt, so receivers can deduplicate retries by idempotency key.
- * - "Recovered" is sent only after the problem was delivered, and is withdrawn if the problem returns first.
+ * - "Recovered" waits for any pending notification of the problem, and is withdrawn if the problem returns first.
  */
 
 import { lookupId } from "../model/ids.ts";

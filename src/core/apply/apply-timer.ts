@@ -375,7 +375,7 @@ function rewind(state: State, atMs: number, timerIndex: number, record: TimerClo
   const [, , anchorMs, nextAtMs, aheadFromMs] = record;
   const { timers } = state;
   const recordedMs = timers.nextAtMs.get(timerIndex);
-  // An interval timer has no due time while it's running, and this record must not give it one.
+  // A fixed-delay timer has no due time while it's running, and this record must not give it one.
   const isEarlier = recordedMs === 0 ? nextAtMs === 0 : nextAtMs !== 0 && nextAtMs < recordedMs;
   if (!isEarlier && !hasStaleDueTime(state, timerIndex))
     return rejected("KRON_CONFLICT", "the timer is already due earlier");

@@ -270,7 +270,7 @@ export class TimerVerifier {
     this.#expect(timerIndex, nextMs);
     this.#lastMs.set(timerIndex, lastMs);
     const definition = this.#state.definitionOf(timerIndex);
-    // An interval timer's next due time is set by the end of its run, or by `apply`.
+    // In these cases, the end of the run or `apply` sets the next due time.
     if (isFixedDelay(definition) || (nextMs === 0 && definition.schedule.kind === "every")) return;
     this.#checkCount(index, timerIndex, consumed);
     this.#checkNext(index, timerIndex, lastMs, nextMs);
@@ -385,7 +385,7 @@ export interface Finding {
 /** How many problems, and how many notes, to retain. Any beyond that are only counted. */
 export const maxFindings = 200;
 
-/** Counts all findings and retains the first `maxFindings` of each kind. */
+/** Counts all findings and retains the first `maxFindings` problems and the first `maxFindings` notes. */
 export class Findings {
   readonly problems: Finding[] = [];
   readonly notes: Finding[] = [];

@@ -78,8 +78,8 @@ export interface IssueSubject {
 }
 
 /**
- * What went wrong. `count` is the number of jobs involved, and `error` is their most common error message. For `failure-rate`, it's the
- * latest one.
+ * What went wrong. For an issue about jobs, `count` is how many are involved, and `error` is their most common error message. For
+ * `failure-rate`, it's the latest one.
  */
 export type IssueDetails =
   /** A task's dead jobs, `errorCount` of which have `error`. */
@@ -145,7 +145,7 @@ export type HealthIssue = IssueSubject &
     readonly sinceMs: number;
     /** A human-readable description of the problem and its cause. The wording may change between versions. */
     readonly message: string;
-    /** Lists the issue's jobs. Absent if it's about a timer or the runtime. */
+    /** Lists the issue's jobs. Only set if it's about one queue's jobs. */
     readonly filter?: IssueFilter | undefined;
   };
 

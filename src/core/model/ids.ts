@@ -10,7 +10,7 @@ import { KronError } from "../../primitives/errors.ts";
 /** The longest timer ID in UTF-8 bytes, including its tenant. It leaves room for a file path or URL. */
 export const maxTimerIdBytes = 1_024;
 
-/** The longest name of a tenant, worker, node, or token, in UTF-8 bytes. */
+/** The longest name of a tenant, worker, or node, in UTF-8 bytes. */
 export const maxNameBytes = 200;
 
 /** The fast path: printable ASCII needs no further checks. */
@@ -27,7 +27,7 @@ export function parseTimerId(id: unknown): string {
   return parseId(id, "a timer ID", maxTimerIdBytes);
 }
 
-/** Like `parseTimerId`, for the name of a tenant, worker, node, or token, which can have up to 200 bytes. */
+/** Like `parseTimerId`, for the name of a tenant, worker, or node, which can have up to 200 bytes. */
 export function parseName(name: unknown): string {
   return parseId(name, "a name", maxNameBytes);
 }

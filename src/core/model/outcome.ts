@@ -5,8 +5,8 @@ export type RunOutcome = "SUCCEEDED" | "DEAD" | "CANCELLED" | "MISSED" | "SKIPPE
 export type AttemptOutcome = "SUCCEEDED" | "FAILED" | "TIMED_OUT" | "LOST" | "CANCELLED";
 
 /**
- * How an attempt was stopped after it ignored the abort signal. `abandoned` means that it couldn't be stopped, as with most callbacks, so
- * Kron stopped waiting for it.
+ * How an aborted attempt was forcibly stopped. `abandoned` means that it couldn't be stopped, as with most callbacks, so Kron stopped
+ * waiting for it.
  */
 export type Termination = "thread-terminated" | "process-terminated" | "process-killed" | "abandoned";
 
@@ -47,7 +47,7 @@ export function attemptOutcomeOf(code: number): AttemptOutcome | undefined {
   return attemptOutcomes[code - 1];
 }
 
-/** A timer's stored status. Whether it's orphaned, running, or retrying is derived from its runs. */
+/** A timer's stored status. Whether it's orphaned, running, or retrying is derived rather than stored. */
 export const Status = {
   ACTIVE: 1,
   PAUSED: 2,

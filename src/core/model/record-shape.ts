@@ -276,7 +276,7 @@ export function checkEntry(data: unknown, where: string, format = maxFormat): En
   return data as unknown as Entry;
 }
 
-/** Throws `KRON_DATA_VERSION` if a newer version wrote the entry. For readers that don't apply entries. */
+/** Throws `KRON_DATA_VERSION` if a newer version wrote the entry. Ignores malformed entries. */
 export function rejectNewerVersion(index: number, _term: number, entry: Entry): void {
   try {
     checkEntry(entry, `index ${index}`);

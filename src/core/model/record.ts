@@ -455,7 +455,7 @@ export type WorkerRegistered = readonly [
 ];
 /** A worker is still alive. Written periodically per worker, not per run. */
 export type WorkerHeartbeat = readonly [kind: typeof Kind.WORKER_HEARTBEAT, worker: number];
-/** A worker's lease expired without a heartbeat. */
+/** A worker's lease expired without a heartbeat, or an attached app is gone. */
 export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number];
 /**
  * The next `count` records belong to request `id`. If it's a duplicate, they're rejected with the original result, which makes it safe to

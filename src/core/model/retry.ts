@@ -1,6 +1,6 @@
 /**
- * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, whose thread, process,
- * worker, or machine died, counts toward `maxInterruptions` instead. Jitter is seeded from the log, so all nodes agree on it.
+ * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, cut short by a crash or
+ * shutdown, counts toward `maxInterruptions` instead. Jitter is seeded from the log, so all nodes agree on it.
  */
 
 import { unreachable } from "../../primitives/assert.ts";

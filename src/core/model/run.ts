@@ -1,4 +1,4 @@
-/** A live run, from the moment its occurrence comes due until it has an outcome. */
+/** A live run, from the record that creates it until it has an outcome. */
 
 import { formatInstant } from "../time/instant.ts";
 import type { AttemptOutcome, RunOutcome, Termination } from "./outcome.ts";
@@ -19,7 +19,7 @@ export interface AttemptRecord {
   readonly endedAtMs: number;
   readonly durationUs: number;
   readonly error: LoggedError;
-  /** The tenant-scoped ID of the worker that ran it, or null if the runtime ran it itself. */
+  /** The tenant-scoped ID of the worker that ran it, or null if it ran in the runtime or an attached app. */
   readonly worker: string | null;
   /** The fencing token if a worker ran it, and 0 otherwise. */
   readonly token: number;

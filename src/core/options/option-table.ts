@@ -165,7 +165,7 @@ export const uniqueModes = ["ever", "waiting"] as const;
 export const jobOptions: OptionSpecs = {
   unique: {
     type: oneOf("mode", uniqueModes),
-    help: "deduplicate by ID against any job (ever, the default), or only one that hasn't started (waiting)",
+    help: "if the ID exists, do nothing unless it's cancelled (ever, the default), or make sure a run starts after this call (waiting)",
   },
   after: scheduleOptions.after,
   at: scheduleOptions.at,

@@ -60,7 +60,7 @@ type RetryDecision = boolean | DurationInput | undefined;
 export interface RetryOptions {
   /** Total attempts, including the first, from 1 to 1,000,000. Interrupted attempts don't count. Defaults to 3. */
   readonly maxAttempts?: number | undefined;
-  /** How many times to restart a run after its thread, process, worker, or machine dies. Defaults to 10, or to 0 if `maxAttempts` is 1. */
+  /** How many times to restart a run that a crash or shutdown interrupted. Defaults to 10, or to 0 if `maxAttempts` is 1. */
   readonly maxInterruptions?: number | undefined;
   /** How the delay grows: `"fixed"` keeps it constant, `"linear"` adds `base` each time, and `"exponential"` (the default) doubles it. */
   readonly backoff?: RetryPolicy["backoff"] | undefined;

@@ -238,8 +238,8 @@ const gap = -1;
 const minPositions = 4;
 
 /**
- * A `DueQueue` optimized for backlogs, where items mostly arrive in due order. Those go in a sorted array, where every operation takes
- * constant time. Only out-of-order items go in a heap.
+ * A `DueQueue` optimized for backlogs, where items mostly arrive in due order. Those go in a sorted array, where adding and removing
+ * take amortized constant time. Only out-of-order items go in a heap.
  */
 export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
   readonly #outOfOrder = new DueQueue(1);

@@ -1,5 +1,5 @@
 /**
- * The misfire policy decides what happens to occurrences that passed while Kron was down, every slot was busy, or the timer was paused.
+ * The misfire policy decides what happens to occurrences that passed while nothing could run them, such as while Kron was down.
  *
  * If several have passed, `skip` and `once` run the latest and record the rest as missed, while `all` runs each of the last `max`. Nothing
  * older than `withinMs` runs, or older than a minute for `skip`.

@@ -73,7 +73,7 @@ export type SyncStep =
       /** Whether the timer has redacted secrets, which may differ. */
       readonly isUncertain: boolean;
     }
-  /** A one-time timer that has run and been evicted, and so mustn't run again. */
+  /** A one-time timer that this config already created, and that has since been evicted, cancelled, or removed. It isn't created again. */
   | { readonly kind: "finished"; readonly id: string; readonly declared: DeclaredTimer }
   | { readonly kind: "prune"; readonly id: string }
   /** No longer declared, but kept because pruning wasn't requested or the timer has since changed. */

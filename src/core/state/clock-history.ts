@@ -68,7 +68,7 @@ const maxSpans = 16;
 
 /** The spans of wall-clock time that the log covers. Only `apply` modifies this. */
 export class ClockHistory {
-  /** In log order. The last span is still growing. */
+  /** In log order, except that `#mergeClosest` sorts the older ones by time. The last span is still growing. */
   #spans: Span[] = [];
 
   /** The last span implicitly extends to the latest entry, or beyond it if the clock was set back within the span. */

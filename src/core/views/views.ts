@@ -58,8 +58,8 @@ export interface TimerView {
   readonly state: TimerState;
   /**
    * The options that would re-create the timer with `schedule()`, including its payload. Potential secrets in headers, environment
-   * variables, and URLs are `[redacted]`, and durations are strings. Don't modify this object: it's frozen, and may be shared between
-   * timers.
+   * variables, command arguments, and URLs are `[redacted]`, and durations are strings. Don't modify this object: it's frozen, and may be
+   * shared between timers.
    */
   readonly options: ScheduleOptions;
   /** A copy of the payload. */
@@ -78,7 +78,7 @@ export interface TimerView {
   readonly lastScheduledAtMs: number | undefined;
   /** When the most recent run finished. */
   readonly lastFinishedAtMs: number | undefined;
-  /** How long the last attempt of the most recently finished run took. */
+  /** How long the latest finished attempt took. Undefined until a run has finished. */
   readonly lastDurationMs: number | undefined;
   /** The outcome of the most recent run, or missed or skipped occurrence. */
   readonly lastOutcome: RunOutcome | undefined;
@@ -170,7 +170,7 @@ export interface RunView extends RunDiagnostics {
   readonly tenant: Tenant;
   /** `scheduled` if it snoozed or was moved, `waiting` for a slot or for the previous run, `running`, or `retrying` after a failure. */
   readonly state: "scheduled" | "waiting" | "running" | "retrying";
-  /** Whether the run was triggered manually. */
+  /** Whether the run was triggered manually, or reopened by `retry`. */
   readonly isManual: boolean;
   /** The current or latest attempt number, or 0 before the first. */
   readonly attempt: number;
@@ -227,7 +227,7 @@ export interface HistoryEntry extends RunDiagnostics {
   readonly outcome: RunOutcome;
   /** Undefined for `MISSED` and `SKIPPED_OVERLAP`, and for a job that was cancelled before it became a run. */
   readonly runId: string | undefined;
-  /** Whether the run was triggered manually. */
+  /** Whether the run was triggered manually, or reopened by `retry`. */
   readonly isManual: boolean;
   /** The scheduled time of the first occurrence in this entry. */
   readonly scheduledAtMs: number;

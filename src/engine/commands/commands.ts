@@ -140,9 +140,8 @@ export class Commands {
   }
 
   /**
-   * Creates the timer, or updates it if its definition has changed. `attach` receives the timer's index before any run can start. Waiting
-   * calls are coalesced so that only the last one executes, because an app may postpone a timer on every request. Rejects with
-   * `KRON_ID_TAKEN`.
+   * Creates or updates the timer. `attach` receives the timer's index before any run can start. Waiting calls are coalesced where
+   * `mayReplace` allows, because an app may postpone a timer on every request. Rejects with `KRON_ID_TAKEN`.
    */
   schedule(registration: Registration, attach?: ScheduleCall["attach"]): Promise<ScheduleResult> {
     const { id } = registration;

@@ -59,7 +59,7 @@ export function checkOutboxRowChange(
   });
 }
 
-/** Parses `id` and `options`, without copying the payload. Throws the same errors as `parseScheduleOptions`. */
+/** Parses `id` and `options`, and copies the payload. Throws the same errors as `parseScheduleOptions`. */
 export function parseRegistration(
   id: unknown,
   options: unknown,

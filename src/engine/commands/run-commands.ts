@@ -28,7 +28,7 @@ export interface RunCancelResult {
 
 /**
  * The result of `retry`. Either a retrying run's next attempt was brought forward, or a finished run was reopened. A reopened
- * run has a new run ID (`isNewRun`), and the same idempotency key and scheduled time.
+ * run has a new run ID (`isNewRun`). It keeps its idempotency key and scheduled time, unless it was cancelled before it was due.
  */
 export interface RetryResult {
   readonly timerId: string;

@@ -81,7 +81,7 @@ export class TaskDefaults {
     return [Kind.TIMER_OPTIONS_INHERITED, timers.reference(timerIndex), field, before];
   }
 
-  /** Applies the task's options to a definition. Returns `original` itself if there are none to apply. */
+  /** Applies the task's options to a definition. Compare the result by `key`, since it may be an unchanged copy. */
   fill(original: KeyedDefinition, tenant: Tenant): KeyedDefinition {
     const { target, notification } = original.definition;
     // A notification follows its rule's options rather than its task's.

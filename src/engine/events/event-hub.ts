@@ -1,4 +1,4 @@
-/** Fans events out to the runtime's own listeners and to other subscribers, such as clients. Events with no listener are never built. */
+/** Fans events out to the runtime's own listeners and to other subscribers, such as clients. */
 
 import type { EventType, eventTypes } from "./event-types.ts";
 import type { EventSink, KronEvents, RecordTap } from "./events.ts";

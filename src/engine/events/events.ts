@@ -41,7 +41,7 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
  * - `RUN_SNOOZED`: The handler threw a `SnoozeError`, so the run is scheduled again. Has `retryAtMs`.
  * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`.
- * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason`, plus `termination` if
+ * - `RUN_CANCELLED`: The run was cancelled or replaced by a newer one, and is finished. Has `reason`, plus `termination` if
  *   an attempt was forcibly stopped.
  */
 export type RunEventType = TypesOf<"run">;
@@ -211,7 +211,7 @@ export interface KronEvents {
   log: [event: OutputEvent];
   /** A handler or module called `progress()`. */
   progress: [event: ProgressEvent];
-  /** The disk filled up (`false`), or is accepting writes again (`true`). */
+  /** Writes are being rejected (`false`), usually because the disk is full, or are being accepted again (`true`). */
   writable: [isWritable: boolean];
   /** Kron hit a fatal error and no longer accepts changes. If there's no listener, the error is logged rather than thrown. */
   error: [error: KronError];

@@ -13,8 +13,8 @@
  *
  * An app enforces timeouts and grace periods itself, and holds on to each result until the engine acknowledges that it's committed
  * (`app-protocol.ts`). Every message renews its lease. Leases are counted in once-a-second checks, so time that the engine spends suspended
- * or blocked doesn't count. An unresponsive app gets no new runs, and keeps its attempts past the lease only if the OS shows that its
- * process is CPU-bound or blocked, rather than suspended.
+ * or blocked doesn't count. An unresponsive app gets no new runs, and keeps its attempts past the lease only if its process is local
+ * and isn't known to be suspended, which we can only detect on Linux.
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";

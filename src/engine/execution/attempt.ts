@@ -178,7 +178,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
 
   /** Aborts an attempt. Its result is reported once it stops or its grace period expires. */
   abort(attempt: Attempt<Spec>, reason: AbortReason): void {
-    // An overdue attempt has already had its signal and grace period, so a further request from the user abandons it.
+    // An overdue attempt has already had its signal and grace period, so cancelling or replacing its run abandons it.
     const shouldAbandon = attempt.phase === "overdue" && reason !== "shutdown" && reason !== "lost";
     if (hasFinished(attempt) || (attempt.abortReason !== undefined && !shouldAbandon)) return;
     attempt.abortReason = reason;

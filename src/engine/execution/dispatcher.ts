@@ -86,7 +86,7 @@ export class Dispatcher {
     this.#isOpen = true;
   }
 
-  /** Stops starting attempts, even for runs that the state shows as running. The next leader records those runs as lost. */
+  /** Stops starting attempts, even for runs that the state shows as running. The next leader recovers those runs. */
   close(): void {
     this.#isOpen = false;
     this.prefetch.clear();

@@ -32,7 +32,7 @@ export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
   readonly spec: RunAttemptSpec;
   readonly startedMs: number;
   renewedMs: number;
-  /** `overdue`: it outlived its grace period and no longer uses a slot. `finishing`: its result is proposed but not yet committed. */
+  /** `overdue`: it outlived its grace period and gave up its shared slot. `finishing`: its result is proposed but not yet committed. */
   phase: "executing" | "overdue" | "finishing";
   /** Why the attempt was first asked to stop. */
   stopReason: Reason | undefined;
@@ -51,7 +51,7 @@ export interface LeaseTableDeps<Holder> {
   readonly results: ResultRecorder;
   readonly notificationContext: NotificationContext;
   readonly clock: Pick<Clock, "monotonicMs">;
-  /** The record for an attempt that is revoked without having been asked to stop. */
+  /** The record kind for an interrupted attempt. */
   readonly lostKind: LostKind;
   /** Called exactly once per lease, just before its phase becomes `finishing`. */
   readonly onFinishing?: (lease: Lease<Holder>) => void;

@@ -27,7 +27,7 @@ import type { Executor, LaneAddress, TaskRouter, TenantScope } from "./task-rout
 
 /** A job table with more rows than this is replaced once it's empty, to free its memory. */
 const maxRetainedRows = 2 ** 16;
-/** Empty tenants and routes are kept for reuse, and only swept once there are at least this many. */
+/** Empty tenants and routes are kept for reuse. At least this many are created before that triggers a sweep. */
 const minSweepCount = 256;
 
 /** A queue that has waiting or running jobs. */
@@ -131,7 +131,7 @@ export class Lanes {
 
   /**
    * Returns the lane whose first job the executor should start next. Queues take turns, and `#isBefore` decides within a queue. `isOpen`
-   * is called with the best lane of each of the executor's routes.
+   * only sees the best lane of each route in each queue.
    */
   next(executor: Executor, isOpen: (lane: Lane, executor: Executor) => boolean): Lane | undefined {
     if (this.#jobs.size === 0) return undefined;
@@ -331,7 +331,7 @@ export class Lanes {
       if (count > 0) yield [tenant, count, sinceMs];
   }
 
-  /** Returns a queue's due jobs without scanning them. For a single tenant, finding the oldest does take a scan. */
+  /** Counts a queue's due jobs without scanning them. For a single tenant, finding the oldest does take a scan. */
   backlogOf(queueName: string, scope?: TenantScope): Backlog {
     let count = 0;
     let oldestDueMs = Number.POSITIVE_INFINITY;

@@ -156,7 +156,6 @@ export class Scheduler implements SchedulerParts {
         if (outcome?.kind === "timer") this.#recordPauseWait(outcome.timerIndex);
         break;
       case Kind.TIMER_UPDATED:
-        // A task's job stays prefetched, because the entry that starts it may also update its options.
         if (outcome?.kind === "timer" && this.tasks.taskOf(outcome.timerIndex) === undefined)
           this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
         break;

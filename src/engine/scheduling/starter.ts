@@ -20,7 +20,7 @@ import type { Timeline } from "./timeline.ts";
 
 /** How many jobs the scheduler may handle without starting them before it yields to the event loop. */
 export const maxStepsPerPump = 500;
-/** The approximate size of a definition update record, without its payload. */
+/** The approximate size of a `TIMER_OPTIONS_INHERITED` record. */
 const updateBytes = 256;
 
 /** Starts the work in the lanes, for one leader's term. */

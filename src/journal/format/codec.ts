@@ -110,7 +110,7 @@ export function unpackValue(
   return decode(bytes, start, end);
 }
 
-/** Decodes bytes that passed the scan. An exception here means a bug in the scanner or the decoder, so callers don't handle it. */
+/** Decodes bytes that passed the scan. An exception here means a bug in the scanner or the decoder. */
 function decode(bytes: Uint8Array, start: number, end: number): unknown {
   if (hasByteOrderMark()) return unpackr.unpack(preserveByteOrderMarks(bytes.subarray(start, end))) as unknown;
   range.start = start;

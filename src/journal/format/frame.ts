@@ -121,7 +121,7 @@ export function frameBytes(bodyBytes: number): number {
 
 /**
  * Writes the header at `at`, stores its CRC in `header`, and returns the CRC. `bodyCrc` must already be set. `salt` is the segment's salt,
- * or 0 for sockets and for the segment header itself.
+ * or 0 outside a segment and for the segment header itself.
  */
 export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, salt: number): number {
   const view = viewOf(bytes);

@@ -19,8 +19,8 @@ function fillInflights(raft: Raft, to: number): void {
 }
 
 /**
- * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and `sendIfEmpty` is set, sends just
- * the commit index. Returns whether it sent anything.
+ * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and `sendIfEmpty` is set, sends
+ * just the commit index. Returns whether it sent anything.
  */
 export function sendAppend(raft: Raft, to: number, sendIfEmpty: boolean): boolean {
   const progress = raft.group.progressOf(to);

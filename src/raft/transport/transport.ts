@@ -58,7 +58,7 @@ export interface TransportOptions extends HandshakeContext {
 
 /** Timeout for an RPC to another node. */
 const rpcTimeoutMs = 30_000;
-/** How long to wait before notifying a removed node. It stops immediately, and may still have to respond to the removal request. */
+/** How long to wait before notifying a removed node. The notice stops it, and it may still have to respond to the removal request. */
 const removalNoticeMs = 2_000;
 const emptyBody = new Uint8Array(0);
 

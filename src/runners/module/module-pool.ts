@@ -1,4 +1,4 @@
-/** Runs modules in worker threads. Each execution is one piscina task, and each heap limit has its own piscina pool. */
+/** Runs modules in worker threads. Each execution is one piscina task, and different heap limits use separate piscina pools. */
 
 import { EventEmitter } from "node:events";
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";

@@ -163,7 +163,7 @@ export class AppAttempts {
     this.connect(near, { callbackOf: () => undefined, free: () => undefined });
   }
 
-  /** Continues attempts started by this process's own engine, after another process has become the leader. */
+  /** Continues attempts started by this process's own engine, after that engine has stopped leading. */
   adopt(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
       this.#timeouts.adopt(attempt);

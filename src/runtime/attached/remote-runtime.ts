@@ -4,8 +4,8 @@
  *
  * If the connection is lost, this process reconnects and registers its handlers again. Calls wait for that, since a deploy may be replacing
  * the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With `promote`, this process becomes the leader once
- * the log is free. Attempts keep running throughout (see `app-attempts.ts`). A supervised process is the exception: it aborts its attempts,
- * and exits unless it reconnects within `orphanTimeoutMs`.
+ * the log is free, unless the last leader was a server or supervisor. Attempts keep running throughout (see `app-attempts.ts`). A
+ * supervised process is the exception: it aborts its attempts, and exits unless it reconnects within `orphanTimeoutMs`.
  */
 
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
@@ -32,7 +32,7 @@ import { type AppCalls, AppConnection, AppHandlers, type DialedSocket } from "./
 import { spoolResults } from "./app-processes.ts";
 import type { RemoteEvents } from "./remote-events.ts";
 
-/** The state that a follower carries over when it becomes the leader. */
+/** The state that an attached app carries over when it becomes the leader. */
 export interface SuccessorState {
   readonly callbacks: ReadonlyMap<string, Callback>;
   /** The attempts that this process is running. */

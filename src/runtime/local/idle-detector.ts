@@ -6,7 +6,7 @@
  * - Other attempts may be doing work that we can't observe. They count as busy until no attempt has started or finished for `maxChecks`
  *   checks.
  *
- * Each time an attempt hits a limit, that limit is halved for its timer's later attempts.
+ * Each time an attempt hits `workMs` or `maxChecks`, that limit is halved for its timer's later attempts.
  */
 
 import { isHandlerTarget, type TimerDefinition } from "../../core/model/definition.ts";

@@ -50,8 +50,8 @@ const checkIntervalMs = 2_000;
 /** The check interval when there are no writes. It's long so that an idle runtime doesn't keep waking the machine. */
 const idleCheckIntervalMs = 300_000;
 /**
- * A recursive delete fails if a new file appears in the directory. We therefore write nothing until the directory has been missing for
- * `goneMs`, or what's left of it has been unchanged for `unchangedMs`.
+ * A recursive delete fails if a new file appears in the directory. The periodic check therefore waits, for up to `maxUnchangedMs`, until
+ * the directory has been missing for `goneMs` or what's left of it has been unchanged for `unchangedMs`.
  */
 const goneMs = 100;
 const unchangedMs = 600;

@@ -258,7 +258,7 @@ export interface FileLine {
   readonly isComplete: boolean;
 }
 
-/** Streams lines from `offset`, which must be the start of a line. Memory use is bounded regardless of file size. */
+/** Streams lines from `offset`, stopping early if a line is too long to buffer. Memory use is bounded regardless of file size. */
 export function* readLines(disk: Disk, path: string, offset = 0): Generator<FileLine> {
   const file = disk.openRead(path);
   try {

@@ -30,7 +30,7 @@ export interface AuditSummary {
   readonly end: ChainEnd | undefined;
   /** The size of a torn write at the end, left by a crash. The next startup moves it to a separate file. */
   readonly tornBytes: number;
-  /** Records in which the server reports that other records are missing. */
+  /** Records in which the server reports that other records may be missing. */
   readonly gaps: readonly Pick<AuditRecord, "seq" | "ts" | "reason">[];
   /** Whether some records failed to write and are still missing from the log. */
   readonly isBehind: boolean;

@@ -168,7 +168,7 @@ function readTokenText(
   return { text, isReadableByOthers: hasModes && (stats.mode & readableByOthers) !== 0 };
 }
 
-/** Returns the tokens in a data directory's token file, or undefined if it has none. Throws `KRON_TOKEN_INVALID`. */
+/** Returns the tokens in a data directory's token file, or undefined if there's no file. Throws `KRON_TOKEN_INVALID`. */
 export function readTokenFile(disk: Disk, directory: string): readonly Token[] | undefined {
   const path = join(directory, tokenFileName);
   let read: ReturnType<typeof readTokenText>;

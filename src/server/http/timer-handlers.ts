@@ -195,7 +195,7 @@ async function* streamPages<Item>(first: Page<Item>, rest: AsyncIterable<Page<It
   for await (const { items } of rest) yield items;
 }
 
-/** Attributes a manual run or a queue change to the token. A name in the request is appended, but can't replace it. */
+/** Attributes a change to the token. A name in the request is appended, but can't replace it. */
 function startedBy({ actor }: Identity, input: object): { readonly by: string } {
   const { by } = input as { readonly by?: string };
   return { by: by === undefined ? `token ${actor}` : `token ${actor} for ${by}` };

@@ -45,8 +45,8 @@ export interface OpenBackendOptions extends FileBackendOptions {
 /**
  * Opens the snapshot in `directory`, which the caller must have locked, and cleans up after interrupted writes.
  *
- * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` names the file), `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`, which includes LMDB
- * being requested but unavailable.
+ * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` names the file), `KRON_DATA_VERSION`, `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`,
+ * which includes LMDB being requested but unavailable.
  */
 export async function openSnapshotBackend(directory: string, options: OpenBackendOptions): Promise<SnapshotBackend> {
   const { disk, preference } = options;

@@ -1,5 +1,5 @@
 /**
- * Kills all child processes when this process exits, even if it's killed with SIGKILL.
+ * Kills supervised apps, commands, and module hosts when this process exits, even if it's killed with SIGKILL.
  *
  * A shell in its own session reads each child's process group from a pipe. When the pipe closes, it sends SIGTERM to the remaining
  * groups, waits out the grace period, sends SIGKILL, and exits. It starts with the first child, and is restarted if it dies. Windows has no
