@@ -64,7 +64,7 @@ async function upgrade(fleet: Fleet, mode: FleetMode): Promise<void> {
   }
 
   const [location = []] = fleet.locations;
-  if (mode !== "postgres") assert.ok((await nextKron("journal", "dump", ...location)).includes(newRecord));
+  assert.ok((await nextKron("journal", "dump", ...location)).includes(newRecord));
   assert.deepEqual(await fleet.finish(), []);
   await assert.rejects(first.start(), /KRON_DATA_VERSION/, "the old build can't open the data");
   for (const location of fleet.locations) {
