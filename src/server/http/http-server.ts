@@ -11,6 +11,7 @@ import type { NetworkAddress } from "../../core/options/option-parser.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
 import { checkIntegers } from "../../primitives/exact-json.ts";
+import { formatCount } from "../../text/format.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import { HttpError, toHttpError, WaitingCallers } from "./call.ts";
 import { admit, type GateDeps, OpenSessions } from "./gate.ts";
@@ -232,14 +233,13 @@ function installJsonParser(app: FastifyInstance): void {
     const bytes = body as Buffer;
     if (bytes.length === 0) done(null, undefined);
     else if (!isUtf8(bytes)) done(new HttpError(400, { error: "the body isn't valid UTF-8" }));
-    else if (isTooComplex(bytes))
-      done(new HttpError(400, { error: "the body has too many arrays and objects, or is nested too deeply" }));
     else {
       const text = bytes.toString("utf8");
       try {
+        checkComplexity(bytes);
         checkIntegers(text);
       } catch (error) {
-        done(error as KronError);
+        done(error as HttpError | KronError);
         return;
       }
       void parse(request, text, done);
@@ -247,8 +247,8 @@ function installJsonParser(app: FastifyInstance): void {
   });
 }
 
-/** Whether parsing this JSON would nest too deeply or take far more memory than the text itself. */
-function isTooComplex(bytes: Buffer): boolean {
+/** Throws a 400 if parsing this JSON would nest too deeply or take far more memory than the text itself. */
+function checkComplexity(bytes: Buffer): void {
   let depth = 0;
   let containers = 0;
   for (let at = 0; at < bytes.length; at += 1) {
@@ -260,7 +260,12 @@ function isTooComplex(bytes: Buffer): boolean {
       case 0x7b:
         depth += 1;
         containers += 1;
-        if (depth > maxDepth || containers > maxContainers) return true;
+        if (depth > maxDepth)
+          throw new HttpError(400, { error: `the body is nested more than ${maxDepth} levels deep` });
+        if (containers > maxContainers) {
+          const error = `the body has more than ${formatCount(maxContainers)} arrays and objects; split it into smaller batches`;
+          throw new HttpError(400, { error });
+        }
         break;
       case 0x5d:
       case 0x7d:
@@ -269,7 +274,6 @@ function isTooComplex(bytes: Buffer): boolean {
       default:
     }
   }
-  return false;
 }
 
 const quote = 0x22;

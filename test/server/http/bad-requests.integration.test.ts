@@ -25,7 +25,6 @@ interface BadRequest extends RequestOptions {
 }
 
 const timer = { name: "t", task: "send", every: "1h" };
-const tooComplex = /too many arrays and objects/;
 
 /** Each is sent verbatim on its own connection. */
 const badRequests: readonly BadRequest[] = [
@@ -99,7 +98,7 @@ const badRequests: readonly BadRequest[] = [
     token: "admin",
     body: "[".repeat(100_000) + "]".repeat(100_000),
     status: 400,
-    error: tooComplex,
+    error: /64 levels/,
   },
   {
     description: "half a million empty objects",
@@ -108,7 +107,7 @@ const badRequests: readonly BadRequest[] = [
     token: "admin",
     body: `[${"{},".repeat(500_000)}{}]`,
     status: 400,
-    error: tooComplex,
+    error: /300,000 arrays and objects/,
   },
   {
     description: "truncated JSON",
