@@ -20,14 +20,23 @@ export async function failuresScreen(): Promise<ScreenView> {
   return { title: "Failures", isComplete: list.isComplete, content: <Failures list={list} /> };
 }
 
-function Failures({ list: { count, groupCount, groups, isComplete } }: { readonly list: FailureList }): VNode {
+function Failures({ list }: { readonly list: FailureList }): VNode {
+  const { fromMs, count, groupCount, groups, isComplete } = list;
+  // Earlier errors are only listed while they're unresolved, and `count` excludes their runs. Some may be among the omitted groups.
+  const earlierCount = groups.filter((group) => group.lastAtMs < fromMs).length;
+  const recentCount = Math.min(count, groupCount - earlierCount);
   const openCount = groups.filter((group) => group.openCount > 0).length;
-  const openText = groupCount === 1 ? "It's unresolved." : `${pluralize(openCount, "is", "are")} unresolved.`;
+  const openText =
+    recentCount === 1 ? "It's unresolved." : `${pluralize(openCount - earlierCount, "is", "are")} unresolved.`;
   const description = sentences(
     count === 0
       ? isComplete && "No runs failed in the last 24 hours."
-      : `${isComplete ? "" : "At least "}${pluralize(count, "run")} failed in the last 24 hours (${pluralize(groupCount, "distinct error")}).`,
-    count > 0 && isComplete && (openCount === 0 ? "Nothing is left to retry." : openText),
+      : `${isComplete ? "" : "At least "}${pluralize(count, "run")} failed in the last 24 hours (${pluralize(recentCount, "distinct error")}).`,
+    count > 0 && isComplete && openCount === 0 && "Nothing is left to retry.",
+    isComplete && openCount > earlierCount && openText,
+    isComplete &&
+      earlierCount > 0 &&
+      `${pluralize(earlierCount, "earlier error is", "earlier errors are")} still unresolved.`,
     !isComplete && "Still checking…",
   );
   return (

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import type { Browser, Locator, Page, Request } from "playwright-core";
 import * as assert from "uvu/assert";
-import type { ProcessList } from "../../src/api/dashboard/responses.ts";
+import type { FailureList, ProcessList } from "../../src/api/dashboard/responses.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
@@ -139,6 +139,22 @@ test("shows unresponsive workers and cluster nodes", async () => {
     await pageRig.waitForText(text);
   await pageRig.assertAccessible();
   await page.unrouteAll();
+});
+
+test("counts errors from before the last 24 hours separately", async () => {
+  const atMs = shop.clock.nowMs();
+  const fromMs = atMs - 24 * 3_600_000;
+  const groups = [atMs, fromMs - 1, fromMs - 2].map((lastAtMs) => ({
+    ...{ key: String(lastAtMs), parts: ["no space"], errorName: "Error", count: 1, firstAtMs: lastAtMs, lastAtMs },
+    ...{ counts: [Number(lastAtMs === atMs)], timerGroups: [], timerGroupCount: 0, openCount: 1, openIds: [] },
+  }));
+  const json: FailureList = { atMs, fromMs, isComplete: true, count: 1, groupCount: 3, groups };
+  await page.route(/call=failure\.list/, (route) => route.fulfill({ json }));
+  await open("failures");
+  await pageRig.waitForText("1 run failed");
+  const text = (await page.locator("main").textContent()) ?? "";
+  await page.unrouteAll();
+  assert.match(text, "(1 distinct error). It's unresolved. 2 earlier errors are still unresolved.");
 });
 
 test("keeps jobs out of Timers, and elides the middle of a long ID", async () => {

@@ -104,8 +104,9 @@ export interface FailureGroup {
 /** The `failure.list` response. */
 export interface FailureList extends AggregatedResponse {
   readonly fromMs: number;
-  /** The total number of dead runs, including those in omitted groups. */
+  /** The number of dead runs since `fromMs`, including those in omitted groups. */
   readonly count: number;
+  /** Includes errors from before `fromMs` that are still unresolved, so it can exceed `count`. */
   readonly groupCount: number;
   /** Up to 100. Groups with unresolved failures come first, then the largest. */
   readonly groups: readonly FailureGroup[];
