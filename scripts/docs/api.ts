@@ -94,14 +94,27 @@ function renderInterface(symbol: ts.Symbol, node: ts.InterfaceDeclaration): stri
   );
 }
 
-/** The definition of a computed or deeply nested type is unreadable, so only the names of its members are shown. */
+/**
+ * A union of objects is listed one variant at a time. The definition of a computed or deeply nested type is unreadable, so only the names
+ * of its members are shown.
+ */
 function renderAlias(symbol: ts.Symbol, node: ts.TypeAliasDeclaration): string {
+  const head = `type ${symbol.name}${typeParametersOf(node)} =`;
+  if (ts.isUnionTypeNode(node.type) && node.type.types.filter(ts.isTypeLiteralNode).length > 1)
+    return blocks(docsOf(symbol), renderCode([head, ...variantLinesOf(node.type)]));
   const definition = textOf(node.type);
-  const declaration = `type ${symbol.name}${typeParametersOf(node)} = ${definition}`;
+  const declaration = `${head} ${definition}`;
   if (!/\b(keyof|infer|extends|typeof)\b|\{.*\{/.test(definition))
     return blocks(docsOf(symbol), renderCode([declaration]));
   const names = membersOf(checker.getDeclaredTypeOfSymbol(symbol)).map((member) => code(nameOf(member)));
   return blocks(docsOf(symbol), names.length > 1 ? `Members: ${names.join(", ")}` : "");
+}
+
+/** The variants as written in the source, with their docstrings but without implementation comments. */
+function variantLinesOf(union: ts.UnionTypeNode): string[] {
+  const leadingComments = union.getFullText().slice(0, union.getLeadingTriviaWidth());
+  const lines = (leadingComments + expand(union)).replace(/\breadonly (?=[\w$]+\??:)/g, "").split("\n");
+  return lines.filter((line) => !/^\s*(\/\/|$)/.test(line));
 }
 
 /** Documented methods get a heading each. All other members share a table. */
