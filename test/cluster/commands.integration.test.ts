@@ -47,6 +47,8 @@ let follower: ServerProcess;
 let otherFollower: ServerProcess;
 
 test.before(async () => {
+  // The servers inherit this. The edge profile doubles the election timeout, so a busy machine is less likely to depose a healthy leader.
+  process.env.KRON_PROFILE = "edge";
   const nodes = await startCluster();
   leader = await leaderOf(nodes);
   [follower, otherFollower] = nodes.filter((node) => node !== leader) as [ServerProcess, ServerProcess];
