@@ -31,8 +31,9 @@ export function checkIntegers(text: string): void {
   }
 }
 
+/** Whether the integer is printed with the same digits after it's parsed. */
 function isExact(digits: string): boolean {
-  return digits.length <= 20 && BigInt(Number(digits)) === BigInt(digits);
+  return String(Number(digits)) === digits;
 }
 
 // Some plain data can be stored in a data directory, but can't be sent over HTTP because JSON can't represent it.

@@ -12,10 +12,13 @@ test("parseExactJson() accepts exact integers, floats, and long digit runs insid
     '{"id":9007199254740992,"text":"9007199254740993 \\\\\\" 9007199254740993","share":0.1234567890123456789}';
   assert.equal(parseExactJson(text), JSON.parse(text));
   assert.equal(parseExactJson("[1e300,-9007199254740991]"), [1e300, -9007199254740991]);
+  assert.is(parseExactJson(JSON.stringify(2 ** 60)), 2 ** 60);
 });
 
 test("parseExactJson() rejects invalid JSON and integers that would be rounded", () => {
-  for (const digits of ["9007199254740993", "-9007199254740993", "18446744073709551615", "1".repeat(400)]) {
+  // A double holds this one exactly, but prints it as 1541815603606036500.
+  const snowflake = "1541815603606036480";
+  for (const digits of [snowflake, "9007199254740993", "-9007199254740993", "18446744073709551615", "1".repeat(400)]) {
     try {
       parseExactJson(`{"deep":[{"id":${digits}}]}`);
       assert.unreachable(digits);
