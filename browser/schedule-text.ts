@@ -99,7 +99,7 @@ export function describePolicies(definition: TimerDefinition): (readonly [string
     ["Retries", describeRetry(definition)],
     ["Timeout", timeoutMs === 0 ? "none" : formatExactDuration(timeoutMs)],
     ["After downtime", describeMisfire(definition)],
-    ["On overlap", isRecurring && overlapLabels[overlap]],
+    ["On overlap", isRecurring && overlapLabels[schedule.kind === "cron" && overlap === "delay" ? "skip" : overlap]],
     ["On DST change", schedule.kind === "cron" && describeDstPolicy(schedule)],
   ];
 }

@@ -93,9 +93,9 @@ export interface ServerStatus {
   readonly leaderId: number | undefined;
   readonly leaderHttp: string | undefined;
   readonly role: "Leader" | "Follower" | "Candidate" | "Learner" | "Shutdown";
-  /** Only `ready` accepts writes. */
+  /** `/readyz` succeeds only while this is `ready`. */
   readonly state: "starting" | "ready" | "no-quorum" | "read-only" | "draining" | "failed";
-  /** Why the server isn't accepting writes, if it isn't. */
+  /** Why the server isn't ready, if it isn't. */
   readonly reason: string | undefined;
   readonly version: string;
   readonly startedAtMs: number;

@@ -1,6 +1,5 @@
 /**
- * Reads a journal without taking the lock, for `kron journal`, `kron doctor`, and backups. A writer may be active, so a growing file or an
- * incomplete last frame isn't an error.
+ * Reads a journal without taking the lock. A writer may be active, so a growing file or an incomplete last frame isn't an error.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -70,8 +69,8 @@ export interface ReadOptions {
 const maxRereads = 3;
 
 /**
- * Calls `onEntry` for every valid entry, in order, and returns how the journal ends. Throws `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`,
- * or a disk error.
+ * Calls `onEntry` for each requested entry, in order, stopping at the first damaged one, and returns how the journal ends. Throws
+ * `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
 export function readJournal(
   directory: string,

@@ -67,7 +67,7 @@ const healthTones = { ok: "good", behind: "warn", unresponsive: "bad" } as const
   string
 >;
 
-/** Prints one row per node. Columns that only the leader knows are blank on followers. */
+/** Prints one row per node. Columns that only the leader knows are blank if it can't be reached. */
 function printNodes(output: CommandContext["output"], { nodeId, nodes }: ClusterView): void {
   const headings = ["NODE", "ROLE", "HEALTH", "TERM", "MATCH", "LAG", "CLOCK", "ADDRESS", "HTTP"];
   printTable(output, {

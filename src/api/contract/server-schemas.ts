@@ -19,7 +19,7 @@ import {
 import { errorInfo } from "./timer-schemas.ts";
 
 const serverState = oneOf(["starting", "ready", "no-quorum", "read-only", "draining", "failed"]);
-const reason = nullable(string("Why the server isn't accepting writes"));
+const reason = nullable(string("Why the server isn't ready"));
 
 const clusterNode = object({
   id: integer("The node's ID in the cluster"),

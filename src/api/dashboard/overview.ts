@@ -1,4 +1,4 @@
-/** Implements `overview`: what's coming up for a tenant's timers. The `health` operation has the issues. */
+/** Implements `overview`: what's coming up for a tenant's timers. Issues come from the `health` operation. */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { newestRun } from "../../core/model/history.ts";

@@ -511,7 +511,7 @@ export function roleMetrics(isReady: boolean, isLeader: boolean): Metric[] {
 
 /** Returns the readiness gauge, the only role metric that tenants can see. */
 export function readyMetric(isReady: boolean): Metric {
-  return gauge("kron_ready", "Whether this process accepts writes.", isReady);
+  return gauge("kron_ready", "Whether this process is ready.", isReady);
 }
 
 /** Returns the standard process metrics that Prometheus client libraries export. */

@@ -15,9 +15,9 @@ import { RunCounters } from "./run-counters.ts";
 
 /** A server's status. */
 export interface ApiStatus {
-  /** Only `ready` accepts writes. */
+  /** `/readyz` succeeds only while this is `ready`. */
   readonly state: "starting" | "ready" | "no-quorum" | "read-only" | "draining" | "failed";
-  /** A human-readable reason why the server isn't accepting writes, if it isn't. */
+  /** Why the server isn't ready, if it isn't. */
   readonly reason: string | undefined;
   readonly role: "leader" | "follower" | "learner";
   readonly leaderId: number | null;
@@ -46,7 +46,7 @@ export interface ApiMetrics {
   readonly events: Readonly<Record<string, number>>;
   /** Occurrences that were missed or skipped. */
   readonly missedOccurrences: number;
-  /** Time from the scheduled instant to the start of the first attempt, in seconds. */
+  /** Time from the due time, after jitter, to the start of the first attempt, in seconds. */
   readonly latenessSeconds: Histogram;
   /** Attempt durations, in seconds. */
   readonly attemptSeconds: Histogram;

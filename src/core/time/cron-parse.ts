@@ -11,7 +11,7 @@ export const minYear = 1970;
 /** The latest year that a schedule can specify or reach. */
 export const maxYear = 9999;
 
-/** Listing every second, minute, and hour takes about 500 characters. */
+/** Listing every second, minute, and hour takes about 400 characters. */
 const maxExpressionLength = 1000;
 
 const nicknames: ReadonlyMap<string, string> = new Map([

@@ -1,6 +1,6 @@
 /** A cluster's status, as reported by one of its nodes. */
 
-/** One node's status. Fields that only the leader knows are null when another node responds. */
+/** One node's status. Fields that only the leader knows are null in a follower's own view. */
 export interface NodeView {
   readonly id: number;
   /** Its `cluster.id` or `--node-id`, if it has one. */

@@ -48,9 +48,7 @@ function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBy
     }),
     line({
       "start delay":
-        p50Ms === null || p99Ms === null
-          ? "no runs in the last minute"
-          : `p50 ${formatMs(p50Ms)}, p99 ${formatMs(p99Ms)}`,
+        p50Ms === null || p99Ms === null ? "no recent samples" : `p50 ${formatMs(p50Ms)}, p99 ${formatMs(p99Ms)}`,
       "clock stepped": lastAtMs !== null &&
         lastDeltaMs !== null && [`${formatClockSkew(lastDeltaMs)} at ${clockTime(lastAtMs, zone)}`, "warn"],
     }),
@@ -122,14 +120,14 @@ function processTable(
   return [heading(title, columns, formatCount(list.length)), headers, ...lines];
 }
 
-/** Renders the Cluster view, as seen by the connected node. */
+/** Renders the Cluster view. */
 export function clusterRows({ stats }: Model, columns: number): Row[] {
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   const { cluster } = stats.status;
   if (cluster === null) return [row(), row(["  Not part of a cluster.", "dim"])];
   const { nodeId, leaderId, term, commitIndex, appliedIndex, nodes } = cluster;
   const leader: Span = leaderId === null ? ["no leader", "bad"] : [`led by node ${leaderId}`, "good"];
-  const hint = "  Connect to the leader to see every node's health and replication lag.";
+  const hint = "  Node health and replication lag are reported by the leader.";
   return [
     heading("Cluster", columns, `${formatCount(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
     row(

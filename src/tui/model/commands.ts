@@ -417,7 +417,7 @@ const goTo = (name: string, view: ViewName, description: string): PaletteEntry =
 });
 const sortBy = (sort: TimerSort): PaletteEntry => ({
   name: `sort ${sort}`,
-  description: `sort timers by ${sort}`,
+  description: `sort timers by ${sort === "next" || sort === "last" ? `${sort} run` : sort}`,
   run: (model) => ({
     model: { ...switchView(model, "timers"), timers: resetList(model.timers, { sort }) },
     effects: noEffects,
