@@ -37,7 +37,7 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
     if (change === undefined) continue;
     // Timers that run throughout the day aren't worth mentioning.
     const affected = timers
-      .filter(({ schedule }) => resolveDstPolicy(schedule.expression, "vixie") === "fixed")
+      .filter(({ schedule }) => schedule.kind === "cron" && resolveDstPolicy(schedule.expression, "vixie") === "fixed")
       .map(({ id, schedule }) => ({
         id,
         effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
