@@ -298,6 +298,10 @@ class RetryLoop {
     const mayHaveExecuted =
       isOutcomeUnknown || (errorBody.code === undefined && (response.status === 502 || response.status === 504));
     if (mayHaveExecuted && this.#request.method !== "GET") this.mayHaveApplied = true;
+    if (mayHaveExecuted && !this.#request.isRepeatable) {
+      this.#link.moveOnFrom(to);
+      throw new KronError("KRON_DISCONNECTED", `The proxy at ${formatAddress(to)} returned status ${response.status}`);
+    }
     if (errorBody.error === "not_leader") await this.#onRedirect(to, errorBody);
     else if (isOutcomeUnknown || (transientStatuses.has(response.status) && isTransientCode(errorBody.code))) {
       this.#link.moveOnFrom(to);

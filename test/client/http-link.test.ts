@@ -313,6 +313,18 @@ test("treats a KRON_OUTCOME_UNKNOWN response like a lost response", async () => 
   assert.equal([failure.code, lost.received.length, other.received.length], ["KRON_OUTCOME_UNKNOWN", 2, 1]);
 });
 
+test("treats a proxy's 502 or 504 like a lost response", async () => {
+  for (const status of [502, 504]) {
+    const proxy = await serve(() => ({ status, text: "<html>Gateway error</html>" }));
+    const other = await serve(() => ({ json: "done" }));
+    assert.is(await linkTo(proxy.address, other.address).request({ ...post, isRepeatable: true }), "done");
+    const link = linkTo(proxy.address, other.address);
+    const failure = await failureOf(link.request(post));
+    assert.equal([failure.code, proxy.received.length, other.received.length], ["KRON_OUTCOME_UNKNOWN", 2, 1]);
+    assert.is(await link.request(post), "done", "the next request goes to the other address");
+  }
+});
+
 test("retries even a non-repeatable request when the node is catching up", async () => {
   const replies: Reply[] = [{ status: 503, json: { error: "…", code: "KRON_NODE_BEHIND" } }, { json: "done" }];
   const server = await serve(() => replies.shift());
