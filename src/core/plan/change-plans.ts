@@ -10,7 +10,7 @@ import { splitScopedId } from "../model/ids.ts";
 import { wellFormed } from "../model/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
 import { CancelMode, Kind, type LogRecord, type RunTriggered } from "../model/record.ts";
-import { policyOptions } from "../options/option-table.ts";
+import { isInherited, policyOptions, withOwnPriority } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
 import { isOneShot } from "./recurrence.ts";
 import { type PlanContext, planMissedOccurrences } from "./schedule-plan.ts";
@@ -91,9 +91,8 @@ export function planPrioritize(priority: number): ChangePlan {
       throw stateError(state, timerIndex, "prioritize", "it's a recurring timer", "Use update to change its priority");
     }
     requireUnfinished(state, timerIndex, "prioritize");
-    const inheritedOptions = (before.inheritedOptions ?? 0) & ~policyOptions.priority.inheritBit;
-    if (before.priority === priority && inheritedOptions === (before.inheritedOptions ?? 0)) return [];
-    const definition = encodeDefinition({ ...before, priority, inheritedOptions });
+    if (before.priority === priority && !isInherited(before, policyOptions.priority)) return [];
+    const definition = encodeDefinition(withOwnPriority(before, priority));
     const { timers } = state;
     return [[Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, -1, timers.payload(timerIndex) ?? null]];
   };

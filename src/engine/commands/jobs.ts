@@ -12,7 +12,7 @@ import { atomicBatch, Kind, type TimerCreated, type TimerUpdated } from "../../c
 import { parseTags } from "../../core/model/tags.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
-import { policyOptions } from "../../core/options/option-table.ts";
+import { withOwnPriority } from "../../core/options/option-table.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -247,8 +247,7 @@ export class Jobs {
     if (!isPrefetched && !hasPendingRun(data, timerIndex)) return job;
     const { priority = 0 } = taskDefaults.of(timerIndex).definition;
     if (priority >= (taskDefaults.fill(job, tenantOf(job.id)).definition.priority ?? 0)) return job;
-    const inheritedOptions = (job.definition.inheritedOptions ?? 0) & ~policyOptions.priority.inheritBit;
-    const definition = { ...job.definition, priority, inheritedOptions };
+    const definition = withOwnPriority(job.definition, priority);
     return { definition, key: definitionKey(definition) };
   }
 

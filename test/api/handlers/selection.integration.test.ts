@@ -199,6 +199,19 @@ test("resume records paused occurrences as missed unless catchUp is set, and run
   );
 });
 
+test("prioritize works on a job that inherits no other options", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  await rig.add("callback", { after: "1h" });
+  const options = { retry: false, timeout: "1m", grace: "1s", expect: { within: "2h" }, onDead: "cleanup" } as const;
+  await rig.add("task", { task: "mail", after: "1h", ...options });
+  const input = { action: "prioritize", all: true, priority: -3 } as const;
+  equal(await changedIds(service, input), ["callback", "task"]);
+  equal([rig.view("callback").options.priority, rig.view("task").options.priority], [-3, -3]);
+  equal(await changedIds(service, input), []);
+  assertLogVerifies(rig.store.entries());
+});
+
 test("repeating a request ID creates no extra runs", async () => {
   const { service, rig } = await shop();
   const input = { action: "trigger", prefix: "report:", requestId: "r" } as const;

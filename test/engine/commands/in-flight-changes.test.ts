@@ -108,6 +108,14 @@ test("concurrent requests for one job keep the most urgent priority", async () =
   assert.is(rig.view("a").options.priority, -5);
 });
 
+test("a request that inherits no other options keeps the most urgent priority too", async () => {
+  const rig = new EngineRig();
+  const options = { retry: false, timeout: "1m", grace: "1s", expect: { within: "2h" }, onDead: "cleanup" };
+  await rig.settle(enqueue(rig, "a", { priority: -5 }));
+  await rig.settle(enqueue(rig, "a", options, "coalesce"));
+  assert.is(rig.view("a").options.priority, -5);
+});
+
 test("an edit of a finished job isn't lost to a concurrent eviction", async () => {
   const rig = new EngineRig({ limits: { maxEvictable: 1 } });
   const payloads = recordPayloads(rig);
