@@ -226,7 +226,8 @@ export async function tenantStats(
   const counts = { timers: 0, running: 0, waiting: 0 };
   await scanTimers(runtime, (timerIndex) => {
     if (timers.tenantOf(timerIndex) !== tenant) return;
-    const isDue = timers.status.get(timerIndex) === Status.ACTIVE && timers.nextAtMs.get(timerIndex) <= nowMs;
+    const nextAtMs = timers.nextAtMs.get(timerIndex);
+    const isDue = timers.status.get(timerIndex) === Status.ACTIVE && nextAtMs !== 0 && nextAtMs <= nowMs;
     counts.timers += 1;
     counts.running += timers.runningRuns.get(timerIndex);
     counts.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);

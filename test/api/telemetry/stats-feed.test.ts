@@ -1,5 +1,6 @@
 import { equal, is } from "uvu/assert";
 import type { RuntimeStats } from "../../../src/api/contract/results.ts";
+import { tenantStats } from "../../../src/api/telemetry/server-stats.ts";
 import { sendStats } from "../../../src/api/telemetry/stats-feed.ts";
 import { FakeStream, ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -110,6 +111,14 @@ test("a slow subscriber gets current stats instead of a backlog", async () => {
   await service.rig.clock.advance("1s");
   is(stream.items.length, 2);
   is(last(stream).totals.started, 10);
+});
+
+test("a tenant's waiting count leaves out timers that have no due time", async () => {
+  const { rig, runtime } = new ServiceRig();
+  await rig.add("boot", { cron: "@reboot" });
+  await rig.add("unclaimed", { task: "mail", after: 0 });
+  await rig.clock.advance("1s");
+  is((await tenantStats(runtime, null, [])).waiting, 1);
 });
 
 test.run();
