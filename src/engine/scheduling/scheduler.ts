@@ -156,8 +156,7 @@ export class Scheduler implements SchedulerParts {
         if (outcome?.kind === "timer") this.#recordPauseWait(outcome.timerIndex);
         break;
       case Kind.TIMER_UPDATED:
-        if (outcome?.kind === "timer" && this.tasks.taskOf(outcome.timerIndex) === undefined)
-          this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
+        if (outcome?.kind === "timer") this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
         break;
       case Kind.ALL_PAUSED:
       case Kind.ALL_RESUMED: {

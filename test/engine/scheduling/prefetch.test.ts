@@ -121,6 +121,31 @@ for (const isMovedNext of [false, true]) {
   });
 }
 
+test("a prefetched job that's updated to another task waits for a process that has that task", async () => {
+  const { rig } = await rigWithJobs(10);
+  rig.log.release();
+  const registration = { ...rig.registrationOf("job-5", { task: "print", after: 0 }), intent: "edit" } as const;
+  await rig.settle(rig.commands.scheduleWithLock("job-5", () => registration));
+  await rig.clock.advance("1s");
+  const print = new Work(rig, 1);
+  rig.task("print", print.run);
+  await rig.clock.advance("1m");
+  assert.equal(
+    print.contexts.map(({ timerId, attempt }) => [timerId, attempt]),
+    [["job-5", 1]],
+  );
+  assertLogVerifies(rig.store.entries());
+});
+
+test("a prefetched job that's updated to a lower priority goes behind the others", async () => {
+  const { rig, work } = await rigWithJobs(10);
+  rig.log.release();
+  const registration = rig.registrationOf("job-5", { task: "work", after: 0, priority: 1 });
+  await rig.settle(rig.commands.scheduleWithLock("job-5", () => ({ ...registration, intent: "edit" })));
+  await rig.clock.advance("1m");
+  assert.is(work.contexts.at(-1)?.timerId, "job-5");
+});
+
 test("doesn't prefetch jobs that can't afford an interruption", async () => {
   for (const setup of [{ retry: false }, { taskRetry: false }] as const) {
     const { rig } = await rigWithJobs(1, setup);
