@@ -67,13 +67,16 @@ class PastAggregate implements Aggregate {
   readonly #shared = new Map<GroupKey, PastRow>();
   readonly #grouping: TimerGrouping;
   readonly #stepMs: number;
+  /** No window that uses this aggregate starts before this. */
+  readonly #sinceMs: number;
   /** No window that uses this aggregate extends this far. */
   readonly #untilMs: number;
   readonly #match: string | undefined;
 
-  constructor(grouping: TimerGrouping, stepMs: number, untilMs: number, match: string | undefined) {
+  constructor(grouping: TimerGrouping, stepMs: number, sinceMs: number, untilMs: number, match: string | undefined) {
     this.#grouping = grouping;
     this.#stepMs = stepMs;
+    this.#sinceMs = sinceMs;
     this.#untilMs = untilMs;
     this.#match = match?.toLowerCase();
   }
@@ -116,12 +119,11 @@ class PastAggregate implements Aggregate {
     if (row.marks.length > 2 * maxMarks) row.marks = undefined;
   }
 
-  /**
-   * Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. Only the last 1,000 steps are filled.
-   */
+  /** Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. Skips those that no window shows. */
   #spread(counts: Map<number, number>, first: number, last: number, count: number): void {
     const upTo = (step: number): number => Math.ceil((count * (step - first)) / (last - first + 1));
-    for (let step = Math.max(first, last - 1_000); step <= last; step++)
+    const lastShown = Math.min(last, Math.floor(this.#untilMs / this.#stepMs));
+    for (let step = Math.max(first, Math.floor(this.#sinceMs / this.#stepMs)); step <= lastShown; step++)
       increment(counts, step, upTo(step + 1) - upTo(step));
   }
 }
@@ -186,7 +188,7 @@ export async function timeline(
   const sinceMs = floorToMultiple(window.fromMs, quarterMs);
   const key = ["timeline", prefixes, stepMs, wanted, sinceMs, match];
   const incremental = cached(engine, tenant, key, () => {
-    const past = new PastAggregate(grouping, stepMs, toMs + quarterMs, match);
+    const past = new PastAggregate(grouping, stepMs, sinceMs, toMs + quarterMs, match);
     return new IncrementalAggregate(past, { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
   });
   const { aggregate } = incremental;

@@ -238,6 +238,19 @@ test("shows downtime along with the occurrences missed during it", async () => {
   assert.equal((await shop.query("run.explain", { id: "feed" })).downtime, downtimes[0]);
 });
 
+test("a short timeline shows missed occurrences at any point in a long outage", async () => {
+  const shop = new Shop();
+  await shop.add("feed", { cron: "* * * * *", misfire: "skip" });
+  await shop.restart(day);
+  await shop.add("feed", { cron: "* * * * *", misfire: "skip" });
+  await shop.rig.clock.advance("1m");
+  for (const hours of [1, 12, 22]) {
+    const { all } = await shop.query("timeline", { since: startMs + hours * hour, span: "1h" });
+    const { missed = 0 } = sums(all);
+    assert.ok(missed === 60 || missed === 61, `${missed} missed after ${hours} hours`);
+  }
+});
+
 test("occurrences missed during a pause aren't on the timeline", async () => {
   const shop = new Shop();
   await shop.add("feed", { cron: "0 * * * *" });
