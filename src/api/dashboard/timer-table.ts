@@ -174,7 +174,7 @@ class SummaryCollector {
   /** Returns whether the timer may have a row of its own. */
   add(timerIndex: number, groupKey: GroupKey | undefined): boolean {
     const state = this.#state;
-    if (groupKey?.kind === "task" || (!isDead(state, timerIndex) && !isAlive(state, timerIndex))) return false;
+    if (isOmitted(state, timerIndex, false)) return false;
     this.#count(this.#counts, timerIndex);
     if (!this.#isGrouped || groupKey === undefined) return true;
     const { schedule } = state.definitionOf(timerIndex);

@@ -99,6 +99,16 @@ test("timer.table can omit jobs, and finished timers that need no attention", as
   equal((await page(service, { omitJobs: true, state: ["completed", "dead"] })).ids, "fine once");
 });
 
+test("timer.table with a summary omits tasks' jobs, with or without a tenant", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("job", { task: "mail", after: "1h" });
+  await service.rig.add("digest", { task: "mail", every: "1h" });
+  for (const scope of [{ tenant: "" }, {}, { tenant: "", ids: ["job", "digest"] }]) {
+    const { ids, summary } = await page(service, { ...scope, summary: true });
+    equal([ids, summary?.counts.all], ["digest", 1]);
+  }
+});
+
 test("timer.table sorts by finish time and duration, with unfinished timers last", async () => {
   const service = await withTenTimers();
   const wait = (ms: number) => () => new Promise<void>((resolve) => service.rig.clock.wakeAfter(ms, resolve));
