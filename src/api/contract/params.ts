@@ -123,7 +123,10 @@ export interface SelectionOptions {
   readonly priority?: number | undefined;
 }
 
-/** The result of `changeSelection`. */
+/**
+ * The result of `changeSelection`. If Kron had to resend an atomic change that had already been applied, the counts cover only the runs
+ * that it triggered or retried, so they're 0 for other actions. See docs/limits.md.
+ */
 export interface SelectionResult {
   readonly action: SelectionAction;
   readonly isDryRun: boolean;
@@ -135,9 +138,12 @@ export interface SelectionResult {
   readonly skippedCount: number;
   /** The number of timers left unchanged because of `limit`. */
   readonly remainingCount: number;
-  /** The `cursor` for the remaining timers, if any. May be absent if Kron had to resend the request. */
+  /** The `cursor` for the remaining timers, if any. Absent if Kron resent an atomic change that had already been applied. */
   readonly next?: string | undefined;
-  /** Every timer listed in `ids` or changed atomically, plus the first 100 others. May be empty if Kron had to resend the request. */
+  /**
+   * Every timer listed in `ids` or changed atomically, plus the first 100 others. Empty if Kron resent an atomic change that had already
+   * been applied.
+   */
   readonly timers: readonly SelectedTimer[];
 }
 
