@@ -404,6 +404,11 @@ function fingerprintFiles({ certPath, keyPath, caPath }: CredentialFiles): strin
 }
 
 function fingerprintFile(path: string): string {
-  const stats = statSync(path, { throwIfNoEntry: false, bigint: true });
-  return stats === undefined ? "none" : `${stats.ino}:${stats.size}:${stats.mtimeNs}:${stats.ctimeNs}`;
+  try {
+    const stats = statSync(path, { bigint: true });
+    return `${stats.ino}:${stats.size}:${stats.mtimeNs}:${stats.ctimeNs}`;
+  } catch {
+    // This counts as a change, so the caller tries to read the file and logs why it can't.
+    return "unreadable";
+  }
 }

@@ -1,6 +1,6 @@
 /** TLS versions, client certificates, and certificate renewal on a running server. */
 
-import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,6 +14,7 @@ import {
   watchCredentials,
 } from "../../../src/server/http/node-server.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { quiet } from "../../support/quiet.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
@@ -115,6 +116,32 @@ test("reloads renewed certificates while running and ignores invalid ones", asyn
     assert.equal(current().cert, pem("renewed"));
     stop();
   });
+  rmSync(directory, { recursive: true });
+});
+
+test("keeps the old certificate while its path can't be resolved, and logs the error once", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "kron-tls-"));
+  const files = { ...filesOf("server"), certPath: join(directory, "cert.pem") };
+  const linkTo = (target: string): void => {
+    rmSync(files.certPath, { force: true });
+    symlinkSync(target, files.certPath);
+  };
+  const clock = new VirtualClock();
+  const errors: object[] = [];
+  const logger = { ...quiet, error: (fields: object) => void errors.push(fields) };
+  const renewed: Credentials[] = [];
+  linkTo(pathOf("server"));
+  const current = currentCredentials(files, { clock, logger: quiet });
+  const stop = watchCredentials(files, (credentials) => renewed.push(credentials), { clock, logger });
+  // A link to itself fails with ELOOP, even for root.
+  linkTo(files.certPath);
+  await clock.advance(60_000);
+  assert.equal([errors.length, renewed.length], [1, 0]);
+  assert.equal(current().cert, pem("server"));
+  linkTo(pathOf("server"));
+  await clock.advance(60_000);
+  assert.equal([errors.length, renewed.length], [1, 1]);
+  stop();
   rmSync(directory, { recursive: true });
 });
 
