@@ -100,8 +100,12 @@ export class AppSockets {
     const shared = this.#sockets.get(key);
     if (shared === undefined) return;
     shared.cancelClose?.();
-    if (shared.path !== undefined && isSameFile(shared.path, spareName(shared.path)))
-      rmSync(shared.path, { force: true });
+    try {
+      if (shared.path !== undefined && isSameFile(shared.path, spareName(shared.path)))
+        rmSync(shared.path, { force: true });
+    } catch {
+      // The path has become inaccessible. If that persists, the app gets the real error when it next listens.
+    }
     // Closing also deletes the spare name, because that's what the socket is bound to.
     shared.socket.close();
     this.#sockets.delete(key);

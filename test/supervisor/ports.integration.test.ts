@@ -1,12 +1,14 @@
 /** Instances of an app share its port, and a reload drops no connections. */
 
 import { once } from "node:events";
-import { readdirSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { createServer, get } from "node:http";
 import { connect } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
+import { AppSockets } from "../../src/supervisor/app-sockets.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
@@ -177,6 +179,21 @@ test("a reload closes HTTP/2 sessions after their streams finish, and server.clo
   await until(() => !isAlive(supervised.appPids[0] ?? 0), "the old process has exited");
   await supervised.line(/closed undefined/);
   await supervised.stop();
+});
+
+test("closes an unused Unix socket even if its path can't be resolved", async () => {
+  const directory = scratchDirectory();
+  const path = join(directory, "app.sock");
+  const binding = [path, -1, -1, 0] as const;
+  const clock = new VirtualClock();
+  const sockets = new AppSockets(clock, () => false);
+  assert.ok(sockets.acquire(binding));
+  sockets.release(binding, "ended");
+  // A link to itself fails with ELOOP, even for root.
+  rmSync(path);
+  symlinkSync(path, path);
+  await clock.advance("1m");
+  assert.equal(readdirSync(directory), ["app.sock"], "closing deletes the spare name");
 });
 
 test.after(killAllSupervisors);
