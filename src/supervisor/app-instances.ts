@@ -32,6 +32,8 @@ export interface InstanceView {
   readonly restarts: number;
 }
 
+type RolloutKind = "reload" | "reload-or-restart" | "restart";
+
 /** All instances of an app. */
 export class AppInstances {
   readonly #options: AppInstancesOptions;
@@ -39,9 +41,10 @@ export class AppInstances {
   #isAwaited = false;
   #isStopping = false;
   #hasFailed = false;
-  /** The reload or restart in progress, and the next one, which is shared by all requests made in the meantime. */
+  /** The reload or restart in progress. */
   #rollout: Promise<void> | undefined;
-  #nextRollout: Promise<void> | undefined;
+  /** Requests made in the meantime share a rollout only with others of the same kind. */
+  readonly #queuedRollouts = new Map<RolloutKind, Promise<void>>();
 
   constructor(options: AppInstancesOptions) {
     this.#options = options;
@@ -82,11 +85,11 @@ export class AppInstances {
 
   /**
    * Performs a rolling reload, waiting for each instance to become ready before moving on. Rejects with `KRON_APP_FAILED` at the first one
-   * that doesn't, in which case it and the remaining instances keep their old processes. Calls made during a reload or restart share one
-   * follow-up. With `mayRestart`, an instance is restarted instead if its new process can't run alongside the old one.
+   * that doesn't, in which case it and the remaining instances keep their old processes. Identical calls made during a reload or restart
+   * share one follow-up. With `mayRestart`, an instance is restarted instead if its new process can't run alongside the old one.
    */
   reload(mayRestart = false): Promise<void> {
-    return this.#roll((driver) =>
+    return this.#roll(mayRestart ? "reload-or-restart" : "reload", (driver) =>
       driver.reload().catch((error: unknown) => {
         if (mayRestart && isBlocked(error)) return this.#restartInstead(driver);
         throw error;
@@ -96,7 +99,7 @@ export class AppInstances {
 
   /** Stops and starts each instance in turn. Rejects like `reload`. */
   restart(): Promise<void> {
-    return this.#roll((driver) => driver.restart());
+    return this.#roll("restart", (driver) => driver.restart());
   }
 
   /** Disables automatic restarts and stops any instances that aren't ready. The rest keep running until `stop`. */
@@ -143,20 +146,21 @@ export class AppInstances {
     await driver.restart();
   }
 
-  #roll(replace: (driver: ChildDriver) => Promise<void>): Promise<void> {
+  #roll(kind: RolloutKind, replace: (driver: ChildDriver) => Promise<void>): Promise<void> {
     if (this.#rollout === undefined) {
       this.#rollout = this.#rollEach(replace).finally(() => {
         this.#rollout = undefined;
       });
       return this.#rollout;
     }
-    this.#nextRollout ??= this.#rollout
-      .catch(() => undefined)
-      .then(() => {
-        this.#nextRollout = undefined;
-        return this.#roll(replace);
-      });
-    return this.#nextRollout;
+    const rollNext = (): Promise<void> => {
+      this.#queuedRollouts.delete(kind);
+      // If another kind was queued first, it has just started, so this queues again.
+      return this.#roll(kind, replace);
+    };
+    const queued = this.#queuedRollouts.get(kind) ?? this.#rollout.then(rollNext, rollNext);
+    this.#queuedRollouts.set(kind, queued);
+    return queued;
   }
 
   /** Instances that exited on their own are started last. They may exit again immediately, so we don't wait for them. */

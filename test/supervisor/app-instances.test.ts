@@ -67,6 +67,44 @@ test("reloads requested during a reload are coalesced into one more", async () =
   assert.equal(rig.counts(), [3]);
 });
 
+test("a restart queued behind a reload still stops the old process first", async () => {
+  const rig = await Rig.ready(1);
+  const all = [rig.instances.reload(), rig.instances.reload(), rig.instances.restart()];
+  await rig.ready(0);
+  await rig.ready(0);
+  assert.equal([rig.counts(), rig.signals()], [[3], [["term"]]]);
+  await rig.exit(0);
+  await rig.ready(0);
+  await Promise.all(all);
+  assert.equal(rig.counts(), [4]);
+});
+
+test("a reload queued behind a restart still starts the new process first", async () => {
+  const rig = await Rig.ready(1);
+  const all = [rig.instances.reload(), rig.instances.restart(), rig.instances.reload()];
+  await rig.ready(0);
+  await rig.exit(0);
+  const [restarted] = rig.signals();
+  await rig.ready(0);
+  assert.equal([rig.counts(), restarted], [[4], []]);
+  await rig.ready(0);
+  await Promise.all(all);
+});
+
+test("each queued reload keeps its own mayRestart", async () => {
+  const rig = await Rig.ready(1);
+  void rig.instances.reload();
+  const [old] = rig.signals();
+  const strict = rig.instances.reload(false).catch((error: KronError) => error.code);
+  rig.instances.reload(true).catch(() => undefined);
+  await rig.ready(0);
+  const blocked = { code: 1, signal: undefined, isFailure: true, isBlocked: true };
+  await rig.exit(0, blocked);
+  assert.equal([await strict, old], ["KRON_APP_FAILED", []]);
+  await rig.exit(0, blocked);
+  assert.equal(old, ["term"]);
+});
+
 test("restart() stops each process before starting its replacement", async () => {
   const rig = await Rig.ready(1);
   const restarted = rig.instances.restart();
