@@ -3,7 +3,8 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { kron, kronJson } from "../bin/command-line.ts";
+import { markAsCopy } from "../../src/runtime/storage/origin-file.ts";
+import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { isAlive } from "../support/processes.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -124,6 +125,26 @@ test("the app keeps running after the scheduler fails, and gets SIGTERM when the
   await supervised.line(/the app keeps running/);
   await supervised.stop(1);
   await supervised.line(/drained/);
+});
+
+test("reports a scheduler failure during startup, and still runs the app", async () => {
+  const directory = scratchDirectory();
+  const dataDir = join(directory, "data");
+  const creator = createKron({ dataDir });
+  await creator.start();
+  await creator.schedule("t", { every: "1h", heartbeat: "http://127.0.0.1:1/" }, () => undefined);
+  await creator.shutdown();
+  // Opening a copy waits until the removal of its heartbeats is synced.
+  markAsCopy(dataDir);
+  const preload = join(directory, "fail-sync.cjs");
+  writeFileSync(preload, `require("node:fs").fdatasync = (_file, done) => setImmediate(done, new Error("EIO"));`);
+  const supervised = Supervised.start("end", [], {
+    directory,
+    environment: { NODE_OPTIONS: `--require "${preload}"` },
+  });
+  await supervised.line(/the scheduler has failed/);
+  await supervised.line(/app-0 .*generation/);
+  assert.is((await supervised.exited).code, 1);
 });
 
 test.after(killAllSupervisors);

@@ -157,7 +157,7 @@ export class Supervisor {
       has: (name, isRoutine) => name === "error" || name === "writable" || (name === "run" && isRoutine === false),
       emit: (name, event) => {
         if (name === "run") failures.onRunEvent(event as RunEvent);
-        else supervisor?.onEvent(name, event);
+        else reportEngineEvent(deps, name, event);
       },
     });
     const output = createOutputEmitter(events, logger);
@@ -172,10 +172,8 @@ export class Supervisor {
       logLifecycle,
       waitsForApps: true,
     });
-    let supervisor: Supervisor | undefined;
     try {
       const started = new Supervisor(deps, host, await host.reaper());
-      supervisor = started;
       const service = createLocalService(host, {
         dataDir,
         mode: "supervised",
@@ -246,18 +244,6 @@ export class Supervisor {
     for (const processes of this.#processes) processes.force();
     engine.interruptAll();
     engine.terminateAll();
-  }
-
-  /** Handles an engine event. */
-  onEvent(name: string, event: unknown): void {
-    const { print } = this.#deps;
-    if (name === "writable" && event === true) print("the disk is accepting writes again");
-    else if (name === "writable")
-      print("the disk is rejecting writes, so timers are on hold; the app keeps running", "error");
-    if (name !== "error") return;
-    // The engine can't acknowledge anything more, but the app may still be able to serve requests.
-    print(`the scheduler has failed: ${messageOf(event)}`, "error");
-    print("no timers will run until the supervisor is restarted; the app keeps running", "error");
   }
 
   /**
@@ -375,4 +361,15 @@ export class Supervisor {
       createMethod("supervisor.restart", () => this.#instances.restart().then(() => this.#host.hosts?.recycle())),
     ];
   }
+}
+
+/** Reports disk and engine failures, which can happen while the directory is still being opened. */
+function reportEngineEvent({ print }: SupervisorDeps, name: string, event: unknown): void {
+  if (name === "writable" && event === true) print("the disk is accepting writes again");
+  else if (name === "writable")
+    print("the disk is rejecting writes, so timers are on hold; the app keeps running", "error");
+  if (name !== "error") return;
+  // The engine can't acknowledge anything more, but the app may still be able to serve requests.
+  print(`the scheduler has failed: ${messageOf(event)}`, "error");
+  print("no timers will run until the supervisor is restarted; the app keeps running", "error");
 }
