@@ -14,13 +14,14 @@ import { outlivesRuntime } from "../../../src/core/apply/apply.ts";
 import { describeHealth } from "../../../src/core/health/describe.ts";
 import type { Health } from "../../../src/core/health/health.ts";
 import { splitScopedId } from "../../../src/core/model/ids.ts";
-import { formatRunId, type Run } from "../../../src/core/model/run.ts";
+import { formatRunId, isBackingOff, type Run } from "../../../src/core/model/run.ts";
 import type { DueOccurrences, Pending } from "../../../src/core/plan/pending.ts";
 import { DeclaredQueues, formatQueuePause, resolveQueue } from "../../../src/core/policy/queue.ts";
 import { formatPause } from "../../../src/core/state/pauses.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { type ClusterHealth, clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
+import { runStateOf } from "../../../src/engine/views.ts";
 import { type DroppedTotals, removedRowsOf } from "../../../src/history/pruning.ts";
 import type { Series } from "../../../src/history/summary.ts";
 import { quote } from "../../../src/primitives/describe.ts";
@@ -443,11 +444,11 @@ function pendingJson(pending: Pending, pendingContext: PendingContext, nowMs: nu
   return {
     runCount: pending.runCount,
     runs: pending.runs.map((run) => {
-      const { id, state: runState, isManual, attempt, scheduledAtMs, dueAtMs, retryAtMs } = run;
+      const { id, isManual, attempt, scheduledAtMs, dueAtMs, retryAtMs } = run;
       return {
         timerId: timerIdOf(state, run),
         runId: formatRunId(id),
-        state: runState,
+        state: runStateOf(run, nowMs),
         isManual,
         attempt,
         scheduledAtMs,
@@ -483,7 +484,9 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
   if (run.state === "retrying") {
     const result = run.failures?.at(-1)?.outcome === "LOST" ? "was interrupted" : "failed";
     const due = formatTimeInline(run.retryAtMs, zone, nowMs);
-    const next = run.isSnoozed ? `snoozed until ${due}` : `attempt ${run.attempt} ${result}; the next is due ${due}`;
+    const next = isBackingOff(run)
+      ? `attempt ${run.attempt} ${result}; the next is due ${due}`
+      : `${run.isSnoozed ? "snoozed" : "postponed"} until ${due}`;
     return runtime.state === "running" && run.retryAtMs < nowMs
       ? `${next}; ${explainDelay(pendingContext, run.timerIndex)}`
       : next;
