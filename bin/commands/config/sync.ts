@@ -139,7 +139,7 @@ function describeStep(step: SyncStep, zone: DisplayZone): string {
     case "unchanged":
       return "secrets weren't compared, because Kron redacts them while it's running";
     case "finished":
-      return "already ran, so it won't be recreated";
+      return "already ran or was cancelled, so it won't be recreated";
     case "keep":
       return step.reason === "prune-disabled"
         ? "no longer declared; use --prune to cancel it"
