@@ -124,7 +124,8 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
         ...truncated,
         firstIndex: files.chain.index + 1,
       });
-    } else if (files.syncMarker?.syncFailed === true) rewriteTail(context, file, end.offset);
+    }
+    if (files.syncMarker?.syncFailed === true) rewriteTail(context, file, end.offset);
     // The entries may exist only in the page cache, and must be durable before we act on them.
     disk.syncDataNow(file);
     if (!isTorn && !active.hasSkipped && salt !== undefined) {

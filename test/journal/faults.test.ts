@@ -7,7 +7,7 @@ import { equal, is, ok, throws } from "uvu/assert";
 import { writeFully } from "../../src/journal/fs/files.ts";
 import type { Disk, Durability } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
-import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
+import { type CrashChoice, SimDisk, simSectorBytes } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, type TestJournal, turns } from "./harness.ts";
 
@@ -321,6 +321,27 @@ test("opening an intact journal either recovers it or throws a KronError when an
     }
     is(open(after.crash(loseUnsynced)).replayed.length, 6, `${what}, then a crash`);
   }
+});
+
+test("rewrites the tail after a failed sync even if it's also torn", async () => {
+  const disk = new SimDisk();
+  const first = open(disk);
+  await commit(first, entryOf(1));
+  disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
+  first.journal.propose(entryOf(2));
+  first.journal.propose(entryOf(3, 1_000));
+  await turns();
+  await first.journal.close();
+  disk.failIf = undefined;
+  // The OS evicts the page that ends entry 3, but entry 2 is still in the page cache.
+  const path = `${directory}/kron.aof`;
+  const lastByte = disk.contents(path).findLastIndex((byte) => byte === 3);
+  const file = disk.openWrite(path, { create: false });
+  writeFully(disk, file, Buffer.alloc(simSectorBytes), lastByte - (lastByte % simSectorBytes));
+  disk.close(file);
+  equal(numbersOf(open(disk).replayed), [1, 2]);
+
+  equal(numbersOf(open(disk.crash(loseUnsynced)).replayed), [1, 2]);
 });
 
 test("rewrites the tail even if its padding was truncated", async () => {
