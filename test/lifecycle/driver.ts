@@ -56,7 +56,8 @@ export class Driver {
     const observe = async (id: string): Promise<[string, Observation]> => {
       const [timer, history] = await Promise.all([this.#api().status(id), this.#history(id)]);
       const finished = this.#waiters.get(id)?.result;
-      return [id, { state: timer?.state, payload: timer?.payload, history, finished, ...this.#ledger.observe(id) }];
+      const { state, payload, runningCount = 0 } = timer ?? {};
+      return [id, { state, isRunning: runningCount > 0, payload, history, finished, ...this.#ledger.observe(id) }];
     };
     return Object.fromEntries(await Promise.all(ids.map(observe)));
   }

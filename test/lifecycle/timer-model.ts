@@ -57,6 +57,8 @@ export interface Attempt {
 /** The observable state of one job or timer. */
 export interface Observation {
   readonly state: TimerState | undefined;
+  /** A paused timer's `state` doesn't show whether its attempt's result has been recorded yet. */
+  readonly isRunning: boolean;
   readonly payload: unknown;
   /** Oldest first. Skipped occurrences count as `MISSED`. */
   readonly history: readonly RunOutcome[] | "KRON_TIMER_NOT_FOUND";
@@ -202,6 +204,7 @@ export abstract class TimerModel {
     const { settings, active, attempts, finished } = this;
     return {
       state: settings && this.state,
+      isRunning: active !== undefined,
       payload: settings?.payload,
       history: settings === undefined ? "KRON_TIMER_NOT_FOUND" : this.history,
       finished,
