@@ -1,7 +1,7 @@
 /**
  * A page stores the timers at 32 consecutive indexes as a single value. See docs/internals/snapshot-format.md for the encoding.
  *
- *     page   version, then one row per timer index, up to the last one in use
+ *     page   version, then one row per timer index, up to the highest one ever used
  *     row    0, generation, position in the free list                                        a free index
  *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
