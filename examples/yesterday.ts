@@ -13,11 +13,15 @@ export async function simulateYesterday(): Promise<void> {
   const kron = new Kron({ clock, durability: "everysec", checkpoint: { every: "30d" }, ipc: false, logger: false });
   // The clock stops at every timeout, so save time by sharing one between jobs that finish at the same instant.
   const timeouts = new Map<number, Promise<void>>();
-  await defineShop(kron, (ms) => {
+  await defineShop(kron, (ms, signal) => {
     const dueMs = clock.nowMs() + ms;
     const timeout = timeouts.get(dueMs) ?? new Promise((resolve) => clock.wakeAfter(ms, resolve));
     timeouts.set(dueMs, timeout);
-    return timeout;
+    // A slow job may still be running at the end of the day, and the shutdown interrupts it.
+    return new Promise((resolve, reject) => {
+      signal.addEventListener("abort", () => reject(signal.reason));
+      void timeout.then(resolve);
+    });
   });
   await kron.start();
 
