@@ -156,7 +156,7 @@ export class Commands {
       pending.call = call;
       return resultOf(pending, registration);
     }
-    if (this.#locks.whenUnlocked(id) !== undefined) return this.#enqueueSchedule(call);
+    if ((this.#locks.whenUnlocked(id) ?? this.#shiftProvisional()) !== undefined) return this.#enqueueSchedule(call);
     let isInFlight = false;
     const result = new Promise<ScheduleResult>((resolve, reject) => {
       isInFlight = this.#schedule(call, resolve, reject);
@@ -557,7 +557,7 @@ export class Commands {
     for (const timerIndex of timerIndexes) scheduler.timeline.beginChange(timerIndex);
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
-      await logWriter.caughtUp();
+      await Promise.all([this.#shiftProvisional(), logWriter.caughtUp()]);
       this.#engine.requireWritable();
       const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
       logWriter.writeSeparately(requestId, (nowMs) => {
@@ -615,7 +615,7 @@ export class Commands {
     return this.#locks.settled();
   }
 
-  /** Calls `change` once the timer's earlier changes have settled, or synchronously if it's in memory and there are none. */
+  /** Calls `change` once the timer's earlier changes have settled, or synchronously if there's nothing to wait for. */
   #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
     return this.#locks.run(id, () => {
       const timerIndex = this.#heldTimers.get(id);
@@ -627,10 +627,17 @@ export class Commands {
       }
       const { finishedTimers, logWriter } = this.#engine;
       const restoreAndChange = (): Promise<Result> => finishedTimers.restore(id)?.then(change) ?? change();
+      const shifted = this.#shiftProvisional();
       // For speed, `enqueue` doesn't lock an ID that it's creating, so an unknown job may be in flight.
       const mayBeInFlight = this.#engine.pendingEnqueues > 0 && this.#timers.indexOf(id) === undefined;
-      return mayBeInFlight ? logWriter.caughtUp().then(restoreAndChange) : restoreAndChange();
+      const ready = mayBeInFlight ? logWriter.caughtUp() : shifted;
+      return ready?.then(restoreAndChange) ?? restoreAndChange();
     });
+  }
+
+  /** Plans compare due times with the clock, so after a clock step, they must wait until the provisional ones have moved with it. */
+  #shiftProvisional(): Promise<void> | undefined {
+    return this.#engine.state === "following" ? undefined : this.#engine.clockMonitor.shiftProvisional();
   }
 
   #planContext(): PlanContext {

@@ -50,6 +50,7 @@ export class ClockMonitor {
   #untilMs: number | undefined;
   #shiftMs = 0;
   #isWriteQueued = false;
+  #pendingShift: Promise<void> | undefined;
   /** Whether this process has seen its clock step, or agree with another leader's. */
   #hasClockEvidence = false;
   /** The latest span of wall time. */
@@ -113,12 +114,28 @@ export class ClockMonitor {
   /** Returns the record that must open the next entry, so that `apply` knows which clock computed the deadlines in it. */
   leadingRecord(): LogRecord | undefined {
     this.#isWriteQueued = false;
-    // An offline command never calls `onBecomeLeader`.
-    if (this.#hasAssessed) this.#observe();
-    else this.#assess();
+    this.#refresh();
     if (this.isInSync) return undefined;
     if (this.#untilMs === undefined) return [Kind.CLOCK_TRUSTED, this.#shiftMs];
     return [Kind.CLOCK_DISTRUSTED, this.#shiftMs, this.#untilMs];
+  }
+
+  /**
+   * If provisional deadlines haven't followed the clock's latest step yet, writes an entry that moves them, and resolves once it has been
+   * applied or rejected. Otherwise, returns undefined.
+   */
+  shiftProvisional(): Promise<void> | undefined {
+    const { untrustedClock } = this.#logWriter.state;
+    if (untrustedClock === undefined) return undefined;
+    this.#refresh();
+    if (untrustedClock.shiftMs === this.#shiftMs) return undefined;
+    this.#pendingShift ??= new Promise((resolve) => {
+      this.#logWriter.propose([Kind.CLOCK_STEPPED, 0], () => {
+        this.#pendingShift = undefined;
+        resolve();
+      });
+    });
+    return this.#pendingShift;
   }
 
   /** Call after each entry that another leader wrote. */
@@ -150,6 +167,12 @@ export class ClockMonitor {
     await this.#logWriter.submit([Kind.CLOCK_STEPPED, 0]);
     await this.#logWriter.caughtUp();
     return true;
+  }
+
+  #refresh(): void {
+    // An offline command never calls `onBecomeLeader`.
+    if (this.#hasAssessed) this.#observe();
+    else this.#assess();
   }
 
   /** Compares the clock with the log. We can't tell how long ago the last entry was written, so we assume that no time has passed since. */

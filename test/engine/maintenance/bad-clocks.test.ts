@@ -3,6 +3,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import { planPromote } from "../../../src/core/plan/change-plans.ts";
 import { EngineRig, rigStart } from "../../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
@@ -164,6 +165,41 @@ test("a job scheduled just after the correction isn't moved by it", async () => 
   await machine.rig.clock.advance("1m");
   for (const id of ["before", "after"]) assert.is(machine.rig.view(id).nextRunAtMs, startMs + hourMs);
 });
+
+/** Returns a machine that has booted in 2000, so that new delays are provisional. */
+async function bootWithWrongClock(): Promise<Machine> {
+  const machine = new Machine();
+  await machine.rig.clock.settle();
+  await machine.reboot(hourMs, unsetTimes[1]);
+  return machine;
+}
+
+test("a timer that's rescheduled just after a step back starts on time", async () => {
+  const machine = await bootWithWrongClock();
+  const { rig } = machine;
+  await machine.add("timer", { every: "1m", overlap: "skip" });
+  await rig.clock.advance("90s");
+  rig.clock.set(rig.clock.nowMs() - dayMs);
+  await machine.add("timer", { every: "5m", overlap: "skip" });
+  assert.is(rig.view("timer").nextRunAtMs, rig.clock.nowMs() + 5 * minuteMs);
+  assertLogVerifies(rig.store.entries());
+});
+
+const promotions: Readonly<Record<string, (rig: EngineRig) => Promise<unknown>>> = {
+  "by ID": (rig) => rig.commands.promote("job"),
+  "in bulk": (rig) => rig.commands.changeMany(new Map([["job", (context) => planPromote(context, 0)]])),
+};
+
+for (const [how, promote] of Object.entries(promotions)) {
+  test(`a delayed job can be promoted ${how} just after the correction`, async () => {
+    const machine = await bootWithWrongClock();
+    await machine.add("job", { after: "30d" });
+    machine.syncClock();
+    await Promise.all([promote(machine.rig), machine.rig.clock.advance("5m")]);
+    assert.is(machine.timesOf("job").length, 1);
+    assertLogVerifies(machine.rig.store.entries());
+  });
+}
 
 test("a clock that catches up with the log is trusted again", async () => {
   const machine = new Machine();
