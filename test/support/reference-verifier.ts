@@ -106,8 +106,10 @@ class Checker {
       case Kind.TIMER_RESTORED: {
         const definition = this.#definition(timerIndex);
         const [anchorMs, nextAtMs] = record[0] === Kind.TIMER_CREATED ? [record[3], record[4]] : [0, 0];
-        const running = this.#timers.get(timerIndex)?.running ?? new Set();
-        const model = { definition, anchorMs, nextAtMs, lastAtMs: 0, latestAtMs: 0, ahead: undefined, running };
+        const { running = new Set<number>(), latestAtMs: usedMs = 0 } = this.#timers.get(timerIndex) ?? {};
+        // A re-created timer doesn't reuse its ID's latest due time, unless the clock has been set back since.
+        const latestAtMs = usedMs <= atMs ? usedMs : 0;
+        const model = { definition, anchorMs, nextAtMs, lastAtMs: 0, latestAtMs, ahead: undefined, running };
         this.#timers.set(timerIndex, model);
         if (nextAtMs !== 0 && isOneShot(definition)) this.#expectPendingRun(timerIndex, nextAtMs, false);
         break;
@@ -139,6 +141,7 @@ class Checker {
       case Kind.TIMER_CANCELLED: {
         const model = this.#modelOf(timerIndex);
         this.#checkNothingDropped(timerIndex, model, atMs);
+        if (model.nextAtMs <= atMs) model.latestAtMs = Math.max(model.latestAtMs, model.nextAtMs);
         model.nextAtMs = 0;
         break;
       }
