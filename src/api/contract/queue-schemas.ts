@@ -15,7 +15,7 @@ export interface QueueCounts {
   readonly running: number;
   /** Jobs that have failed, and whose next attempt isn't due yet. */
   readonly retrying: number;
-  /** Jobs that are out of attempts and haven't been dismissed. */
+  /** Jobs that have failed permanently and haven't been dismissed. */
   readonly dead: number;
   /** How long ago the oldest waiting job came due, or 0 if none is waiting. */
   readonly oldestWaitingMs: number;

@@ -30,7 +30,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
     case "dead-jobs": {
       const { count, error, errorCount } = issue;
       const share = errorCount === count ? "All have" : `${pluralize(errorCount, "has", "have")}`;
-      const lead = count === 1 || errorCount < 2 ? "Out of attempts" : `${share} the same error`;
+      const lead = count === 1 || errorCount < 2 ? "Failed permanently" : `${share} the same error`;
       return {
         label: "Dead jobs",
         title: pluralize(count, `dead ${name} job`),
@@ -49,7 +49,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       return {
         label: "Failed",
         title: `${name} failed`,
-        ...withError("Its latest run is out of attempts", issue.error),
+        ...withError("Its latest run is dead", issue.error),
         nextStep: "Fix the cause and retry it, or dismiss the failure.",
       };
     case "failure-rate": {
