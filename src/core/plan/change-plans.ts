@@ -9,11 +9,11 @@ import { encodeDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
 import { wellFormed } from "../model/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
-import { CancelMode, Kind, type LogRecord, type RunTriggered } from "../model/record.ts";
+import { CancelMode, Kind, type LogRecord, type MissReason, type RunTriggered } from "../model/record.ts";
 import { isInherited, policyOptions, withOwnPriority } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
 import { isOneShot } from "./recurrence.ts";
-import { type PlanContext, planMissedOccurrences } from "./schedule-plan.ts";
+import { type PlanContext, planMissedOccurrences, planStaleDueTime } from "./schedule-plan.ts";
 
 /**
  * Plans a change to a timer, for `Commands.change` to write. Returns no records if nothing needs to change, and throws `KRON_TIMER_STATE`
@@ -25,7 +25,7 @@ import { type PlanContext, planMissedOccurrences } from "./schedule-plan.ts";
  *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? fixedDelayDueMs(definition, ms)`.
  *   Any later schedule also starts after the skipped occurrences.
  * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `anchorAndFirstDueMs`, and any due
- *   occurrences need the record from `planMissedOccurrences` first. It also replaces the definition and payload. To keep them, pass
+ *   occurrences need `missedRecords` first. It also replaces the definition and payload. To keep them, pass
  *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
  */
 export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
@@ -41,8 +41,8 @@ export function planResume(catchUp: boolean): ChangePlan {
   return (context, timerIndex) => {
     const { state } = context;
     if (requireUnfinished(state, timerIndex, "resume") === Status.ACTIVE) return [];
-    const missed = catchUp ? undefined : planMissedOccurrences(context, timerIndex, "paused");
-    return afterMissed(missed, [Kind.TIMER_RESUMED, state.timers.reference(timerIndex)]);
+    const missed = catchUp ? [] : missedRecords(context, timerIndex, "paused");
+    return [...missed, [Kind.TIMER_RESUMED, state.timers.reference(timerIndex)]];
   };
 }
 
@@ -55,8 +55,8 @@ export function planCancel(abort: boolean): ChangePlan {
 }
 
 function cancelRecords(context: PlanContext, timerIndex: number, mode: CancelMode): readonly LogRecord[] {
-  const missed = planMissedOccurrences(context, timerIndex, "cancelled");
-  return afterMissed(missed, [Kind.TIMER_CANCELLED, context.state.timers.reference(timerIndex), mode]);
+  const missed = missedRecords(context, timerIndex, "cancelled");
+  return [...missed, [Kind.TIMER_CANCELLED, context.state.timers.reference(timerIndex), mode]];
 }
 
 /** Deletes a finished timer. For an unfinished one, this only plans the cancellation, and `TIMER_REMOVED` must follow in a later entry. */
@@ -128,8 +128,9 @@ export function planJobTrigger(context: PlanContext, timerIndex: number, record:
   return state.timers.liveRuns.get(timerIndex) === 0 ? [record] : planPromote(context, timerIndex);
 }
 
-function afterMissed(missed: LogRecord | undefined, change: LogRecord): readonly LogRecord[] {
-  return missed === undefined ? [change] : [missed, change];
+function missedRecords(context: PlanContext, timerIndex: number, reason: MissReason): readonly LogRecord[] {
+  const correction = planStaleDueTime(context.state, context.recurrences, timerIndex);
+  return [correction, planMissedOccurrences(context, timerIndex, reason)].filter((record) => record !== undefined);
 }
 
 /** Returns the timer's status. Throws `KRON_TIMER_STATE` if it has finished. */

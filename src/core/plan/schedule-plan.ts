@@ -8,6 +8,7 @@
 
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { hasStaleDueTime } from "../apply/apply-clock.ts";
 import { hasPendingRun, unusedDueMs } from "../apply/apply-job.ts";
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
 import { defaultMisfire, oneShotMisfire, type TimerDefinition } from "../model/definition.ts";
@@ -23,13 +24,22 @@ import {
   previousTimer,
   type RunMissed,
   type RunSkippedOverlap,
+  type TimerClockCorrected,
   type TimerCreated,
   type TimerUpdated,
 } from "../model/record.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import type { State } from "../state/state.ts";
 import { missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";
-import { firstDueMs, isFixedDelay, isOneShot, isSameRecurrence, jitterMs, type Recurrence } from "./recurrence.ts";
+import {
+  firstDueMs,
+  isFixedDelay,
+  isOneShot,
+  isSameRecurrence,
+  jitterMs,
+  nextOccurrence,
+  type Recurrence,
+} from "./recurrence.ts";
 
 /** A timer as the caller requested it. */
 export interface TimerRequest {
@@ -65,6 +75,8 @@ export interface PlanContext {
 
 /** The records that `schedule` writes. */
 export interface SchedulePlan {
+  /** See `planStaleDueTime`. Must be written first. */
+  readonly correction?: TimerClockCorrected | undefined;
   /** Records an outcome for occurrences that were due under the old schedule. Must be written before `change`. */
   readonly missed: LogRecord | undefined;
   readonly change: TimerCreated | TimerUpdated;
@@ -125,7 +137,8 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
     jobIntentOf(request),
     ...changedLabels(state, timerIndex, request),
   ];
-  return withMissedIfLate(context, request, { change, missed });
+  const correction = planStaleDueTime(state, context.recurrences, timerIndex);
+  return withMissedIfLate(context, request, { correction, change, missed });
 }
 
 function jobIntentOf({ definition, intent }: TimerRequest): JobIntent {
@@ -236,14 +249,29 @@ function isSameExceptInherited(existing: TimerDefinition, requested: TimerDefini
   return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(requested));
 }
 
-/** Returns the record that marks a recurring timer's due occurrences as missed, ahead of an update, resume, or cancel, if any are due. */
+/** If a cron timer's due time dates from a distrusted clock, returns the record that moves it to the first one after the correction. */
+export function planStaleDueTime(
+  state: State,
+  recurrences: PlanContext["recurrences"],
+  timerIndex: number,
+): TimerClockCorrected | undefined {
+  if (!hasStaleDueTime(state, timerIndex)) return undefined;
+  const recurrence = recurrences.of(state, timerIndex);
+  const nextAtMs = nextOccurrence(recurrence, recurrence.anchorMs) ?? 0;
+  return [Kind.TIMER_CLOCK_CORRECTED, state.timers.reference(timerIndex), recurrence.anchorMs, nextAtMs, 0];
+}
+
+/**
+ * Returns the record that marks a recurring timer's due occurrences as missed, ahead of an update, resume, or cancel, if any are due. It
+ * must follow the record from `planStaleDueTime`.
+ */
 export function planMissedOccurrences(
   { state, recurrences, nowMs }: PlanContext,
   timerIndex: number,
   reason: MissReason,
 ): RunMissed | RunSkippedOverlap | undefined {
   const { timers } = state;
-  const firstMs = timers.nextAtMs.get(timerIndex);
+  const { 3: firstMs = timers.nextAtMs.get(timerIndex) } = planStaleDueTime(state, recurrences, timerIndex) ?? [];
   if (firstMs === 0 || firstMs > nowMs || state.isJob(timerIndex)) return undefined;
   const id = timers.idOf(timerIndex);
   assert(id !== undefined, "the timer exists");

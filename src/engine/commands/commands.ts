@@ -128,7 +128,7 @@ export class Commands {
   /** Each timer's latest waiting `schedule` call. */
   readonly #pendingSchedules = new ChurnMap<string, PendingSchedule>();
 
-  /** Indexes of newly scheduled timers that are held back because another change to them is waiting. */
+  /** Indexes of timers that are held back because a change to them is waiting. */
   readonly #heldTimers = new Map<string, number>();
 
   /** `maxWaiting` limits the waiting runs per timer. `isHeapFull` reports whether memory is nearly exhausted. */
@@ -268,7 +268,7 @@ export class Commands {
       reject(rejection);
       return false;
     }
-    const { missed, change, late } = plan;
+    const { correction, missed, change, late } = plan;
     this.#warnIfExhausted(registration, nextAtMsOf(change));
     if (!isNew)
       this.#engine.scheduler.timeline.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
@@ -283,10 +283,7 @@ export class Commands {
         // The timer itself is about to be rechecked anyway, but runs left over from an earlier process aren't.
         if (this.#timers.liveRuns.get(outcome.timerIndex) > 0) this.#engine.onCallbackRegistered(outcome.timerIndex);
         // A pause requested right after this call must take effect before the first run.
-        if (this.#locks.hasWaiters(id) && !this.#heldTimers.has(id)) {
-          this.#heldTimers.set(id, outcome.timerIndex);
-          this.#engine.scheduler.timeline.beginChange(outcome.timerIndex);
-        }
+        if (this.#locks.hasWaiters(id)) this.#holdBack(id, outcome.timerIndex);
         resolve({ timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" });
       } else if (outcome.kind === "rejected" && outcome.code === "KRON_TIMERS_FULL") {
         reject(rejectionError(id, outcome));
@@ -306,6 +303,7 @@ export class Commands {
       if (startsPaused) logWriter.propose([Kind.TIMER_PAUSED, previousTimer], ignoreOutcome);
     };
     logWriter.inSameEntry(undefined, () => {
+      if (correction !== undefined) logWriter.propose(correction);
       // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
       if (missed !== undefined) logWriter.propose(missed);
       logWriter.inSameEntry(requestId, propose);
@@ -618,21 +616,35 @@ export class Commands {
   /** Calls `change` once the timer's earlier changes have settled, or synchronously if there's nothing to wait for. */
   #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
     return this.#locks.run(id, () => {
-      const timerIndex = this.#heldTimers.get(id);
-      if (timerIndex !== undefined) {
-        this.#heldTimers.delete(id);
-        this.#engine.scheduler.timeline.endChange(timerIndex);
-        // `change` may not write anything, and then nothing else would wake the scheduler.
-        this.#engine.rearm();
-      }
-      const { finishedTimers, logWriter } = this.#engine;
-      const restoreAndChange = (): Promise<Result> => finishedTimers.restore(id)?.then(change) ?? change();
+      const { finishedTimers, logWriter, pendingEnqueues } = this.#engine;
+      const restoreAndChange = (): Promise<Result> => {
+        this.#release(id);
+        return finishedTimers.restore(id)?.then(change) ?? change();
+      };
+      const timerIndex = this.#timers.indexOf(id);
       const shifted = this.#shiftProvisional();
       // For speed, `enqueue` doesn't lock an ID that it's creating, so an unknown job may be in flight.
-      const mayBeInFlight = this.#engine.pendingEnqueues > 0 && this.#timers.indexOf(id) === undefined;
-      const ready = mayBeInFlight ? logWriter.caughtUp() : shifted;
-      return ready?.then(restoreAndChange) ?? restoreAndChange();
+      if (timerIndex === undefined && pendingEnqueues > 0) return logWriter.caughtUp().then(restoreAndChange);
+      if (shifted === undefined) return restoreAndChange();
+      if (timerIndex !== undefined) this.#holdBack(id, timerIndex);
+      return shifted.then(restoreAndChange);
     });
+  }
+
+  /** Keeps the timer's next occurrence from starting until `#withLock` gets to the change that's waiting. */
+  #holdBack(id: string, timerIndex: number): void {
+    if (this.#heldTimers.has(id)) return;
+    this.#heldTimers.set(id, timerIndex);
+    this.#engine.scheduler.timeline.beginChange(timerIndex);
+  }
+
+  #release(id: string): void {
+    const timerIndex = this.#heldTimers.get(id);
+    if (timerIndex === undefined) return;
+    this.#heldTimers.delete(id);
+    this.#engine.scheduler.timeline.endChange(timerIndex);
+    // The change may not write anything, and then nothing else would wake the scheduler.
+    this.#engine.rearm();
   }
 
   /** Plans compare due times with the clock, so after a clock step, they must wait until the provisional ones have moved with it. */

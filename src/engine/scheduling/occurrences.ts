@@ -1,11 +1,11 @@
 /** Decides what happens to due occurrences: each becomes a run, or is recorded as missed or skipped. */
 
-import { hasStaleDueTime } from "../../core/apply/apply-clock.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { type DueSpan, fixedDelayDueMs, missedOrSkippedRecord, planMisfires } from "../../core/plan/misfire.ts";
-import { isFixedDelay, isOneShot, jitterOf, nextOccurrence, type Recurrence } from "../../core/plan/recurrence.ts";
+import { isFixedDelay, isOneShot, jitterOf, type Recurrence } from "../../core/plan/recurrence.ts";
+import { planStaleDueTime } from "../../core/plan/schedule-plan.ts";
 import { byteColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { LogWriter } from "../log-writer.ts";
@@ -53,8 +53,13 @@ export class Occurrences {
 
   /** Handles a timer's occurrences that are due at `atMs`. */
   take(timerIndex: number, atMs: number): TakeResult {
+    const correction = planStaleDueTime(this.#state, this.#deps.recurrences, timerIndex);
+    if (correction !== undefined) {
+      this.#rewinds.add(correction);
+      this.#deps.logWriter.propose(correction);
+      return "proposed";
+    }
     const recurrence = this.#deps.recurrences.of(this.#state, timerIndex);
-    if (hasStaleDueTime(this.#state, timerIndex)) return this.#replaceDueTime(timerIndex, recurrence);
     const firstMs = this.#state.timers.nextAtMs.get(timerIndex);
     const delayMs = jitterOf(this.#state, timerIndex, firstMs);
     // After the clock is set back, a due occurrence may appear to be in the future. Treat it as if its time had come.
@@ -72,21 +77,6 @@ export class Occurrences {
     // No runner can execute it, and it isn't old enough to record as missed.
     if (!isRunnable) return "nothing";
     return this.#applyMisfirePolicy(timerIndex, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs });
-  }
-
-  #replaceDueTime(timerIndex: number, recurrence: Recurrence): TakeResult {
-    const { anchorMs } = recurrence;
-    const nextAtMs = nextOccurrence(recurrence, anchorMs) ?? 0;
-    const record = [
-      Kind.TIMER_CLOCK_CORRECTED,
-      this.#state.timers.reference(timerIndex),
-      anchorMs,
-      nextAtMs,
-      0,
-    ] as const;
-    this.#rewinds.add(record);
-    this.#deps.logWriter.propose(record);
-    return "proposed";
   }
 
   /** Whether this `TIMER_CLOCK_CORRECTED` came from `take`, rather than from the clock monitor. */

@@ -166,11 +166,11 @@ test("a job scheduled just after the correction isn't moved by it", async () => 
   for (const id of ["before", "after"]) assert.is(machine.rig.view(id).nextRunAtMs, startMs + hourMs);
 });
 
-/** Returns a machine that has booted in 2000, so that new delays are provisional. */
-async function bootWithWrongClock(): Promise<Machine> {
+/** Returns a machine that has booted in the past, so that new delays are provisional. */
+async function bootWithWrongClock(wallTime: string | number = unsetTimes[1]): Promise<Machine> {
   const machine = new Machine();
   await machine.rig.clock.settle();
-  await machine.reboot(hourMs, unsetTimes[1]);
+  await machine.reboot(hourMs, wallTime);
   return machine;
 }
 
@@ -198,6 +198,38 @@ for (const [how, promote] of Object.entries(promotions)) {
     await Promise.all([promote(machine.rig), machine.rig.clock.advance("5m")]);
     assert.is(machine.timesOf("job").length, 1);
     assertLogVerifies(machine.rig.store.entries());
+  });
+}
+
+test("a due job doesn't start while its cancellation waits for a clock step to be recorded", async () => {
+  const machine = await bootWithWrongClock(startMs - 10 * minuteMs);
+  await machine.add("job", { at: startMs + minuteMs });
+  await machine.add("other", { at: startMs + minuteMs });
+  machine.rig.clock.set(startMs + 2 * minuteMs);
+  await Promise.all([machine.rig.commands.cancel("job", false), machine.rig.clock.advance("5m")]);
+  assert.equal(
+    machine.runs.map(({ id }) => id),
+    ["other"],
+  );
+});
+
+const cronChanges: Readonly<Record<string, (machine: Machine) => Promise<unknown>>> = {
+  resuming: ({ rig }) => rig.commands.resume("cron"),
+  cancelling: ({ rig }) => rig.commands.cancel("cron", false),
+  rescheduling: (machine) => machine.add("cron", { every: "1d" }),
+};
+
+for (const [name, change] of Object.entries(cronChanges)) {
+  test(`${name} a paused cron timer only counts the occurrences since the correction as missed`, async () => {
+    const machine = await bootWithWrongClock();
+    const { rig } = machine;
+    await machine.add("cron", { cron: "30 * * * *" });
+    await Promise.all([rig.commands.pause("cron"), rig.clock.settle()]);
+    machine.syncClock();
+    await rig.clock.advance("2h");
+    await Promise.all([change(machine), rig.clock.settle()]);
+    assert.is(assertLogVerifies(rig.store.entries()).missed, 2);
+    assert.equal(machine.runs, []);
   });
 }
 
