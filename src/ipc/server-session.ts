@@ -35,6 +35,8 @@ export interface ServerSessionOptions extends SessionOptions {
   readonly port: number;
   /** From 1 to 2^32 - 1, and unique among this server's connections. */
   readonly epoch: number;
+  /** The highest supported protocol version. Only tests set it, to simulate a later release. */
+  readonly maxProtocol?: number | undefined;
   /** Called once, when the client is authenticated. */
   readonly onAuthenticated: () => void;
 }
@@ -129,9 +131,10 @@ export class ServerSession extends Session {
 
   #onHello(frame: IncomingFrame): void {
     const hello = parseHello(frame.body);
-    this.#checkHello(hello);
+    const protocol = this.#negotiateProtocol(hello);
+    this.#checkPort(hello);
     const { identity, random, token, epoch } = this.#options;
-    const challenge = packCopy(challengeBody({ ...identity, protocol: maxProtocol, nonce: random.bytes(nonceBytes) }));
+    const challenge = packCopy(challengeBody({ ...identity, protocol, nonce: random.bytes(nonceBytes) }));
     const helloBytes = frame.packedBody();
     this.writer.epoch = epoch;
     const cap = this.limits.maxHandshakeBytes;
@@ -146,11 +149,18 @@ export class ServerSession extends Session {
     this.wake();
   }
 
-  #checkHello(hello: ClientHello): void {
-    if (hello.minProtocol > maxProtocol || hello.maxProtocol < minProtocol) {
-      const message = `Protocol version mismatch: this server supports ${minProtocol} to ${maxProtocol}, but the client supports ${hello.minProtocol} to ${hello.maxProtocol}`;
+  /** Returns the highest version that both sides support. Throws `KRON_IPC_VERSION` if there is none. */
+  #negotiateProtocol(hello: ClientHello): number {
+    const serverMax = this.#options.maxProtocol ?? maxProtocol;
+    const protocol = Math.min(serverMax, hello.maxProtocol);
+    if (protocol < Math.max(minProtocol, hello.minProtocol)) {
+      const message = `Protocol version mismatch: this server supports ${minProtocol} to ${serverMax}, but the client supports ${hello.minProtocol} to ${hello.maxProtocol}`;
       throw new KronError("KRON_IPC_VERSION", message, { hint: "Make sure both processes use the same Kron version" });
     }
+    return protocol;
+  }
+
+  #checkPort(hello: ClientHello): void {
     const { port } = this.#options;
     if (hello.port !== port) {
       throw new KronError(

@@ -128,6 +128,7 @@ export interface ServerRigOptions {
   readonly methods?: Readonly<Record<string, IpcMethod>>;
   readonly limits?: Partial<IpcLimits>;
   readonly port?: number;
+  readonly maxProtocol?: number;
   /** Collects the unexpected errors that the session reports. */
   readonly reports?: unknown[];
 }
@@ -149,6 +150,7 @@ export function newServer(options: ServerRigOptions = {}): {
     methods: new Map(Object.entries(options.methods ?? {})),
     random: { bytes: () => serverNonce },
     port: options.port ?? 0,
+    maxProtocol: options.maxProtocol,
     epoch,
     onAuthenticated: () => undefined,
   });

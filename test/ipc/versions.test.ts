@@ -1,0 +1,30 @@
+/** Protocol negotiation between this version and a later one, as in a rolling upgrade. */
+
+import { equal, is } from "uvu/assert";
+import { suite } from "../support/suite.ts";
+import { hello, newClient, newServer, verdict } from "./session-rig.ts";
+
+const test = suite("ipc versions");
+
+for (const [clientMax, serverMax, expected] of [
+  [1, 2, 1],
+  [2, 1, 1],
+  [2, 3, 2],
+] as const) {
+  test(`a version ${clientMax} client and a version ${serverMax} server agree on version ${expected}`, () => {
+    const { session: client, opened } = newClient({ hello: { ...hello, maxProtocol: clientMax } });
+    const { session: server } = newServer({ maxProtocol: serverMax });
+    for (const sender of [client, server, client, server]) {
+      const receiver = sender === client ? server : client;
+      receiver.feed(new Uint8Array(sender.takeOutput() ?? []));
+      sender.sent();
+      is(verdict(receiver), "continues");
+    }
+    equal(
+      opened.map(({ protocol }) => protocol),
+      [expected],
+    );
+  });
+}
+
+test.run();
