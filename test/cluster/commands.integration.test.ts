@@ -17,7 +17,11 @@ interface TimerList {
 }
 
 interface NodeList {
-  readonly cluster: { readonly nodeId: number; readonly nodes: readonly { id: number; lag: number | null }[] };
+  readonly cluster: {
+    readonly nodeId: number;
+    readonly term: number;
+    readonly nodes: readonly { id: number; lag: number | null }[];
+  };
 }
 
 async function timersAt(node: ServerProcess): Promise<readonly (readonly string[])[]> {
@@ -45,6 +49,35 @@ async function healthAt({ url, dataDir }: ServerProcess): Promise<unknown[]> {
 let leader: ServerProcess;
 let follower: ServerProcess;
 let otherFollower: ServerProcess;
+
+const maxAttempts = 5;
+
+async function termAt(node: ServerProcess): Promise<number> {
+  return ((await node.command("server", "nodes")) as NodeList).cluster.term;
+}
+
+/** Runs `check`, and retries a failure only if `node` saw an election during it. `prepare` runs before each attempt. */
+async function retryOnElection(
+  node: ServerProcess,
+  check: () => Promise<void>,
+  prepare?: () => Promise<void>,
+): Promise<void> {
+  for (let attempt = 1; ; attempt += 1) {
+    // Read the term first, so that an election right after `prepare` isn't missed.
+    const term = await termAt(node);
+    await prepare?.();
+    try {
+      return await check();
+    } catch (error) {
+      if (attempt === maxAttempts || (await termAt(node)) === term) throw error;
+    }
+  }
+}
+
+/** Runs a repeatable `check` that only holds while `leader` is the leader. */
+function whileFirstNodeLeads(check: () => Promise<void>): Promise<void> {
+  return retryOnElection(follower, check, () => ensureFirstNodeLeads([leader, follower, otherFollower]));
+}
 
 test.before(async () => {
   // The servers inherit this. The edge profile doubles the election timeout, so a busy machine is less likely to depose a healthy leader.
@@ -75,17 +108,19 @@ test("a follower forwards changes to the leader and reads its own writes", async
 
 test("a follower's dashboard shows the cluster and forwards changes", async () => {
   const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
-  equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
-  is((await page.call<Pulse>("pulse")).lacksLeader, false);
-  await page.call("timer.resume", { id: "report" });
-  equal((await page.call<TimerTable>("timer.table", { summary: true })).summary?.counts, {
-    all: 1,
-    dead: 0,
-    running: 0,
-    paused: 0,
+  await whileFirstNodeLeads(async () => {
+    equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
+    is((await page.call<Pulse>("pulse")).lacksLeader, false);
+    await page.call("timer.resume", { id: "report" });
+    equal((await page.call<TimerTable>("timer.table", { summary: true })).summary?.counts, {
+      all: 1,
+      dead: 0,
+      running: 0,
+      paused: 0,
+    });
+    await page.call("timer.pause", { id: "report" });
+    equal(await timersAt(leader), [["report", "paused"]]);
   });
-  await page.call("timer.pause", { id: "report" });
-  equal(await timersAt(leader), [["report", "paused"]]);
 });
 
 test("a command timer stores no working directory unless --cwd is given", async () => {
@@ -106,25 +141,27 @@ test("a command timer stores no working directory unless --cwd is given", async 
 });
 
 test("a follower shows data that only the leader has", async () => {
-  const { cluster } = (await follower.command("server", "nodes")) as NodeList;
-  equal(
-    cluster.nodes.map(({ id, lag }) => [id, lag]),
-    [1, 2, 3].map((id) => [id, 0]),
-  );
-  ok(cluster.nodeId !== 1);
-  const { processes } = await new Page(Number(new URL(follower.url).port), "/ui", { token }).call<ProcessList>(
-    "process.list",
-  );
-  equal(
-    processes.map(({ pid }) => pid),
-    [leader.process.child.pid],
-  );
+  await whileFirstNodeLeads(async () => {
+    const { cluster } = (await follower.command("server", "nodes")) as NodeList;
+    equal(
+      cluster.nodes.map(({ id, lag }) => [id, lag]),
+      [1, 2, 3].map((id) => [id, 0]),
+    );
+    ok(cluster.nodeId !== 1);
+    const { processes } = await new Page(Number(new URL(follower.url).port), "/ui", { token }).call<ProcessList>(
+      "process.list",
+    );
+    equal(
+      processes.map(({ pid }) => pid),
+      [leader.process.child.pid],
+    );
+  });
 });
 
 test("a follower returns the same read results as the leader", async () => {
   // These jobs span several chunks of a forwarded list, and only the leader knows that nothing can run them.
   const ids = Array.from({ length: 40 }, (_, at) => `stuck-${String(at).padStart(2, "0")}`);
-  const client = new Client(leader.url, { token });
+  const client = new Client([leader.url, follower.url, otherFollower.url], { token });
   await client.enqueue(ids.map((id) => ({ task: "nobody", id, payload: id.repeat(5_000) })));
   const readsAt = async (node: ServerProcess) => {
     const json = async (path: string) => (await get(node.url + path)).json() as Promise<TimerList["timers"]>;
@@ -140,9 +177,11 @@ test("a follower returns the same read results as the leader", async () => {
       status: ((await node.command("runtime", "status")) as { runtime: { due: number } }).runtime.due,
     };
   };
-  const expected = await readsAt(leader);
-  equal([expected.all.map(({ id }) => id), expected.some.length, expected.waiting], [ids, 33, "40"]);
-  equal(await readsAt(follower), expected);
+  await whileFirstNodeLeads(async () => {
+    const expected = await readsAt(leader);
+    equal([expected.all.map(({ id }) => id), expected.some.length, expected.waiting], [ids, 33, "40"]);
+    equal(await readsAt(follower), expected);
+  });
   for (const id of ids) await client.cancel(id).then(() => client.remove(id));
   client.close();
 });
@@ -151,19 +190,28 @@ const liveViewTitle = "kron cluster shows the nodes live";
 if (!hasTmux()) test.skip(liveViewTitle, "tmux is not installed");
 else
   test(liveViewTitle, async () => {
-    const terminal = new Terminal(["cluster", "--data-dir", follower.dataDir], { columns: 100 });
-    const screen = await terminal.shows(/\[8 Cluster\][\s\S]*led by node 1[\s\S]* 3 .*voter +ok/);
-    match(screen, /\(here\) voter +ok/);
-    terminal.press("q");
-    await terminal.shows(/exited with 0/);
-    terminal.close();
+    await whileFirstNodeLeads(async () => {
+      const terminal = new Terminal(["cluster", "--data-dir", follower.dataDir], { columns: 100 });
+      try {
+        // Stop waiting if another node leads, so that the check can be retried.
+        const screen = await terminal.shows(/\[8 Cluster\][\s\S]*led by node (1[\s\S]* 3 .*voter +ok|[23])/);
+        match(screen, /led by node 1/);
+        match(screen, /\(here\) voter +ok/);
+        terminal.press("q");
+        await terminal.shows(/exited with 0/);
+      } finally {
+        terminal.close();
+      }
+    });
   });
 
 test("a token that's created on one node replaces the cluster token on all of them", async () => {
   const { token: secret } = (await follower.command("token", "create", "ops", "--role", "admin")) as { token: string };
   adminToken = secret;
-  for (const { url } of [leader, follower, otherFollower])
-    equal([(await get(`${url}/v1/timers`)).status, (await get(`${url}/v1/timers`, token)).status], [200, 401]);
+  await retryOnElection(follower, async () => {
+    for (const { url } of [leader, follower, otherFollower])
+      equal([(await get(`${url}/v1/timers`)).status, (await get(`${url}/v1/timers`, token)).status], [200, 401]);
+  });
 });
 
 test("a command waits for a new leader", async () => {
@@ -178,7 +226,9 @@ test("a command waits for a new leader", async () => {
 test("every remaining node reports a lost node", async () => {
   for (const node of [follower, otherFollower]) {
     await until(() => node.process.stderr.includes("NODE_LOST"), "the node is recorded as lost");
-    equal(await healthAt(node), [200, ["1", "1"], ["node-unreachable"]]);
+    await retryOnElection(node, async () => {
+      equal(await healthAt(node), [200, ["1", "1"], ["node-unreachable"]]);
+    });
   }
 });
 
