@@ -14,7 +14,7 @@ import type { ScheduleResult } from "../engine/commands/commands.ts";
 
 /** The operations that a `TimerStore` is built on. */
 export interface TimerCalls {
-  /** Resolves to undefined if the timer doesn't exist or is cancelled. */
+  /** Resolves to undefined if the timer doesn't exist. */
   find(id: string): Promise<StoredTimer | undefined>;
   schedule(id: string, options: DeclaredTimerOptions): Promise<ScheduleResult>;
   cancel(id: string): Promise<unknown>;
@@ -50,22 +50,21 @@ export async function inBatches<Item>(
 /** Creates a store on top of `calls`. Each change is committed independently. */
 export function timerStore(calls: TimerCalls, concurrency = maxConcurrentChanges): TimerStore {
   return {
-    async getTimers(ids) {
+    async getTimers(ids, options) {
       const timers = new Map<string, StoredTimer>();
       await inBatches([...ids], concurrency, async (id) => {
         const timer = await calls.find(id);
-        if (timer !== undefined) timers.set(id, timer);
+        if (timer !== undefined && (!timer.isCancelled || options?.includeCancelled)) timers.set(id, timer);
       });
       return timers;
     },
     async apply(changes) {
-      const updated = new Set<string>();
+      const actions = new Map<string, ScheduleResult["action"]>();
       await inBatches(changes, concurrency, async (change) => {
         if (change.kind === "cancel") await calls.cancel(change.id);
-        else if ((await calls.schedule(change.timer.id, change.options)).action === "updated")
-          updated.add(change.timer.id);
+        else actions.set(change.timer.id, (await calls.schedule(change.timer.id, change.options)).action);
       });
-      return updated;
+      return actions;
     },
     marks: () => calls.marks(),
     async mark(marks) {
@@ -110,18 +109,20 @@ function createRemoteFinder(caller: Caller): TimerCalls["find"] {
 
 /** Converts a `timer.get` response for comparison with a declared timer. */
 export function toStoredTimer(row: TimerRow | null): StoredTimer | undefined {
-  if (row === null || row.timer.state === "cancelled") return undefined;
+  if (row === null) return undefined;
   const { id, definition, anchorMs, timer } = row;
   const { tags, group } = timer.options;
-  return { id, definition, anchorMs, payload: timer.payload, tags, group, hasRedactedSecrets: true };
+  const isCancelled = timer.state === "cancelled";
+  return { id, definition, anchorMs, payload: timer.payload, tags, group, isCancelled, hasRedactedSecrets: true };
 }
 
 /** Like `toStoredTimer`, but reads from `state`, so secrets are included. */
 function findInState({ timers, definitions }: State, id: string): StoredTimer | undefined {
   const timerIndex = timers.indexOf(id);
-  if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) return undefined;
+  if (timerIndex === undefined) return undefined;
+  const isCancelled = timers.status.get(timerIndex) === Status.CANCELLED;
   const definition = definitions.get(timers.definition.get(timerIndex));
   const payload = fromLoggedPayload(timers.payload(timerIndex));
   const labels = { tags: timers.ownTags(timerIndex), group: timers.groups.get(timerIndex) };
-  return { id, definition, anchorMs: timers.anchorMs.get(timerIndex), payload, ...labels };
+  return { id, definition, anchorMs: timers.anchorMs.get(timerIndex), payload, isCancelled, ...labels };
 }

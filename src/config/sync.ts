@@ -6,23 +6,30 @@
  * if its fingerprint matches the stored timer.
  */
 
+import { isOneShot } from "../core/plan/recurrence.ts";
 import { fingerprint, type Mark, planSync, type StoredTimer, type SyncStep } from "../core/plan/sync-plan.ts";
 import type { LoggedMark } from "../core/state/sync-marks.ts";
 import { redactedPlaceholder } from "../core/views/redact-text.ts";
+import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 
 /** Somewhere timers can be read and changed: a runtime in this or another process, or an offline data directory. */
 export interface TimerStore {
-  /** Returns the stored timers with these IDs, excluding cancelled ones. */
-  getTimers(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, StoredTimer>>;
-  /** Durably creates, updates, and prunes timers. Returns the IDs of the ones it updated. */
-  apply(changes: readonly SyncChange[]): Promise<ReadonlySet<string>>;
+  /** Returns the stored timers with these IDs, excluding cancelled ones by default. */
+  getTimers(
+    ids: ReadonlySet<string>,
+    options?: { readonly includeCancelled: boolean },
+  ): Promise<ReadonlyMap<string, StoredTimer>>;
+  /** Durably creates, updates, and prunes timers. Returns what `schedule` did with each timer, by ID. */
+  apply(changes: readonly SyncChange[]): Promise<ScheduleActions>;
   /** Returns the marks of every source. */
   marks(): Promise<readonly LoggedMark[]>;
   /** Durably sets or removes marks. See `SyncMarks.set`. */
   mark(marks: readonly LoggedMark[]): Promise<void>;
 }
+
+type ScheduleActions = ReadonlyMap<string, ScheduleResult["action"]>;
 
 /** One change in a sync plan. */
 export type SyncChange =
@@ -57,21 +64,27 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
     if (markedBy === source) marks.set(id, { settled, pending });
     else otherMarks.set(id, markedBy);
   }
-  const recorded = await store.getTimers(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
+  const ids = new Set([...timers.map(({ id }) => id), ...marks.keys()]);
+  const recorded = await store.getTimers(ids, { includeCancelled: true });
   const steps = planSync({ declared: timers, recorded, marks, otherMarks, prune, adopt });
   const hasRejections = steps.some(({ kind }) => kind === "reject");
   if (request.isDryRun || (hasRejections && request.onRejected === "stop")) return { steps, isDone: false };
   const pending = pendingMarks(steps, marks);
   await store.mark(changedMarks(source, marks, pending));
-  const updated = await store.apply(changesOf(steps, timers));
+  const actions = await store.apply(changesOf(steps, timers));
   await store.mark(changedMarks(source, pending, settledMarks(steps, marks)));
-  return { steps: steps.map((step) => resolveUncertainStep(step, updated)), isDone: true };
+  return { steps: steps.map((step) => resolveStep(step, actions.get(step.id))), isDone: true };
 }
 
-/** If a timer's secrets couldn't be compared up front, the result of the update reveals whether they differed. */
-function resolveUncertainStep(step: SyncStep, updated: ReadonlySet<string>): SyncStep {
+/**
+ * Corrects a step using the result of `schedule`. The plan can't compare redacted secrets, or see the time that was declared for a one-time
+ * timer that has since been moved or evicted.
+ */
+function resolveStep(step: SyncStep, action: ScheduleResult["action"] | undefined): SyncStep {
+  if (step.kind === "create" && isOneShot(step.declared.definition) && (action === "updated" || action === "unchanged"))
+    return { ...step, kind: "finished" };
   if (step.kind !== "unchanged" || !step.isUncertain) return step;
-  if (!updated.has(step.id)) return { ...step, isUncertain: false };
+  if (action !== "updated") return { ...step, isUncertain: false };
   const { id, declared, adopts } = step;
   const changes = [{ option: "secrets", before: redactedPlaceholder, after: redactedPlaceholder }];
   return { kind: "update", id, declared, adopts, changes };

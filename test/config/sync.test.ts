@@ -45,7 +45,7 @@ function createStore(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly
         else timers.set(change.timer.id, { ...change.timer, anchorMs: change.timer.atMs ?? 0 });
         applied.push(change.kind === "cancel" ? `-${change.id}` : change.timer.id);
       }
-      return new Set(applied.filter((id) => id === "has-secret"));
+      return new Map(applied.filter((id) => id === "has-secret").map((id) => [id, "updated"]));
     },
   };
 }

@@ -12,7 +12,7 @@ import { isSameTags, noTags } from "../model/tags.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
 import { isPlainObject } from "../options/option-parser.ts";
 import { redactDefinition, redactedOptions } from "../views/redact.ts";
-import { isOneShot } from "./recurrence.ts";
+import { isOneShot, isSameRecurrence } from "./recurrence.ts";
 
 /** A timer declared in a config file. */
 export interface DeclaredTimer {
@@ -25,7 +25,7 @@ export interface DeclaredTimer {
   readonly group?: string | undefined;
 }
 
-/** A stored timer that isn't cancelled. */
+/** A stored timer. */
 export interface StoredTimer {
   readonly id: string;
   readonly definition: TimerDefinition;
@@ -35,6 +35,7 @@ export interface StoredTimer {
   readonly group?: string | undefined;
   /** Whether the definition's secrets have been replaced with `[redacted]`. */
   readonly hasRedactedSecrets?: boolean;
+  readonly isCancelled?: boolean;
 }
 
 /**
@@ -73,7 +74,7 @@ export type SyncStep =
       /** Whether the timer has redacted secrets, which may differ. */
       readonly isUncertain: boolean;
     }
-  /** A one-time timer that this config already created, and that has since been evicted, cancelled, or removed. It isn't created again. */
+  /** A one-time timer that was already created, and that has since been evicted, cancelled, or removed. It isn't created again. */
   | { readonly kind: "finished"; readonly id: string; readonly declared: DeclaredTimer }
   | { readonly kind: "prune"; readonly id: string }
   /** No longer declared, but kept because pruning wasn't requested or the timer has since changed. */
@@ -91,7 +92,7 @@ export type SyncStep =
 /** The input to `planSync`. */
 export interface SyncInput {
   readonly declared: readonly DeclaredTimer[];
-  /** Stored timers that aren't cancelled, by ID. Only the declared and marked ones are needed. */
+  /** Stored timers, including cancelled ones, by ID. Only the declared and marked ones are needed. */
   readonly recorded: ReadonlyMap<string, StoredTimer>;
   /** The timers that this config declared earlier. */
   readonly marks: ReadonlyMap<string, Mark>;
@@ -129,7 +130,10 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
   if (source !== undefined && !adopt) return { kind: "reject", id, reason: "other-source", source };
   const stored = recorded.get(id);
   const mark = marks.get(id);
-  if (stored === undefined) return { kind: hasFinished(declared, mark) ? "finished" : "create", id, declared };
+  if (stored === undefined || stored.isCancelled) {
+    const isFinished = hasFinished(declared, mark) || (stored !== undefined && staysCancelled(declared, stored));
+    return { kind: isFinished ? "finished" : "create", id, declared };
+  }
   if (stored.definition.target.kind === "callback") return { kind: "reject", id, reason: "callback", source: "" };
   const adopts = !isMarked(mark, stored);
   const isRedacted = stored.hasRedactedSecrets === true;
@@ -143,7 +147,7 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
 
 function stepForUndeclared(id: string, { recorded, marks, prune }: SyncInput): SyncStep {
   const stored = recorded.get(id);
-  if (stored === undefined) return { kind: "untrack", id };
+  if (stored === undefined || stored.isCancelled) return { kind: "untrack", id };
   if (!isMarked(marks.get(id), stored)) return { kind: "keep", id, reason: "changed-since" };
   return prune ? { kind: "prune", id } : { kind: "keep", id, reason: "prune-disabled" };
 }
@@ -151,6 +155,15 @@ function stepForUndeclared(id: string, { recorded, marks, prune }: SyncInput): S
 /** Finished timers eventually get evicted, so we rely on the mark to know that this one was created. */
 function hasFinished({ definition, atMs }: DeclaredTimer, mark: Mark | undefined): boolean {
   return isOneShot(definition) && mark?.settled === fingerprint(definition, atMs);
+}
+
+/** A declaration only revives a cancelled one-time timer if it changes its time. See `isEdit` in schedule-plan.ts. */
+function staysCancelled({ definition, atMs }: DeclaredTimer, stored: StoredTimer): boolean {
+  return (
+    isOneShot(definition) &&
+    isSameRecurrence(stored.definition, definition) &&
+    (atMs === undefined || atMs === stored.anchorMs)
+  );
 }
 
 function isMarked(mark: Mark | undefined, { definition, anchorMs }: StoredTimer): boolean {

@@ -198,4 +198,33 @@ test("names the invalid flag or environment variable", () => {
   );
 });
 
+for (const isRunning of [false, true]) {
+  test(`sync only reports create for a cancelled one-time timer that it revives (${isRunning ? "online" : "offline"})`, async () => {
+    const { dataDir, file } = createFixture({});
+    await using runtime = new Kron({ dataDir, logger: quiet });
+    if (isRunning) await runtime.start();
+    const run = async (...args: string[]) => {
+      const { exitCode, stdout, stderr } = await kronAsync([...args, "--json", "--data-dir", dataDir]);
+      assert.is(exitCode, 0, stderr);
+      return JSON.parse(stdout) as { steps: { kind: string }[]; timers: { state: string }[] };
+    };
+    const syncKinds = async (command: string, days: number, ...flags: string[]) => {
+      const after = { after: `${days}d`, command: [command] };
+      const at = { at: `2099-01-0${days}T00:00:00Z`, command: [command] };
+      writeFileSync(file, JSON.stringify({ timers: { after, at, moved: at } }));
+      return (await run("sync", "--config", file, ...flags)).steps.map(({ kind }) => kind);
+    };
+    const timerStates = async () => (await run("timer", "list")).timers.map(({ state }) => state);
+    await syncKinds("old", 1);
+    await run("timer", "update", "moved", "--at", "2099-06-01T00:00:00Z");
+    for (const id of ["after", "at", "moved"]) await run("timer", "cancel", id);
+
+    assert.equal((await syncKinds("new", 1, "--dry-run")).slice(0, 2), ["finished", "finished"]);
+    assert.equal(await syncKinds("new", 1), ["finished", "finished", "finished"]);
+    assert.equal(await timerStates(), ["cancelled", "cancelled", "cancelled"]);
+    assert.equal(await syncKinds("new", 2), ["create", "create", "create"]);
+    assert.equal(await timerStates(), ["scheduled", "scheduled", "scheduled"]);
+  });
+}
+
 test.run();
