@@ -360,7 +360,11 @@ export type RuntimeOptions = Pick<
 >;
 
 /** A timer in a config file. It must have exactly one of `module`, `command`, `http`, or `task`. */
-export type DeclaredTimerOptions = ScheduleOptions & TargetChoice;
+export type DeclaredTimerOptions = ScheduleOptions &
+  TargetChoice & {
+    /** Not allowed here, because a config file's timers are always declarations. */
+    readonly declare?: never;
+  };
 
 /** The contents of a config file: Kron's options, plus timers. */
 export interface KronConfig extends RuntimeOptions {

@@ -176,4 +176,10 @@ test("reports a single problem in full, with its hint", () => {
   }
 });
 
+test("both the types and the validator reject declare in a config file", () => {
+  // @ts-expect-error: a config file's timers are always declarations.
+  const config = defineConfig({ timers: { once: { after: "1h", task: "mail", declare: true } } });
+  assert.equal(paths(config), ["timers.once.declare"]);
+});
+
 test.run();
