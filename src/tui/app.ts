@@ -18,6 +18,8 @@ export interface TuiOptions {
   readonly connect: () => Promise<Source>;
   /** See `PollerOptions.holder`. */
   readonly holder?: (() => number | undefined) | undefined;
+  /** See `PollerOptions.isOffline`. */
+  readonly isOffline?: boolean | undefined;
   /** The initial view. Defaults to the overview. */
   readonly view?: ViewName | undefined;
   /** Suspends the process as Ctrl-Z would, and resolves when it resumes. Omit it on platforms without job control. */
@@ -43,10 +45,10 @@ export class Tui {
   #onStopped: () => void = () => undefined;
 
   constructor(options: TuiOptions) {
-    const { clock, zone, screen, connect, holder, view = "overview" } = options;
+    const { clock, zone, screen, connect, holder, isOffline, view = "overview" } = options;
     this.#options = options;
     this.#model = { ...initialModel(zone, clock.nowMs(), screen.columns, screen.rows), view };
-    this.#poller = new Poller({ clock, connect, holder, dispatch: (event) => this.dispatch(event) });
+    this.#poller = new Poller({ clock, connect, holder, isOffline, dispatch: (event) => this.dispatch(event) });
   }
 
   /**

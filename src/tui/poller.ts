@@ -12,6 +12,8 @@ export interface PollerOptions {
   readonly connect: () => Promise<Source>;
   /** Returns the PID of an unresponsive process that holds the data directory's lock, if any. */
   readonly holder?: (() => number | undefined) | undefined;
+  /** Set by `--offline`: never connect, or check whether Kron is running. */
+  readonly isOffline?: boolean | undefined;
   readonly dispatch: (event: TuiEvent) => void;
 }
 
@@ -65,10 +67,10 @@ export class Poller {
     this.#polls = new Map((Object.keys(intervalMs) as QueryName[]).map((name) => [name, poll(name)]));
   }
 
-  /** Starts polling `source`. If it isn't live, keeps trying to connect, and switches over on success. */
+  /** Starts polling `source`. If it isn't live, keeps trying to connect (unless `isOffline`), and switches over on success. */
   start(source: Source, isLive = true): void {
     this.#onConnected(source, isLive);
-    if (!isLive) this.#retryLater();
+    if (!isLive && !this.#options.isOffline) this.#retryLater();
   }
 
   /** Sets the queries to poll. */
@@ -119,8 +121,8 @@ export class Poller {
   }
 
   #reportOffline(): void {
-    const { dispatch, holder } = this.#options;
-    dispatch({ kind: "files", holder: holder?.() });
+    const { dispatch, holder, isOffline } = this.#options;
+    dispatch({ kind: "files", holder: isOffline ? "unchecked" : holder?.() });
   }
 
   #onDisconnected(source: Source, reason: string): void {

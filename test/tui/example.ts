@@ -144,7 +144,7 @@ const named: readonly (readonly [
   ["rates-ecb", "0 16 * * *", "retrying", 6 * hour, "SSSSSSSSSSSSSSSSSSSD"],
   ["reindex-search", "every 6h", "paused", 2 * hour, "SSSSOOSSSSS"],
   ["report-2026-11-24-größe", "at 2026-11-24T18:00:00.000Z", "scheduled", 8 * hour, ""],
-  ["sync-crm", "every 1m", "dead", 0, "SSSSSSSSSSSSSSSDSSDD"],
+  ["sync-crm", "every 1m", "scheduled", 56_000, "SSSSSSSSSSSSSSSDSSDD"],
 ];
 
 function outcomesOf(letters: string): RunOutcome[] {
@@ -161,7 +161,7 @@ export const timers: readonly TimerListRow[] = [
       schedule,
       state,
       cursor: `0,${id}`,
-      nextRunAtMs: state === "dead" ? undefined : nowMs + inMs,
+      nextRunAtMs: nowMs + inMs,
       nextRetryAtMs: state === "retrying" ? nowMs + 42_000 : undefined,
       lastFinishedAtMs: hasRun ? nowMs - (at + 1) * 7 * minute : undefined,
       lastOutcome: hasRun ? (outcomes.endsWith("D") ? "DEAD" : "SUCCEEDED") : undefined,

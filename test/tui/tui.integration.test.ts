@@ -82,6 +82,13 @@ terminalTest("shows data from disk while Kron is stopped, and connects when it s
   await after.kill();
 });
 
+terminalTest("--offline doesn't report a running Kron as stopped", async () => {
+  terminal = new Terminal([...tui, "--offline"]);
+  const screen = await terminal.shows(/Showing saved data/);
+  ok(!/not running|isn't running|unresponsive/.test(screen), screen);
+  match(screen, /◌ offline/);
+});
+
 terminalTest("kron cluster reports when Kron isn't part of a cluster", async () => {
   terminal = new Terminal(["cluster", "--data-dir", dataDir]);
   await terminal.shows(/isn't part of a cluster[\s\S]*exited with 1/);

@@ -53,10 +53,9 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   lowerPriority();
   const clock = systemClock();
   const screen = new BlessedScreen(stdin, stdout, clock, env, context.output.options.depth);
-  const holder = (): number | undefined =>
-    context.isOffline || store !== undefined ? undefined : findLockHolder(dataDir);
+  const holder = (): number | undefined => (store !== undefined ? undefined : findLockHolder(dataDir));
   const suspend = process.platform === "win32" ? undefined : suspendProcess;
-  const app = new Tui({ clock, zone, screen, connect: reconnect, holder, view, suspend });
+  const app = new Tui({ clock, zone, screen, connect: reconnect, holder, isOffline: context.isOffline, view, suspend });
   const signalHandlers = restoreOnSignal(app);
   await app.run(new LiveSource(client, context, zone), via === "socket");
   signalHandlers.close();

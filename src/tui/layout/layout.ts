@@ -95,6 +95,7 @@ const unresponsiveAfterMs = 5_000;
 
 function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   if (connection.kind === "connecting") return ["◌ connecting", "info"];
+  if (connection.kind === "files" && connection.holder === "unchecked") return ["◌ offline", "warn"];
   if (connection.kind === "files" && connection.holder !== undefined) return ["✗ unresponsive", "bad"];
   if (connection.kind === "files") return ["✗ not running", "bad"];
   if (connection.kind === "lost") return ["✗ disconnected", "bad"];
@@ -142,6 +143,7 @@ function messageRow(model: Model): Row {
     return row([` Disconnected ${since}. ${shown}Retrying. ${connection.reason}`, "bad"]);
   }
   if (connection.kind === "files" && notice === undefined) {
+    if (connection.holder === "unchecked") return row([" Started with --offline. Showing saved data.", "warn"]);
     const reason =
       connection.holder === undefined ? "Kron isn't running" : `Process ${connection.holder} isn't responding`;
     return row([` ${reason}. Showing saved data.`, "warn"]);

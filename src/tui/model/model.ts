@@ -44,8 +44,8 @@ export type ViewName =
 export type ConnectionState =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
-  /** Reading from disk because no scheduler is responding. `holder` is the PID that holds the data directory's lock, if any. */
-  | { readonly kind: "files"; readonly holder: number | undefined }
+  /** Reading from disk. `holder` is the PID that holds the data directory's lock, if any, or `unchecked` with `--offline`. */
+  | { readonly kind: "files"; readonly holder: number | "unchecked" | undefined }
   | { readonly kind: "lost"; readonly sinceMs: number; readonly reason: string };
 
 /** The timer list. Only a window of rows is loaded, and only part of that window is visible. */
@@ -283,7 +283,7 @@ export type TuiEvent =
   | { readonly kind: "resize"; readonly columns: number; readonly rows: number }
   | { readonly kind: "tick"; readonly nowMs: number }
   | { readonly kind: "connected" }
-  | { readonly kind: "files"; readonly holder: number | undefined }
+  | { readonly kind: "files"; readonly holder: number | "unchecked" | undefined }
   | { readonly kind: "lost"; readonly reason: string }
   | { readonly kind: "stats"; readonly stats: RuntimeStats }
   | ResponseEvent
