@@ -59,7 +59,6 @@ const excludedOperations: readonly string[] = [
   "timeline",
   "timer.table",
   "runtime.metrics",
-  ...(["sync.marks", "sync.mark", "token.list", "token.create", "token.revoke", "token.import"] as const),
 ];
 /** Input fields reserved for Kron's own clients. */
 const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];
@@ -123,11 +122,12 @@ export async function mcp(
  * Builds the tool for an operation, or returns undefined if it isn't exposed. Without `allowChanges`, changes are exposed only as dry runs.
  */
 function exposeOperation(name: MethodName, allowChanges: boolean, targets: readonly string[]): ExposedTool | undefined {
-  const { kind, requiresLeader, summary }: Operation = operations[name];
+  const { kind, role, requiresLeader, summary }: Operation = operations[name];
   const { json } = operations[name].input;
   const isDryRun = kind === "change" && !allowChanges;
-  // Changes without `requiresLeader` are administrative: shutdown, compaction, cluster membership.
-  if (excludedOperations.includes(name) || (kind === "change" && !requiresLeader)) return undefined;
+  // Compaction and cluster membership don't need the admin role, so we recognize them as changes without `requiresLeader`.
+  const isAdministrative = role === "admin" || (kind === "change" && !requiresLeader);
+  if (isAdministrative || excludedOperations.includes(name)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;
   const hidden = [...reservedFields, ...(isDryRun ? ["dryRun", "requestId"] : [])];
   const properties = Object.fromEntries(
@@ -167,9 +167,7 @@ function isPaged(name: MethodName): boolean {
 }
 
 function unknownToolError(name: string, exposedTools: readonly ExposedTool[]): Error {
-  const isChange = methodNames.some(
-    (method) => method.replace(".", "_") === name && operations[method].kind === "change",
-  );
+  const isChange = methodNames.some((method) => exposeOperation(method, true, [])?.tool.name === name);
   const isReadOnly = exposedTools.every(({ tool }) => tool.annotations?.readOnlyHint === true);
   const hint =
     isChange && isReadOnly
@@ -208,7 +206,7 @@ async function dispatch(
 
 function accessFor({ name, tool }: ExposedTool, input: RawOptions): Access {
   if (operations[name].worksOffline || input.dryRun === true) return "read";
-  const needsRuntime = /^(run|notify)\.|trigger|retry/.test(`${name} ${input.action}`);
+  const needsRuntime = /^run\.|trigger|retry/.test(`${name} ${input.action}`);
   // Offline changes take the lock, which a read-only session must never do.
   return needsRuntime || tool.annotations?.readOnlyHint === true ? "runtime" : "write";
 }

@@ -73,7 +73,11 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but nev
   const dataDir = freshDirectory();
   await using agent = await connectAgent(dataDir, "--allow-changes", "--allow", "http");
   const { call, tools } = agent;
-  ok(tools.every(({ name }) => name !== "runtime_shutdown"));
+  const administrative = ["runtime_shutdown", "journal_compact", "token_create", "clock_trust", "notify_test"];
+  equal(
+    tools.map(({ name }) => name).filter((name) => administrative.includes(name)),
+    [],
+  );
   const untyped = tools.flatMap(({ name, inputSchema: { properties = {} } }) =>
     Object.entries(properties as Record<string, object>).flatMap(([key, schema]) =>
       "type" in schema || "anyOf" in schema ? [] : `${name}.${key}`,
