@@ -1,12 +1,12 @@
 /**
  * Publishes a release: `npm run release -- <version> [--dry-run]`. See CONTRIBUTING.md.
  *
- * It prepares and checks the release in a fresh clone, then pushes the commit and tag together, so a failed release changes nothing. The tag
- * starts `.github/workflows/publish.yml`, which publishes the package with provenance.
+ * It prepares and tests the release in a fresh clone, then pushes the commit and tag together, so a failure up to then changes nothing. The
+ * tag starts `.github/workflows/publish.yml`, which runs the checks that need Linux and root, and publishes the package with provenance.
  */
 
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -39,7 +39,8 @@ function release(version, isDryRun) {
   const author = ["user.name", "user.email"].flatMap((key) => ["-c", `${key}=${capture("git", "config", key)}`]);
   run(clone, "git", ...author, "commit", "--quiet", "--all", "--message", `release: publish ${version}`);
   run(clone, "git", ...author, "tag", "--annotate", tag, "--message", `Kron ${version}`);
-  run(clone, "bash", ".ci/run");
+  run(clone, "npm", "ci");
+  run(clone, "npm", "test");
   if (isDryRun) return console.log(`${version} is ready to release. Nothing was published or changed.`);
   run(repository, "git", "fetch", "--quiet", "--no-tags", clone, `refs/tags/${tag}`);
   run(
@@ -56,13 +57,14 @@ function release(version, isDryRun) {
   console.log(`Pushed ${tag}. The Publish workflow will now publish it to npm.`);
 }
 
-/** Returns the problems we can detect before the slow checks. A dry run doesn't need a remote or a repository URL. */
+/** Returns the problems we can detect before the slow checks. A dry run skips those that only matter for publishing. */
 function findProblems(version, isDryRun) {
   const manifest = JSON.parse(readFileSync("package.json", "utf8"));
   const stripPrerelease = (text) => text.split("-")[0];
   const isOlder =
     stripPrerelease(version).localeCompare(stripPrerelease(manifest.version), "en", { numeric: true }) < 0;
   const branch = capture("git", "branch", "--show-current");
+  const outdatedPages = capture("git", "grep", "--files-with-matches", "isn't on npm yet", "--", "*.md");
   return [
     /^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version)
       ? isOlder && `Expected ${manifest.version} or a later version, got ${version}`
@@ -70,6 +72,12 @@ function findProblems(version, isDryRun) {
     capture("git", "tag", "--list", `v${version}`) !== "" && `The tag v${version} already exists`,
     capture("git", "status", "--porcelain") !== "" && "There are uncommitted changes",
     !unreleased.test(readFileSync("CHANGELOG.md", "utf8")) && 'CHANGELOG.md lists no changes under "## Unreleased"',
+    version === stripPrerelease(version) &&
+      !existsSync(join("test/golden/releases", version)) &&
+      `This version's data isn't checked in. Run: npm run freeze -- ${version}`,
+    !isDryRun &&
+      outdatedPages !== "" &&
+      `Update the install instructions in ${outdatedPages.replaceAll("\n", " and ")}`,
     !isDryRun && branch !== "main" && `Releases must be made from main, but the current branch is "${branch}"`,
     !isDryRun &&
       !manifest.repository &&

@@ -7,10 +7,27 @@ on:
 
 permissions:
   contents: read
-  id-token: write
 
 jobs:
+  check:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      CHROMIUM: /usr/bin/google-chrome
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" bash .ci/run
+
   publish:
+    needs: check
+    permissions:
+      contents: read
+      id-token: write
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
@@ -22,7 +39,6 @@ jobs:
           node-version: 24
       - run: test "$GITHUB_REF_NAME" = "v$(node --print 'require("./package.json").version')"
       - run: npm ci
-      - run: npm test
       - name: npm publish
         env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}

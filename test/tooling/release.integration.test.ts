@@ -25,14 +25,15 @@ function release(args: readonly string[], env: Readonly<Record<string, string>> 
     encoding: "utf8",
     env: { ...process.env, PATH: `${binDirectory}:${process.env.PATH}`, CALLS: calls, ...env },
   });
-  return { status, stderr, hasRunChecks: readFileSync(calls, "utf8").includes("checks") };
+  return { status, stderr, hasRunChecks: readFileSync(calls, "utf8").endsWith("ci\ntest\n") };
 }
 
 test.before(() => {
   [directory, binDirectory, remote] = [scratchDirectory(), scratchDirectory(), scratchDirectory()];
-  writeFileSync(join(binDirectory, "npm"), '#!/bin/sh\necho "$*" | tee -a "$CALLS"\n', { mode: 0o755 });
-  mkdirSync(join(directory, ".ci"));
-  writeFileSync(join(directory, ".ci/run"), 'echo checks >> "$CALLS"; test -z "$FAILS"\n');
+  writeFileSync(join(binDirectory, "npm"), '#!/bin/sh\necho "$*" | tee -a "$CALLS"\ntest "$1" != "$FAILS"\n', {
+    mode: 0o755,
+  });
+  mkdirSync(join(directory, "test/golden/releases/0.10.0"), { recursive: true });
   writeFileSync(join(directory, "package.json"), '{ "version": "0.9.0", "repository": "somewhere" }');
   writeFileSync(join(directory, "CHANGELOG.md"), "## Unreleased\n\n- A change.\n");
   git("init", "--quiet", "--initial-branch=main");
@@ -48,7 +49,7 @@ test("dry runs, failed checks, and a rejected push don't change anything", () =>
   const passed = { status: 0, stderr: "", hasRunChecks: true };
   assert.equal(release(["0.10.0", "--dry-run"]), passed);
   assert.equal(release(["1.0.0-rc.1"], { npm_config_dry_run: "true" }), passed);
-  const failed = release(["0.10.0"], { FAILS: "1" });
+  const failed = release(["0.10.0"], { FAILS: "test" });
   assert.equal([failed.status, failed.hasRunChecks], [1, true]);
   assert.match(release(["0.8.0"]).stderr, "Expected 0.9.0 or a later version");
   const hook = join(remote, "hooks/update");
@@ -71,6 +72,12 @@ test("checks, commits, tags, and pushes a release, and rejects a repeat", () => 
   const again = release(["0.10.0"]);
   assert.match(again.stderr, /tag v0\.10\.0 already exists\n.*uncommitted changes\n.*lists no changes/);
   assert.is(again.hasRunChecks, false);
+});
+
+test("rejects a release without frozen data, or whose docs say that it's unpublished", () => {
+  writeFileSync(join(directory, "README.md"), "Kron isn't on npm yet.\n");
+  git("add", ".");
+  assert.match(release(["0.11.0"]).stderr, /npm run freeze -- 0\.11\.0\n.*README\.md/);
 });
 
 test.run();
