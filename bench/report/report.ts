@@ -79,22 +79,33 @@ The raw samples are in \`bench/results.json\`.`,
 
 function renderHeadline(results: Results | undefined): string {
   if (results === undefined) return notMeasured;
-  const rows = Object.entries(peers).map(([id, { title, isSynced }]) => [
+  const rows = Object.entries(peers).map(([id, { title, packages, isSynced }]) => [
     title,
+    versionOf(packages),
     isSynced ? "Yes" : "No",
     ...headlineMetrics.map(([workload, column]) => {
       const summary = summarize(results, workload, id, column);
       return summary === undefined ? "–" : formatValue(summary.median);
     }),
   ]);
-  const table = formatTable(["Queue", "Syncs each job", ...headlineMetrics.map(([, , title]) => title)], rows, 2);
-  return `Median jobs per second, with Kron's default settings, on ${results.machine.description}:\n\n${table}`;
+  const table = formatTable(
+    ["Queue", "Version", "Syncs each job", ...headlineMetrics.map(([, , title]) => title)],
+    rows,
+    3,
+  );
+  const { description, syncMs } = results.machine;
+  return `Median jobs per second, with Kron's default settings, on ${description}.
+The disk syncs in ${formatValue(syncMs, "ms")}. For BullMQ, "always" and "everysec" are Redis's \`appendfsync\` settings.\n\n${table}`;
+}
+
+function versionOf(packages: readonly string[]): string {
+  return packages[0]?.split("@")[1] ?? "This build";
 }
 
 function renderSetup(results: Results | undefined): string {
   const rows = Object.values(peers).map(({ title, packages, durability, settings }) => [
     title,
-    packages[0]?.split("@")[1] ?? "This build",
+    versionOf(packages),
     durability,
     settings,
   ]);

@@ -5,8 +5,8 @@ import type { Workload } from "../workload.ts";
 export const workload: Workload = {
   name: "replicas",
   title: "Replicas",
-  description: `Processes share a backlog on PostgreSQL, each with a concurrency of 64. Replicas add slots for jobs that wait on I/O. They don't
-speed up empty jobs, because one leader records every start and result. Here they also compete with each other and the database for cores.
+  description: `Processes share a backlog on PostgreSQL, each with a concurrency of 64. Replicas add slots for jobs that wait on I/O. They
+slow down empty jobs, because one leader records every start and result. Here they also compete with each other and the database for cores.
 Kron only prefetches for a task that runs in a single process, so with jobs this short, a second replica may not pay for itself.`,
   columns: {
     empty: { title: "Empty jobs", unit: "/s" },
