@@ -114,6 +114,6 @@ function noNodeReachableError(addresses: readonly string[], cause: KronError): K
   const message = `Cannot reach a cluster node at ${addresses.join(", ")}: ${cause.message}`;
   return new KronError("KRON_UNREACHABLE", message, {
     cause,
-    hint: "Pass the --raft address of a running node, not its --http address",
+    hint: "Check that the node is running, and that this is its Raft address rather than its HTTP address",
   });
 }

@@ -65,7 +65,7 @@ test("lists every address in the error when no Kron node responds", async () => 
     message: new RegExp(
       `^Cannot reach a cluster node at ${unreachable}, ${webAddress}: .*something other than a Kron node`,
     ),
-    hint: /the --raft address/,
+    hint: /Raft address/,
   });
   equal(warnings, ["Waiting for the cluster leader to respond"]);
   web.close();
