@@ -45,7 +45,7 @@ function tryOpen(disk: SimDisk): { code: string | undefined; numbers: unknown[] 
 const expectedCodes = ["KRON_JOURNAL_CORRUPT", "KRON_DATA_VERSION"];
 const files = (disk: SimDisk): string[] => disk.paths().filter((path) => !path.endsWith(".next"));
 
-/** Returns the offsets to damage: every byte that differs from a neighbor, and every eighth of the rest. */
+/** Samples the offsets to damage from the bytes that differ from a neighbor, and every eighth of the rest. */
 function offsetsToDamage(bytes: Buffer): readonly number[] {
   const first = random.int(0, 7);
   const offsets = [...bytes.keys()].filter(

@@ -138,7 +138,7 @@ function clusterMetrics(view: ClusterView | undefined): Metric[] {
   ];
 }
 
-/** Returns the only metric of a node that hasn't joined its cluster yet. */
+/** Returns the quorum gauge, which a node reports even before it has joined its cluster. */
 export function quorumMetric(hasQuorum: boolean | readonly []): Metric {
   return gauge("kron_cluster_quorum", "Whether this node has a leader.", hasQuorum);
 }
