@@ -218,7 +218,7 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   await app.shutdown();
 });
 
-terminalTest("handles a resize and renders every view", async () => {
+terminalTest("handles a resize, switches views, and compacts the journal", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.resize(140, 40);

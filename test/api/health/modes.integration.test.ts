@@ -1,4 +1,4 @@
-/** Health in every deployment mode, and through every interface. */
+/** Health in every deployment mode. */
 
 import * as assert from "uvu/assert";
 import { Client } from "../../../src/client.ts";

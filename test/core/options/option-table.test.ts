@@ -43,7 +43,7 @@ test("rejects optional fields that are missing, unknown or of the wrong type", (
     assert.throws(() => decodeDefinition([...fixed, fields]), isCorrupt);
 });
 
-test("each value type round-trips valid input, and rejects invalid input and invalid stored values", () => {
+test("value types round-trip valid input, and reject invalid input and invalid stored values", () => {
   const cases: readonly (readonly [type: Codec<unknown>, valid: unknown, stored: unknown, invalid: unknown])[] = [
     [duration, "1m", 60_000, true],
     [integer(-5, 5), -5, -5, 1.5],
