@@ -168,7 +168,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
     case "more-timers":
       return {
         label: checkTexts[issue.check].title,
-        title: `${pluralize(issue.count, "more timer fails", "more timers fail")} the ${checkTexts[issue.check].title} check`,
+        title: `${pluralize(issue.count, "more timer is", "more timers are")} failing the ${checkTexts[issue.check].title} check`,
         cause: "Only the oldest issues of this kind are listed individually.",
         nextStep: "Look for a common cause.",
       };
