@@ -626,16 +626,15 @@ export class Commands {
       // For speed, `enqueue` doesn't lock an ID that it's creating, so an unknown job may be in flight.
       if (timerIndex === undefined && pendingEnqueues > 0) return logWriter.caughtUp().then(restoreAndChange);
       if (shifted === undefined) return restoreAndChange();
-      if (timerIndex !== undefined) this.#holdBack(id, timerIndex);
+      if (timerIndex !== undefined) this.#holdBack(id, timerIndex, true);
       return shifted.then(restoreAndChange);
     });
   }
 
-  /** Keeps the timer's next occurrence from starting until `#withLock` gets to the change that's waiting. */
-  #holdBack(id: string, timerIndex: number): void {
-    if (this.#heldTimers.has(id)) return;
+  /** Keeps the timer's next occurrence, and optionally its runs, from starting until `#withLock` gets to the waiting change. */
+  #holdBack(id: string, timerIndex: number, includesRuns = false): void {
     this.#heldTimers.set(id, timerIndex);
-    this.#engine.scheduler.timeline.beginChange(timerIndex);
+    this.#engine.scheduler.timeline.beginChange(timerIndex, includesRuns);
   }
 
   #release(id: string): void {

@@ -128,7 +128,7 @@ export class ClockMonitor {
     const { untrustedClock } = this.#logWriter.state;
     if (untrustedClock === undefined) return undefined;
     this.#refresh();
-    if (untrustedClock.shiftMs === this.#shiftMs) return undefined;
+    if (untrustedClock.shiftMs === this.#shiftMs) return this.#pendingShift;
     this.#pendingShift ??= new Promise((resolve) => {
       this.#logWriter.propose([Kind.CLOCK_STEPPED, 0], () => {
         this.#pendingShift = undefined;

@@ -213,6 +213,16 @@ test("a due job doesn't start while its cancellation waits for a clock step to b
   );
 });
 
+test("a due retry doesn't start while its cancellation waits for a clock step to be recorded", async () => {
+  const machine = new Machine();
+  const { rig } = machine;
+  await machine.add("failing", { after: 0 });
+  await machine.reboot(3 * hourMs, unsetTimes[1]);
+  machine.syncClock();
+  await Promise.all([rig.commands.cancel("failing", false), rig.clock.advance("5m")]);
+  assert.is(machine.timesOf("failing").length, 1);
+});
+
 const cronChanges: Readonly<Record<string, (machine: Machine) => Promise<unknown>>> = {
   resuming: ({ rig }) => rig.commands.resume("cron"),
   cancelling: ({ rig }) => rig.commands.cancel("cron", false),
