@@ -205,7 +205,7 @@ export class History implements HistorySource {
     find: (rows: BlockRows, below: number) => FinishedRun[],
   ): AsyncGenerator<ScanStep, void> {
     const { recent, archive } = this;
-    // Snapshot both lists together. Blocks that close later contain no other rows, and reach the archive before they leave the list.
+    // Capture the waiting and open blocks together. Any other row in range is already in the archive.
     const { waiting } = recent;
     const open = recent.openBlockOf(series);
     let below = Math.min(filter.below, recent.lastClosedSeqOf(series) + 1);

@@ -153,6 +153,6 @@ export function parseNewToken(name: string, options: TokenCreateOptions, nowMs: 
 }
 
 function parseFutureTime(text: string, option: string, nowMs: number): number {
-  // A bare number is ambiguous, so treat it as a timestamp rather than a duration.
+  // A bare number is ambiguous, so let `parseInstant` reject it.
   return /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, option) : nowMs + parseDuration(text, option);
 }

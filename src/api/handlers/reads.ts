@@ -329,7 +329,7 @@ async function* listHistory(
   // If we find as many rows as the timer has ever had, nothing is missing, whatever else was pruned.
   let unseenRows = timerIndex === undefined ? Number.POSITIVE_INFINITY : timers.historyCount.get(timerIndex);
   let visibleRows = definition?.history?.count ?? history.retention.count;
-  // `history.count` counts from the newest row, even on later pages.
+  // The retention count applies from the newest row, even on later pages.
   const filter = Number.isFinite(visibleRows) ? { timerId } : { timerId, sinceMs, beforeMs, below };
   for await (const { rows } of history.read(filter)) {
     const wanted = rows
@@ -343,7 +343,7 @@ async function* listHistory(
     unseenRows -= rows.length;
     if (remaining === 0) return onGaps(await history.gaps({ sinceMs: Number.POSITIVE_INFINITY }));
     if (hidden === undefined) continue;
-    // Rows beyond `history.count` count as pruned.
+    // Rows beyond the retention count are reported as pruned.
     const gaps = await history.gaps({ sinceMs: Number.POSITIVE_INFINITY });
     return onGaps({ ...gaps, ...(hidden.finishedAtMs >= sinceMs && { prunedUntilMs: hidden.finishedAtMs }) });
   }

@@ -232,7 +232,6 @@ export function tenantMismatchError(): HttpError {
 /** Whether Fastify rejected the request, such as for an oversized or malformed body. */
 function isFastifyError(error: unknown): error is Error & { readonly code: string; readonly statusCode: number } {
   const { code, statusCode } = error as { readonly code?: unknown; readonly statusCode?: unknown };
-  // For malformed JSON, Fastify adds a status code to the parser's `SyntaxError`.
   return (
     typeof statusCode === "number" && statusCode < 500 && (typeof code === "string" || error instanceof SyntaxError)
   );
