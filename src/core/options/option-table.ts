@@ -171,7 +171,7 @@ export const uniqueModes = ["ever", "waiting"] as const;
 export const jobOptions: OptionSpecs = {
   unique: {
     type: oneOf("mode", uniqueModes),
-    help: "if the ID exists, do nothing unless it's cancelled (ever, the default), or make sure a run starts after this call (waiting)",
+    help: 'if the ID is taken, "ever" does nothing, and "waiting" makes sure a run starts after this call (default: ever)',
   },
   after: scheduleOptions.after,
   at: scheduleOptions.at,

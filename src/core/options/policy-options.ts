@@ -262,7 +262,7 @@ function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions,
 }
 
 const historyProperties: OptionSpecs = {
-  count: { type: integer(1), help: "how many finished occurrences to show" },
+  count: { type: integer(1), help: "how many entries to show in this timer's history" },
   age: { type: duration, help: "how long to keep finished occurrences" },
 };
 const historyNames = new Set([...Object.keys(historyProperties), "size"]);
