@@ -101,12 +101,19 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
   };
 }
 
-/** An import derives the due time from the anchor, so work back from a pending job's actual due time, which may have moved. */
+/** An import derives the due time from the anchor, so work back from a job's actual due time, which may have moved. */
 function exportedAnchorMs(state: State, timerIndex: number): number {
+  const anchorMs = state.timers.anchorMs.get(timerIndex);
+  if (!state.isJob(timerIndex)) return anchorMs;
   const { schedule } = state.definitionOf(timerIndex);
-  const dueMs = state.timers.nextAtMs.get(timerIndex);
-  if (dueMs === 0 || !state.isJob(timerIndex)) return state.timers.anchorMs.get(timerIndex);
-  return Math.max(0, dueMs - (schedule.kind === "after" ? schedule.afterMs : 0));
+  const afterMs = schedule.kind === "after" ? schedule.afterMs : 0;
+  const nextAtMs = state.timers.nextAtMs.get(timerIndex);
+  if (nextAtMs !== 0) return Math.max(0, nextAtMs - afterMs);
+  // The job may have been started early. A retry may have been moved, so its run's original due time doesn't count.
+  const dueTimes = state.runs
+    .ofTimer(timerIndex)
+    .map((run) => (run.state === "retrying" ? run.retryAtMs : run.scheduledAtMs));
+  return Math.max(0, Math.min(anchorMs + afterMs, ...dueTimes) - afterMs);
 }
 
 /** Builds the line for a finished occurrence. */
