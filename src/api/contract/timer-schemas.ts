@@ -217,7 +217,7 @@ export const timerRouteSchemas = {
     body: object({
       jobs: array(
         object({
-          task: string("The task to run. A worker must handle it", { max: 200 }),
+          task: string("The task to run. An app or worker must handle it", { max: 200 }),
           id: maybe(
             string("Defaults to a random ID. `unique` decides what happens if it already exists", {
               max: maxTimerIdBytes,
