@@ -85,7 +85,7 @@ export interface Selection {
    * are the ones that `counts()` uses. Recurring timers are only retried or dismissed, unless they're listed in `ids`.
    */
   readonly queue?: string | undefined;
-  /** Selects jobs by search terms, such as `"group:acme error:timeout"`. Dates are in UTC. */
+  /** Selects task jobs by search terms, such as `"group:acme error:timeout"`. Dates are in UTC. */
   readonly query?: string | undefined;
   /** Selects only jobs that were already in their state at this time, in epoch milliseconds. Defaults to the time of the call. */
   readonly asOf?: number | undefined;

@@ -158,7 +158,6 @@ export function describeJobResult(
       : `${jobActions[action].past} ${subject}.`;
   if (typeof jobs === "string") {
     if (changedCount > 0) return done(nameJobs(jobs));
-    if (action === "prioritize") return "Nothing changed. This job is already at the front, or has started.";
     return `This job was no longer ${state}, so nothing changed.`;
   }
   const skippedCount = jobs - changedCount;

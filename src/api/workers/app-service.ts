@@ -12,7 +12,7 @@
  * | `app.enqueue`  | `{ jobs }`, as registrations | enqueues jobs atomically                                         |
  * | `app.ready`    | `{ concurrency, isCeiling }` | starts sending it runs                                           |
  * | `app.drain`    | null                         | stops sending it runs                                            |
- * | `app.alive`    | `{ id }`, from its thread    | renews its lease while it's CPU-bound; doesn't need `app.attach` |
+ * | `app.alive`    | `{ id }`                     | renews its lease from a heartbeat thread, without `app.attach`   |
  */
 
 import { parseProcess } from "../../core/model/run-details.ts";

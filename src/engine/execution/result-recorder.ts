@@ -26,7 +26,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import type { RunOutput } from "./run-output.ts";
 
-/** Why an attempt was aborted. `lost` means that its process has no engine, or that the engine has recorded the attempt as lost. */
+/** Why an attempt was aborted. `lost` means that its app was disconnected from the engine, or that the engine gave up on it. */
 export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
 
 /** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
