@@ -75,7 +75,7 @@ export async function jobScreen({ id }: Route): Promise<ScreenView> {
     if (code !== "KRON_TIMER_NOT_FOUND") throw error;
     throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });
   });
-  if (details.job.isRecurring) location.replace(timerHref(id));
+  if (details.job.isRecurring || details.job.task === undefined) location.replace(timerHref(id));
   return { title: id, content: <Job details={details} /> };
 }
 

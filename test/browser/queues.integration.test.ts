@@ -444,6 +444,12 @@ test("files", "read-only users get no checkboxes or actions, and old links lead 
   }
 });
 
+test("files", "a link to a job without a task leads to the Timer screen", async (app) => {
+  await app.kron.schedule("reminder", { after: "1d" }, () => undefined);
+  await app.open("job/reminder");
+  await rig.page.waitForURL(/#\/timer\/reminder$/);
+});
+
 test("files", "screens and dialogs fit 360 pixels, and pass axe-core in both themes", async (app, queue) => {
   const dead = await app.addJob(queue, "dead", `${queue}:dead`);
   const waiting = await app.addJob(queue, "waiting", `${queue}:${"long".repeat(30)}`);
