@@ -72,6 +72,14 @@ export type Fact =
   | { readonly kind: "failed"; readonly code: string; readonly message: string }
   /** Marks the moment that the next survey describes. */
   | { readonly kind: "surveying" }
+  /** An occurrence whose run was unfinished at a survey. The process that created it may have died before reporting it. */
+  | {
+      readonly kind: "unfinished";
+      readonly timerId: string;
+      readonly runId: string;
+      readonly scheduledMs: number;
+      readonly dueMs: number;
+    }
   | { readonly kind: "survey"; readonly timers: readonly SurveyedTimer[] }
   | {
       readonly kind: "run";

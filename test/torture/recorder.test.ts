@@ -235,6 +235,10 @@ test("accounts for a run that was cancelled before it started and is no longer i
   const findGaps = (facts: readonly Fact[]) =>
     findProblems([...setup, ...facts], [survey(rows, 1_200)]).filter((problem) => /1150 has no outcome/.test(problem));
   assert.equal(findGaps(replaced), []);
+  const unreported = replaced.slice(1);
+  const unfinished: Fact = { kind: "unfinished", timerId: "t", runId: "r3", scheduledMs: 1_150, dueMs: 1_151 };
+  assert.is(findGaps(unreported).length, 1);
+  assert.equal(findGaps([unfinished, ...unreported]), [], "a survey can stand in for an unreported RUN_DUE");
   assert.is(findGaps([requested(2, "trigger"), ...replaced, done(2, "r3")]).length, 1, "a manual run doesn't count");
 });
 

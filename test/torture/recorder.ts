@@ -82,6 +82,9 @@ export class Recorder {
         this.runs.onStarted(fact);
         if (!fact.isManual) this.#timer(fact.timerId).recordRun(fact.scheduledMs, fact.dueMs, fact.runId);
         break;
+      case "unfinished":
+        this.#timer(fact.timerId).recordRun(fact.scheduledMs, fact.dueMs, fact.runId);
+        break;
       case "survey":
         this.#survey(fact.timers);
         break;

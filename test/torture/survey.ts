@@ -28,6 +28,9 @@ export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Prom
       rows: (await kron.history(id, { limit: maxRows })).map(surveyRow).reverse(),
     };
   });
+  for (const { timerId, runId, isManual, scheduledAtMs, dueAtMs } of await kron.runs()) {
+    if (!isManual) reportFact({ kind: "unfinished", timerId, runId, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
+  }
   reportFact({ kind: "survey", timers: await Promise.all(timers) });
   reportFact(await searchAll(kron));
 }
