@@ -232,9 +232,7 @@ export function tenantMismatchError(): HttpError {
 /** Whether Fastify rejected the request, such as for an oversized or malformed body. */
 function isFastifyError(error: unknown): error is Error & { readonly code: string; readonly statusCode: number } {
   const { code, statusCode } = error as { readonly code?: unknown; readonly statusCode?: unknown };
-  return (
-    typeof statusCode === "number" && statusCode < 500 && (typeof code === "string" || error instanceof SyntaxError)
-  );
+  return typeof statusCode === "number" && statusCode < 500 && typeof code === "string";
 }
 
 function fastifyMessage({ statusCode, message }: { readonly statusCode: number; readonly message: string }): string {
