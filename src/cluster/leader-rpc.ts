@@ -111,7 +111,8 @@ export async function discoverClusterId(
 }
 
 function noNodeReachableError(addresses: readonly string[], cause: KronError): KronError {
-  const message = `Cannot reach a cluster node at ${addresses.join(", ")}: ${cause.message}`;
+  const reason = cause.cause instanceof Error ? cause.cause : cause;
+  const message = `Cannot reach a cluster node at ${addresses.join(", ")}: ${reason.message}`;
   return new KronError("KRON_UNREACHABLE", message, {
     cause,
     hint: "Check that the node is running, and that this is its Raft address rather than its HTTP address",

@@ -63,7 +63,7 @@ test("lists every address in the error when no Kron node responds", async () => 
   await rejects(callLeaderAsNonMember({ ...settingsFor([unreachable, webAddress]), logger }, context, "join", []), {
     code: "KRON_UNREACHABLE",
     message: new RegExp(
-      `^Cannot reach a cluster node at ${unreachable}, ${webAddress}: .*something other than a Kron node`,
+      `^Cannot reach a cluster node at ${unreachable}, ${webAddress}: something other than a Kron node`,
     ),
     hint: /Raft address/,
   });
