@@ -32,7 +32,7 @@ export function encodePayloadJson(value: unknown): unknown {
 export function decodePayloadJson(value: unknown, depth = 0): unknown {
   if (typeof value !== "object" || value === null) return value;
   if (depth > maxDepth)
-    throw new KronError("KRON_PAYLOAD_INVALID", `Payload is nested too deeply (limit: ${maxDepth} levels)`);
+    throw new KronError("KRON_PAYLOAD_INVALID", `Payload is nested too deeply (limit: ${maxPayloadDepth} levels)`);
   if (Array.isArray(value)) return value.map((element) => decodePayloadJson(element, depth + 1));
   const fields = value as Readonly<Record<string, unknown>>;
   switch (tagOf(fields)) {

@@ -30,8 +30,9 @@ export interface OpenStore extends TimerStore {
   readonly concurrency: number;
 }
 
-/** Concurrency limits for a running scheduler and for offline changes, which share a journal write. */
+/** The limit over a connection to a running scheduler. */
 const maxConcurrentRequests = 64;
+/** Higher for in-process changes, so that many of them share one journal write. */
 const maxConcurrentChanges = 4_096;
 
 /** Calls `work` on the items in concurrent batches of `concurrency`. Stops after the first batch with a failure. */

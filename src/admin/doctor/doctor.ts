@@ -72,7 +72,7 @@ export interface DoctorResult {
   /** Undefined for PostgreSQL, or if the free space is unknown. */
   readonly disk: DirectorySpace | undefined;
   readonly pending: Pending;
-  /** The history as of the snapshot that startup would use. Later rows are in the journal. */
+  /** The history as of the newest snapshot or, if that's unusable, `baseIndex`. Later rows are in the journal. */
   readonly history: HistoryInspection;
 }
 

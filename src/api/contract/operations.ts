@@ -348,7 +348,7 @@ export const operations = {
     summary: "Run a timer now, in addition to its schedule. A job that hasn't finished is promoted instead",
     input: object({
       id,
-      payload: optional(anything("Overrides the timer's payload for this run")),
+      payload: optional(anything("The payload for this run only. For a finished job, it replaces the stored payload")),
       by,
       requestId,
       targets,
@@ -550,7 +550,9 @@ export const operations = {
       cursor: optional(string("Where the page starts: `next`, a row's `cursor`, `end`, or `0,<id>` when sorted by ID")),
       before: optional(integer("Start up to this many rows before the cursor", 0, 500)),
       limit: optional(integer("Default 50", 1, 500)),
-      omitJobs: optional(boolean("Omit the jobs of tasks and, without `state`, finished timers unless they're dead")),
+      omitJobs: optional(
+        boolean("Omit jobs that run a task and, without `state`, finished timers unless they're dead"),
+      ),
       lastRuns: optional(boolean("Include each timer's last 20 runs")),
       summary: optional(
         boolean("Add totals, group a tenant's timers by prefix, and omit tasks' jobs and finished timers unless dead"),
