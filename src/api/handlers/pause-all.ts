@@ -13,6 +13,7 @@ import { countOccurrences, jitterOf, type Recurrence } from "../../core/plan/rec
 import { isSamePause, type Pause, pauseOf } from "../../core/state/pauses.ts";
 import { maxDurationMs, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, maxInstantMs, parseInstant } from "../../core/time/instant.ts";
+import { KeyedMutex } from "../../engine/commands/keyed-mutex.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
@@ -28,10 +29,17 @@ const maxListedTimers = 20;
 const indefinitePauseForecastMs = 3_600_000;
 const maxPauses = 1_000;
 
+const mutexes = new WeakMap<Engine, KeyedMutex>();
+
 /** Starts a pause, or updates its end time and reason. Throws on invalid input, or `KRON_QUEUE_FULL` if too many tenants are paused. */
 export async function pauseAll({ engine }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
-  const { pauses } = engine.data;
   const tenant = parseTenant(input.tenant);
+  const { changed, pause, endMs } = await inCallOrder(engine, tenant, () => startPause(engine, tenant, input));
+  return { changed, pause, ...(await computeEffect(engine, endMs, (timerTenant) => isCoveredBy(timerTenant, tenant))) };
+}
+
+async function startPause(engine: Engine, tenant: Tenant, input: InputOf<"all.pause">) {
+  const { pauses } = engine.data;
   const nowMs = engine.clock.nowMs();
   const before = pauses.get(tenant);
   const untilMs = parseUntilMs(input, nowMs);
@@ -48,19 +56,17 @@ export async function pauseAll({ engine }: QueryContext, input: InputOf<"all.pau
     await engine.logWriter.submit([Kind.ALL_PAUSED, tenant ?? "", untilMs, reason]);
     pause = pauses.get(tenant) ?? pause;
   }
-  return {
-    changed,
-    pause,
-    ...(await computeEffect(engine, untilMs || nowMs + indefinitePauseForecastMs, (timerTenant) =>
-      isCoveredBy(timerTenant, tenant),
-    )),
-  };
+  return { changed, pause, endMs: untilMs || nowMs + indefinitePauseForecastMs };
 }
 
 /** Ends a pause. The reported effect excludes timers that another pause still covers. */
 export async function resumeAll({ engine }: QueryContext, input: InputOf<"all.resume">): Promise<PauseResult> {
-  const { pauses } = engine.data;
   const tenant = parseTenant(input.tenant);
+  return inCallOrder(engine, tenant, () => endPause(engine, tenant, input));
+}
+
+async function endPause(engine: Engine, tenant: Tenant, input: InputOf<"all.resume">): Promise<PauseResult> {
+  const { pauses } = engine.data;
   let changed = pauses.get(tenant) !== undefined;
   const otherPause = (timerTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? timerTenant : null);
   const isResumed = (timerTenant: Tenant): boolean =>
@@ -78,6 +84,13 @@ export async function resumeAll({ engine }: QueryContext, input: InputOf<"all.re
 export function listPauses({ engine }: QueryContext, { tenant }: InputOf<"pause.list">): readonly Pause[] {
   const pauses = engine.data.pauses.all.filter((pause) => tenant === undefined || isCoveredBy(tenant, pause.tenant));
   return pauses.map((pause) => ({ ...pause }));
+}
+
+/** Serializes changes to a pause. Otherwise a call would look like a no-op while the opposite one is still in flight. */
+function inCallOrder<Result>(engine: Engine, tenant: Tenant, change: () => Promise<Result>): Promise<Result> {
+  const mutex = mutexes.get(engine) ?? new KeyedMutex();
+  mutexes.set(engine, mutex);
+  return mutex.run(tenant ?? "", change);
 }
 
 function isCoveredBy(tenant: Tenant, paused: Tenant): boolean {

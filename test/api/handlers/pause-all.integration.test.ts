@@ -55,6 +55,18 @@ test("a global pause is visible on every transport, blocks workers, and can be l
   await Promise.all([next.shutdown(), polling]);
 });
 
+test("overlapping pauseAll() and resumeAll() calls apply in call order", async () => {
+  const embedded = createKron();
+  await embedded.start();
+  await Promise.all([embedded.pauseAll(), embedded.resumeAll()]);
+  const afterResume = await embedded.pauses();
+  await embedded.pauseAll();
+  await Promise.all([embedded.resumeAll(), embedded.pauseAll()]);
+  const afterPause = await embedded.pauses();
+  await embedded.shutdown();
+  equal([afterResume.length, afterPause.length], [0, 1]);
+});
+
 test("a pause can't end more than 100 years from now", async () => {
   const embedded = createKron();
   await embedded.start();
