@@ -2,7 +2,7 @@
 
 import { isHandlerTarget } from "../../core/model/definition.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
-import { fromLoggedPayload } from "../../core/model/payload.ts";
+import { fromLoggedPayload, payloadOfRun } from "../../core/model/payload.ts";
 import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
@@ -41,7 +41,7 @@ export async function explainRun(
   const liveDetails = live && {
     run: viewRun(engine, live),
     timerGroup: grouping.ofTimerIndex(live.timerIndex),
-    payload: fromLoggedPayload(live.payload ?? data.timers.payload(live.timerIndex)),
+    payload: fromLoggedPayload(payloadOfRun(live.payload, data.timers.payload(live.timerIndex))),
   };
   const liveTarget = live && data.definitionOf(live.timerIndex).target;
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;

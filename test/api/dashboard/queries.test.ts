@@ -459,6 +459,16 @@ test("a running attempt appears in the timeline and run.explain", async () => {
   assert.is((await shop.query("run.explain", { id: "slow" })).run?.runId, marks?.[0]?.runId);
 });
 
+test("run.explain shows no payload for a run that started before its timer was given one", async () => {
+  const shop = new Shop();
+  await shop.rig.add("slow", { every: "1m" }, () => new Promise(() => undefined));
+  await shop.rig.clock.advance("90s");
+  await shop.rig.settle(shop.rig.commands.cancel("slow", false));
+  await shop.rig.add("slow", { every: "1h", payload: "new" }, () => undefined);
+  const { run, payload } = await shop.query("run.explain", { id: "slow" });
+  assert.equal([run?.state, payload], ["running", undefined]);
+});
+
 test("an aggregate reads a long history incrementally, newest first, visiting each row once", async () => {
   const history = {
     count: 50_000,
