@@ -226,7 +226,7 @@ export interface PauseAllOptions {
   readonly dryRun?: boolean | undefined;
 }
 
-/** Builds the input for `all.pause` or `all.resume` from the method's options. Throws `KRON_OPTION_INVALID`. */
+/** Builds the input for `all.pause` or `all.resume` from the method's options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function parsePauseOptions(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
   const propertyNames = Object.keys(operations[name].input.json.properties).filter((property) => property !== "tenant");
   validateOptions(options, `the ${name.slice("all.".length)}All() options`, "", new Set(propertyNames));

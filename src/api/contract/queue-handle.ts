@@ -39,7 +39,7 @@ export interface Queue {
   /**
    * Overrides limits. An override survives restarts and deploys until you set it to null. Lowering a limit doesn't stop running attempts.
    *
-   * @throws `KRON_OPTION_INVALID`, or `KRON_FORBIDDEN` if a tenant tries to change a shared queue.
+   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_FORBIDDEN` if a tenant tries to change a shared queue.
    */
   update(limits: QueueChanges): Promise<QueueChangeResult>;
   /**

@@ -54,7 +54,7 @@ const names: ReadonlySet<string> = new Set([
   ...["since", "until", "late", "timezone", "limit", "cursor"],
 ]);
 
-/** Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws `KRON_OPTION_INVALID`. */
+/** Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws on invalid input. */
 export function parseSearchQuery(query: string | SearchQuery, timezone?: string): InputOf<"search"> {
   const fields: SearchQuery = typeof query === "string" ? { query } : validateOptions(query, "the query", "", names);
   const { outcome, state, text, since, until, late = false, ...rest } = fields;

@@ -227,7 +227,7 @@ async function findUnresolved(
   return unresolved;
 }
 
-/** Returns undefined if the group has no failures in the period. */
+/** Returns undefined if the group has no failures in the period, and no unresolved ones from before it. */
 function toFailureGroup(
   group: ErrorGroup,
   unresolved: Map<GroupFailures, DeadRun[]>,

@@ -275,7 +275,7 @@ export interface TableGroup extends GroupKey {
 
 /** Totals for `timer.table`. */
 export interface TableSummary {
-  /** Excludes tasks' jobs, and ignores the query's filters. */
+  /** Counts unfinished and dead timers other than tasks' jobs, and ignores the query's filters. */
   readonly counts: TableCounts;
   /** At most 100, and only on the first page of an unfiltered query. Their timers have no rows of their own. */
   readonly groups: readonly TableGroup[];

@@ -75,7 +75,7 @@ const localStateErrors: readonly KronErrorCode[] = [
   ...(["KRON_RUN_NOT_FOUND", "KRON_QUEUE_FULL", "KRON_QUEUE_NOT_FOUND", "KRON_WORKERS_FULL"] as const),
 ];
 
-/** Whether the result, or every result in an array, was written to the log. No-ops and dry runs aren't. */
+/** Whether the result, or every result in an array, was written to the log. A dry run is only detected if it reports `isDryRun`. */
 function wasWritten(result: unknown): boolean {
   if (Array.isArray(result)) return result.every(wasWritten);
   const { changed, action, changedCount, isDryRun } = (result ?? {}) as Readonly<Record<string, unknown>>;

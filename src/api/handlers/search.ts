@@ -36,7 +36,7 @@ const budgetMs = 1_000;
 const maxPageBytes = 256 * 1024;
 const timersPerCheck = 16;
 
-/** Returns one page of results. Rejects with `KRON_OPTION_INVALID`, a history read error, or `signal.reason`. */
+/** Returns one page of results. Rejects with a validation error, a history read error, or `signal.reason`. */
 export async function search(
   context: QueryContext,
   { tenant, limit = 100, cursor, ...query }: InputOf<"search">,
@@ -108,7 +108,7 @@ function parseCursor(cursor: string | undefined): { readonly after?: Position; r
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier search");
 }
 
-/** Combines a query's terms with its other fields. Throws `KRON_OPTION_INVALID`. */
+/** Combines a query's terms with its other fields. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID` or `KRON_ZONE_INVALID`. */
 export function parseSearchFilter(
   query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">,
   nowMs: number,
