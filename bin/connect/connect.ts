@@ -84,12 +84,16 @@ export async function connect(context: CommandContext, access: Access): Promise<
 /**
  * Runs `work` with a connection, and closes it. Unless `access` is `runtime`, `work` may run more than once: again on the stored data if
  * the runtime exits, and again if a writer replaces the files that it's reading. It must not print its result.
+ *
+ * The runtime may have committed a write before it exited. Pass `isIdempotent: false` to reject instead of applying that write again.
  */
 export async function withConnection<A extends Access, T>(
   context: CommandContext,
   access: A,
   work: (connection: ConnectionFor<A>) => Promise<T>,
+  { isIdempotent = true } = {},
 ): Promise<T> {
+  const canFallBack = access === "read" || (access === "write" && isIdempotent);
   let isOffline = context.isOffline;
   let via: Connection["via"] | undefined;
   for (let attempt = 1; ; attempt += 1) {
@@ -100,7 +104,7 @@ export async function withConnection<A extends Access, T>(
       return await work(connection).finally(() => connection.client.close());
     } catch (error) {
       const isStaleRead = access === "read" && via !== "socket" && isKronError(error, "KRON_SNAPSHOT_FAILED");
-      if (access !== "runtime" && via === "socket" && isGone(error)) warnOfFallback(context, "is unreachable", error);
+      if (canFallBack && via === "socket" && isGone(error)) warnOfFallback(context, "is unreachable", error);
       else if (!isStaleRead || attempt === maxReadAttempts) throw error;
       isOffline = true;
     }

@@ -199,8 +199,11 @@ async function dispatch(
   input: RawOptions,
   signal: AbortSignal,
 ): Promise<unknown> {
-  return withConnection(context, accessFor(exposed, input), ({ client }) =>
-    executeOperation(client, exposed.name, input, signal),
+  return withConnection(
+    context,
+    accessFor(exposed, input),
+    ({ client }) => executeOperation(client, exposed.name, input, signal),
+    { isIdempotent: input.limit === undefined },
   );
 }
 

@@ -73,7 +73,10 @@ async function changeSingleTimer(context: CommandContext, action: BulkCommand, i
 async function changeSelection(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
   const startsRuns = input.action === "trigger" || input.action === "retry";
   const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
-  return withConnection(context, access, ({ client }) =>
-    client.call("selection.change", { ...input, by: userName() }, { deadlineMs }),
+  return withConnection(
+    context,
+    access,
+    ({ client }) => client.call("selection.change", { ...input, by: userName() }, { deadlineMs }),
+    { isIdempotent: input.limit === undefined },
   );
 }
