@@ -116,6 +116,7 @@ test("shows the snapshot's state and exits with 6 if there's a gap before the jo
     assert.match(stdout, /^busy /m);
     const missing = `acknowledged entries ${lastIndex + 1} to ${lastIndex + 4} are unreadable`;
     assert.ok(stderr.includes(missing), stderr);
+    assert.is(kron(argsFor(copy, "queue", "list")).exitCode, 6);
   }
 });
 

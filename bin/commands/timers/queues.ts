@@ -13,8 +13,9 @@ import { parseInstant } from "../../../src/core/time/instant.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { pluralize } from "../../../src/text/format.ts";
-import { describeSource, withConnection } from "../../connect/connect.ts";
+import { query, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
+import type { ExitCodeValue } from "../../exit-codes.ts";
 import { printList, printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import type { Cell, Column } from "../../format/table.ts";
@@ -35,14 +36,15 @@ const columns: readonly Column[] = [
 ];
 
 /** Prints the queues sorted by name. */
-export function queueList(context: CommandContext, { tenant }: TenantOption): Promise<void> {
-  return withConnection(context, "read", async (connection) => {
-    const queues = await connection.client.call("queue.list", { tenant });
-    printList(context, { runtime: describeSource(connection) }, ["queues", queues], "(no queues)", () => ({
-      columns,
-      rows: queues.map(rowOf),
-    }));
-  });
+export async function queueList(context: CommandContext, { tenant }: TenantOption): Promise<ExitCodeValue> {
+  const { provenance, queues } = await query(context, async (client) => ({
+    queues: await client.call("queue.list", { tenant }),
+  }));
+  printList(context, { runtime: provenance.runtime }, ["queues", queues], "(no queues)", () => ({
+    columns,
+    rows: queues.map(rowOf),
+  }));
+  return provenance.report();
 }
 
 /** Pauses a queue. */
