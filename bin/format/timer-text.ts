@@ -227,7 +227,7 @@ export function itemDetail({ entry, run, error, delayedBy }: SearchItem): string
   return printable(delayedBy ?? formatProgress(run?.progress) ?? "");
 }
 
-/** Lists every detail of a search result as labeled lines. `time` formats a timestamp. */
+/** Lists a search result's details as labeled lines. `time` formats a timestamp. */
 export function itemLines(item: SearchItem, time: (ms: number) => string): LabeledValue[] {
   const { entry, run, task, tags, error, delayedBy } = item;
   const details = entry ?? run;

@@ -9,7 +9,7 @@ export function formatRate(rate: number): string {
   return rate < 9.95 ? String(Number(rate.toFixed(1))) : formatCount(Math.round(rate));
 }
 
-/** Rounds a positive number up to 1, 2, 2.5, or 5 times a power of ten. */
+/** Rounds a positive number up to 1, 2, 2.5, or 5 times a power of ten, but never to 2.5 itself. */
 export function roundUpScale(value: number): number {
   const magnitude = 10 ** Math.floor(Math.log10(value));
   const factors = magnitude === 1 ? [1, 2, 5] : [1, 2, 2.5, 5];

@@ -191,7 +191,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
         {triggered.isBusy ? "Running…" : kind === "dead-timer" ? "Retry" : "Run now"}
       </ActionButton>
     );
-    // A late run is still pending, so starting another would do the work twice.
+    // A late run may still be pending, so starting another could do the work twice.
     return kind === "late" ? [dismiss] : [dismiss, run];
   }
   if (kind === "hung" && issue.count === 1) {

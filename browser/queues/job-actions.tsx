@@ -109,7 +109,7 @@ export function JobActionDialog(
   );
 }
 
-/** Warns about anything that would keep the jobs from starting or succeeding. */
+/** Warns if a pause or a missing handler would keep the jobs from starting, or if retries are likely to fail. */
 function StartNote({ queue, action }: { readonly queue: string; readonly action: JobAction }): VNode {
   const { pulse } = usePageState();
   const { value } = useLive(

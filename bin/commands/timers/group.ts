@@ -66,7 +66,7 @@ function addSearch(program: KronCommand): void {
       "Filters: task:mail group:acme tag:customer:4711 id:mail:17 id:mail:* error:timeout since:yesterday until:2h late:5m.",
     )
     .note(
-      "Any other word is matched against IDs, tasks, tags, errors, payloads, and log lines. A single result is shown in full.",
+      "Plain words are matched against IDs, tasks, tags, errors, payloads, and log lines. A single result is shown in full.",
     )
     .example("kron search 4711", "Find everything that mentions 4711")
     .example('kron search "dead mail since:yesterday"', "Find dead runs since yesterday that mention mail")

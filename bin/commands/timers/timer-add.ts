@@ -79,7 +79,7 @@ export async function timerUpdate(
   await applyAndPrint(context, id, options, scheduleOptions, update).catch((error: unknown) => {
     // The runtime validates the merged options, so its errors use `schedule()` option names rather than flags.
     const option = isKronError(error) ? error.details?.option : undefined;
-    if (!isKronError(error) || typeof option !== "string") throw error;
+    if (!isKronError(error) || typeof option !== "string" || option === "command") throw error;
     const hint = [error.hint, `The flag for ${option} is ${flagForOption(option)}`].filter(Boolean).join(". ");
     throw new KronError(error.code, error.message, { hint, details: error.details });
   });
