@@ -52,7 +52,7 @@ export interface KronOptions {
   readonly store?: string | StoreOptions | undefined;
   /**
    * Replicates the data directory across several machines with Raft, with no server or database. Handlers run on every node, and `start()`
-   * waits for a majority of them. See [Clusters](docs/operations/cluster.md).
+   * waits for a majority of the nodes. See [Clusters](docs/operations/cluster.md).
    */
   readonly cluster?: ClusterOptions | undefined;
   /**

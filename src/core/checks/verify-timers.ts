@@ -247,7 +247,7 @@ export class TimerVerifier {
       this.#checkEqual(index, timerIndex, firstDueMs({ definition, anchorMs, cron: undefined }, doneMs), nextMs);
   }
 
-  /** Only interval timers can get their next due time from a later record. */
+  /** If the record gives an interval timer no due time, expects the one that `apply` has set. */
   #expect(timerIndex: number, nextMs: number): void {
     const isInterval = nextMs === 0 && this.#state.definitionOf(timerIndex).schedule.kind === "every";
     this.#expectedMs.set(timerIndex, isInterval ? this.#state.timers.nextAtMs.get(timerIndex) : nextMs);

@@ -48,7 +48,7 @@ export const rules: Readonly<Record<HealthCheckName, (input: RuleInput) => RuleR
   runtime: checkRuntime,
 };
 
-/** Whether any rule needs the workload's `recent` runs. A healthy workload doesn't, so it costs no history reads. */
+/** Whether any rule needs the workload's `recent` runs. Most healthy workloads don't, so they cost no history reads. */
 export function needsRecentRuns(workload: Workload, nowMs: number): boolean {
   const { timerId, retrying, longAttempts = [], waiting } = workload;
   if (longAttempts.some(hasNoLimit)) return true;

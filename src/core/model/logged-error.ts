@@ -32,7 +32,7 @@ export function toLoggedError(thrown: unknown): LoggedError {
     const logged: LoggedError = details === undefined ? base : [...base, details];
     return isLoggedDetails(instruction) ? withInstruction(logged, instruction) : logged;
   } catch {
-    // A getter or proxy trap on the thrown object threw.
+    // A getter or proxy trap threw, or the value can't be converted to JSON.
     return ["Error", "The thrown value could not be read", null, null];
   }
 }

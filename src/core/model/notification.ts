@@ -81,7 +81,7 @@ export interface Notification {
   readonly firstAtMs: number;
   /** When it last happened. */
   readonly lastAtMs: number;
-  /** One entry per timer or task, up to 20. */
+  /** One entry per timer, task, or node, up to 20. */
   readonly timers: readonly NotifiedTimer[];
   /** Set if `timers` was truncated. */
   readonly hasMoreTimers?: true;
