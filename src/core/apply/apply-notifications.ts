@@ -179,13 +179,13 @@ function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: 
 export function reportRecoveries(context: ApplyContext): void {
   const { state, atMs } = context;
   const { alerts } = state;
-  const undelivered = undeliveredIncidents(state);
+  const undelivered = undeliveredSubjects(state);
   alerts.nextRecoveryMs = Number.POSITIVE_INFINITY;
   for (const [key, incident] of alerts.incidents) {
     const { recovery, notifiedAtMs } = incident;
     if (recovery === undefined) continue;
     if (recovery.atMs > atMs) alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, recovery.atMs);
-    else if (undelivered.has(key)) {
+    else if (isUndelivered(undelivered, key, recovery)) {
       const checkAtMs = atMs + Math.min(Math.max(1_000, atMs - notifiedAtMs), maxDeliveryCheckMs);
       alerts.incidents.set(key, { ...incident, recovery: { ...recovery, atMs: checkAtMs } });
       alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, checkAtMs);
@@ -197,17 +197,34 @@ export function reportRecoveries(context: ApplyContext): void {
   }
 }
 
-/** Returns the keys of incidents whose notification hasn't been delivered yet. */
-function undeliveredIncidents(state: State): Set<string> {
-  const keys = new Set<string>();
+/** For each rule and subject with undelivered notifications, returns the time of their earliest event. Keyed like incidents. */
+function undeliveredSubjects(state: State): Map<string, number> {
+  const earliestMs = new Map<string, number>();
   for (const group of state.alerts.groups.values()) {
     const timerIndex = liveTimerIndexOf(state, group);
     if (timerIndex === undefined) continue;
-    for (const timer of [...pendingFacts(state, timerIndex).timers, ...(group.unsent?.facts.timers ?? [])]) {
-      keys.add(`${group.ruleKey} ${subjectOf(timer)}`);
+    const unsent = group.unsent === undefined ? [] : [group.unsent.facts];
+    for (const { timers, firstAtMs } of [pendingFacts(state, timerIndex), ...unsent]) {
+      for (const timer of timers) {
+        const key = `${group.ruleKey} ${subjectOf(timer)}`;
+        earliestMs.set(key, Math.min(firstAtMs, earliestMs.get(key) ?? firstAtMs));
+      }
     }
   }
-  return keys;
+  return earliestMs;
+}
+
+/** A late or slow job is listed under its task, so it waits for the task's notifications that are old enough to include it. */
+function isUndelivered(
+  undelivered: ReadonlyMap<string, number>,
+  key: string,
+  { timer, isOneOff }: Pick<AlertEvent, "timer" | "isOneOff">,
+): boolean {
+  if (undelivered.has(key)) return true;
+  if (!isOneOff || timer.task === undefined) return false;
+  const rulePrefix = key.slice(0, -subjectOf(timer).length);
+  const earliestMs = undelivered.get(`${rulePrefix}${subjectOf({ ...timer, isTask: true })}`);
+  return earliestMs !== undefined && earliestMs <= timer.sinceMs;
 }
 
 /**

@@ -331,6 +331,21 @@ test("a recovery isn't sent until the alert before it has been delivered", async
   );
 });
 
+test("late jobs don't recover until their task's alert has been delivered", async () => {
+  const rig = Rig.with();
+  rig.hook = "fails";
+  for (const id of ["a", "b"]) await rig.enqueue(id, { task: "mail", expect: { within: "1m" } });
+  await rig.clock.advance("1h");
+  await rig.mail("c");
+  rig.hook = "responds";
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ event, count }) => `${event} ${count}`),
+    ["late 2", "recovered 2"],
+  );
+  rig.assertConsistent();
+});
+
 test("a notification that's sent again after a crash has the same key and body", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "hangs";
