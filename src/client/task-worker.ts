@@ -220,8 +220,8 @@ export class TaskWorker {
       for (const { runId, fencingToken } of claims) this.#report({ runId, fencingToken, outcome: "released" }, 0);
       return;
     }
-    // A claim doesn't renew the leases of earlier runs.
-    if (this.#runs.size === 0) this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
+    // A claim doesn't renew the leases of earlier runs, but those that were aborted no longer need watching.
+    if (this.#areAllAborted()) this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#startAttempt(claim);
     this.#keepLeaseAlive();
   }
@@ -333,6 +333,11 @@ export class TaskWorker {
     run.cancelWait = clock.wakeAfter(timeoutMs, () => {
       this.#abort(run, new KronError("KRON_RUN_TIMEOUT", `Task "${task}" timed out after ${timeoutMs} ms`));
     });
+  }
+
+  #areAllAborted(): boolean {
+    for (const { abortReason } of this.#runs.values()) if (abortReason === undefined) return false;
+    return true;
   }
 
   #abortAll(reason: Error): void {

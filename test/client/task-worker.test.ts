@@ -449,4 +449,21 @@ test("one invalid report doesn't block the others", async () => {
   await worker.stop(0);
 });
 
+test("a new run gets a fresh lease while a run that lost its lease is still executing", async () => {
+  const { clock, server, started, worker } = rig();
+  worker.startClaims([claimOf("mail", 1)], clock.monotonicMs());
+  server.failure = unreachable;
+  await clock.advance("31s");
+  // A poll gets through before any heartbeat does.
+  worker.startClaims([claimOf("mail", 2)], clock.monotonicMs());
+  await clock.advance("29s");
+  assert.is(codeOf(started[0]?.aborted), "KRON_LEASE_LOST");
+  assert.is(codeOf(started[1]?.aborted), undefined);
+  await clock.advance("2s");
+  assert.is(codeOf(started[1]?.aborted), "KRON_LEASE_LOST");
+  server.failure = undefined;
+  for (const { done } of started) done(succeeded);
+  await worker.stop(1_000);
+});
+
 test.run();
