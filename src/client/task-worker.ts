@@ -438,7 +438,7 @@ export class TaskWorker {
       this.#onRequestFailed(error);
     }
     this.#heartbeatAtMs = Number.POSITIVE_INFINITY;
-    this.#heartbeatWithin(nextMs);
+    this.#heartbeatWithin(this.#unsent.size > 0 ? Math.min(nextMs, progressFlushMs) : nextMs);
   }
 
   /** Sends the IDs of all active runs, along with any new progress. */

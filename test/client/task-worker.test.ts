@@ -466,4 +466,19 @@ test("a new run gets a fresh lease while a run that lost its lease is still exec
   await worker.stop(1_000);
 });
 
+test("sends progress that was recorded during a heartbeat a second later", async () => {
+  const { clock, server, started, worker } = rig();
+  const { heartbeat } = server;
+  server.heartbeat = (...args) => {
+    worker.recordProgress(1, { fraction: 0.2 });
+    return heartbeat.apply(server, args);
+  };
+  worker.startClaims([claimOf("mail", 1)], clock.monotonicMs());
+  worker.recordProgress(1, { fraction: 0.1 });
+  await clock.advance("2s");
+  assert.equal(server.progress.at(-1)?.progress, { fraction: 0.2 });
+  started[0]?.done(succeeded);
+  await worker.stop(1_000);
+});
+
 test.run();
