@@ -429,7 +429,8 @@ export class Client implements Disposable {
 
   /** Tells the responding server to shut down. */
   async shutdownRuntime(): Promise<void> {
-    await this.#call("runtime.shutdown", {});
+    // A retry would go to the next node, and shut that one down too.
+    await this.#call("runtime.shutdown", {}, { isRepeatable: false });
   }
 
   /**

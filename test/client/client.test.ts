@@ -193,4 +193,14 @@ test("rejects invalid arguments without sending a request", async () => {
   assert.is(server.received.length, before);
 });
 
+test("shutdownRuntime() doesn't stop a second node if the response is lost", async () => {
+  const first = await HttpDouble.listen(() => "hangUp");
+  using cluster = new Client([first.address, server.address], { token: "secret" });
+  const before = server.received.length;
+  const error = await cluster.shutdownRuntime().catch((thrown: unknown) => thrown);
+  await first.close();
+  assert.is(server.received.length, before);
+  assert.ok(isKronError(error, "KRON_OUTCOME_UNKNOWN"));
+});
+
 test.run();
