@@ -130,7 +130,7 @@ function hostOf(url: URL): string {
 function portOf(url: URL, text: string): number {
   if (url.port !== "") return Number(url.port);
   if (/^https:/i.test(text)) return 443;
-  return /^http:/i.test(text) || /:80$/.test(text) ? 80 : defaultPort;
+  return /^http:/i.test(text) || /^[^/]*:80(?:\/|$)/.test(text) ? 80 : defaultPort;
 }
 
 function tryParseUrl(text: string): URL | undefined {

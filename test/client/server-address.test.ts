@@ -49,4 +49,8 @@ test("a leader redirect keeps the protocol and must be a usable host and port", 
   }
 });
 
+test("keeps an explicit port 80 that's followed by a path", () => {
+  assert.is(parseAddresses("localhost:80/kron")[0]?.port, 80);
+});
+
 test.run();
