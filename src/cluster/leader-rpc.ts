@@ -1,6 +1,6 @@
 /**
- * Sends RPCs to the cluster's leader over the node-to-node transport. Every request for the leader goes through here, whether it's from a
- * joining node or from a member forwarding a CLI command or HTTP request.
+ * Sends RPCs to the cluster's leader over the node-to-node transport, for example from a joining node, or from a member that's forwarding a
+ * CLI command or HTTP request.
  */
 
 import type { Clock } from "../ports.ts";

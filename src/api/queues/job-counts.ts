@@ -19,7 +19,7 @@ import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 
-/** The states that a timer is counted in. `none` is for finished timers that aren't dead, and for timers without a task. */
+/** The states that a timer is counted in. `none` is for finished timers that aren't dead. */
 const phases = ["none", "waiting", "scheduled", "retrying", "running", "paused", "dead"] as const;
 
 /** One of `phases`. */
@@ -82,7 +82,7 @@ export class JobCounts {
     this.#initialCount = this.#countAll();
   }
 
-  /** Returns the counters as of `nowMs()`, for every task that has jobs. Read them before the next `await`. */
+  /** Returns the counters as of `nowMs()`, for every task that has unfinished or dead jobs. Read them before the next `await`. */
   async read(history: HistorySource, nowMs: () => number): Promise<readonly TaskCounts[]> {
     await this.#initialCount;
     await this.#countEvicted(history);

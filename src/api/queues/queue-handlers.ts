@@ -26,7 +26,7 @@ interface QueueContents {
 /** The limit on paused queues and, separately, on overridden ones, since every snapshot stores them all. */
 const maxPausedOrOverriddenQueues = 10_000;
 
-/** Lists the queues that are declared, have a handler or jobs, or have been paused or updated. */
+/** Lists the queues that are declared, have a handler, have unfinished or dead jobs, or have been paused or updated. */
 export async function listQueues(context: QueryContext, input: InputOf<"queue.list">): Promise<readonly QueueView[]> {
   const tenant = parseTenant(input.tenant);
   const queues = await findQueues(context, tenant, input.tenant === undefined);

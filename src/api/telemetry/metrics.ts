@@ -475,7 +475,7 @@ class LastRuns {
   }
 }
 
-// Helpers that build metrics and render them in the Prometheus text format 0.0.4. `npm run docs` lists them in docs/reference/metrics.md.
+// Helpers that build metrics and render them in the Prometheus text format 0.0.4.
 
 /** Creates a gauge. Booleans become 0 or 1. */
 export function gauge(name: string, help: string, samples: number | boolean | readonly Sample[]): Metric {
