@@ -51,7 +51,7 @@ export interface Run {
   /** The timer's index and reference. */
   readonly timerIndex: number;
   readonly timer: number;
-  /** Whether the run was triggered or reopened manually rather than by the schedule. */
+  /** Whether the run was triggered or reopened manually. False for a pending job, which a trigger only promotes. */
   readonly isManual: boolean;
   readonly scheduledAtMs: number;
   /** When the run was created in the log. */

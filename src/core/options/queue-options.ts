@@ -170,7 +170,7 @@ export class QueueDefinitions {
     return this.declarationOf(name);
   }
 
-  /** Returns undefined if the queue is unknown, or is just a task's own queue with no limits. */
+  /** Returns undefined if the queue is unknown, or is just a task's own queue with no options. */
   declarationOf(name: string): QueueDeclaration | undefined {
     const { settings, tasks = [] } = this.#byName.get(name) ?? {};
     if (settings === undefined && tasks.every((task) => task === name)) return undefined;

@@ -16,7 +16,7 @@ export interface DueOccurrences {
   readonly lastAtMs: number;
   readonly count: number;
   readonly isPaused: boolean;
-  /** Whether they're waiting for one of the timer's runs to finish. */
+  /** Whether the timer has an unfinished run. */
   readonly hasLiveRun: boolean;
 }
 

@@ -73,7 +73,7 @@ export class Alerts {
   readonly longestMs = new Map<string, number>();
   /** Live runs that were reported as slow. */
   readonly slowRuns = new Set<number>();
-  /** A lower bound on when the next recovery is due. It's only used to wake the leader, so it may differ between nodes. */
+  /** A lower bound on when the next recovery is due. Checking too early changes nothing, so it may differ between nodes. */
   nextRecoveryMs = Number.POSITIVE_INFINITY;
 
   /** The rules from all sources. */

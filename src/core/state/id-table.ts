@@ -326,7 +326,6 @@ function tagOf(hash: number): number {
 }
 
 /** `idHash` values are never persisted, so these seeds can change between versions. */
-
 const seedA = 0x243f6a88;
 const seedB = 0x85a308d3 | 0;
 

@@ -36,7 +36,7 @@ export interface TimerTableLimits {
 /** The timers' data. Anyone may read the columns, IDs, and payloads, but only `apply` and snapshot loading may write them. */
 export class TimerTable {
   readonly definition = wordColumn();
-  /** The sequence number of the record that last defined the timer. */
+  /** The sequence number of the record that last set the timer's definition or payload. */
   readonly revision = floatColumn();
   readonly status = byteColumn();
   /** The time from which `every` and `after` count, or the value of `at`. */
@@ -313,7 +313,6 @@ export class TimerTable {
 }
 
 /** A `RetryWindow` has one bucket per hour for seven days. */
-
 const hours = 7 * 24;
 const maxBucketCount = 65_535;
 
