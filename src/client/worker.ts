@@ -160,7 +160,8 @@ export class Worker implements AsyncDisposable {
     const { options: remainingOptions, callback: handlerWithRetryWhen } = extractRetryWhen(attempts, handler);
     if (
       remainingOptions.retry !== undefined &&
-      (!isPlainObject(remainingOptions.retry) || Object.keys(remainingOptions.retry).length > 0)
+      (!isPlainObject(remainingOptions.retry) ||
+        Object.values(remainingOptions.retry).some((value) => value !== undefined))
     ) {
       const hint = "The server applies the retry policy, so set the other retry options on the timer or job";
       throw optionError("retry", `Task "${task}" can only set retry.when on a worker`, hint);

@@ -1,6 +1,7 @@
 /** `retry.when` decides whether and when to retry, based on the error. */
 
 import * as assert from "uvu/assert";
+import { Worker } from "../../src/client/worker.ts";
 import type { KronError } from "../../src/index.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -122,6 +123,28 @@ test("rejects retry.when unless it's a function passed along with a handler", as
   assert.is(await codeOf(() => kron.schedule("mail", options)), "KRON_OPTION_INVALID");
   assert.is(await codeOf(() => kron.enqueue("mail", 1, { retry })), "KRON_OPTION_INVALID");
   assert.throws(() => kron.task("mail", { retry: { when: 5 as never } }, noop), /retry.when to be a function/);
+  await kron.shutdown();
+});
+
+test("accepts an undefined retry.when", async () => {
+  const kron = createKron();
+  const retry = { when: undefined };
+  kron.task("mail", { retry }, noop);
+  await kron.start();
+  assert.is((await (await kron.enqueue("mail", 1, { retry })).finished()).outcome, "SUCCEEDED");
+  await kron.shutdown();
+});
+
+test("a worker accepts an undefined retry.when", () => {
+  new Worker("http://127.0.0.1:1", { token: "unused" }).task("mail", { retry: { when: undefined } }, noop);
+});
+
+test("a task's undefined retry options fall back to its queue's", async () => {
+  const kron = createKron();
+  kron.queue("mail", { retry: { maxAttempts: 9 } });
+  kron.task("send", { queue: "mail", retry: { maxAttempts: undefined } }, ({ maxAttempts }) => maxAttempts);
+  await kron.start();
+  assert.is((await (await kron.enqueue("send")).finished()).result, 9);
   await kron.shutdown();
 });
 

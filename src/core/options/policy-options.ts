@@ -131,7 +131,8 @@ function parseRetryPolicy(value: unknown, intervalMs: number, labelFor: OptionLa
       "Use retry: { maxAttempts: 5 }, or omit it for the default",
     );
   rejectRetryWhen(value);
-  const raw = validateOptions(value, "retry", "retry.", retryNames);
+  const { when: _, ...policy } = value;
+  const raw = validateOptions(policy, "retry", "retry.", retryNames);
   const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = raw;
   const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = raw;
   const baseMs = durationOr(base, labelFor("retry.base"), defaultBaseMs);

@@ -140,14 +140,15 @@ export class QueueDefinitions {
   /** Returns a task's options on top of its queue's defaults. `retry` is merged property by property. */
   withDefaults(task: string, { queue = task }: TaskPlacement, options: RawOptions): RawOptions {
     const { retry, ...defaults } = this.#byName.get(queue)?.settings?.defaults ?? {};
-    const own = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+    const own = omitUndefined(options);
     if (!isPlainObject(retry) || own.retry === false) {
       return { ...defaults, ...(retry !== undefined && own.maxAttempts === undefined && { retry }), ...own };
     }
     if (own.retry !== undefined && !isPlainObject(own.retry)) return own;
     // `maxAttempts` is short for `retry.maxAttempts`, and setting both is an error.
     const { maxAttempts, ...backoff } = retry;
-    return { ...defaults, ...own, retry: { ...(own.maxAttempts === undefined ? retry : backoff), ...own.retry } };
+    const inherited = own.maxAttempts === undefined ? retry : backoff;
+    return { ...defaults, ...own, retry: { ...inherited, ...omitUndefined(own.retry ?? {}) } };
   }
 
   /** Adds a task to its queue, and returns the queue's declaration if it needs one. Throws `KRON_OPTION_INVALID`. */
@@ -186,4 +187,8 @@ export class QueueDefinitions {
   get declarations(): QueueDeclaration[] {
     return [...this.#byName.keys()].map((name) => this.declarationOf(name)).filter((queue) => queue !== undefined);
   }
+}
+
+function omitUndefined(options: RawOptions): RawOptions {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
