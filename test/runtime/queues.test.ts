@@ -77,6 +77,21 @@ for (const role of ["leader", "attached"] as const) {
   });
 }
 
+test("overlapping changes apply in call order while another write is in flight", async () => {
+  const kron = createKron();
+  kron.task("mail", noop);
+  await kron.start();
+  const queue = kron.queue("mail");
+  const write = () => kron.enqueue("mail", null, { after: "1h" });
+  await queue.pause();
+  await Promise.all([write(), queue.resume(), queue.pause()]);
+  await queue.update({ concurrency: 2 });
+  await Promise.all([write(), queue.update({ concurrency: 3 }), queue.update({ concurrency: 2 })]);
+  const { isPaused, limits } = await queue.status();
+  await kron.shutdown();
+  equal([isPaused, limits.concurrency], [true, 2]);
+});
+
 test("a timed pause expires automatically, and a pause before start() is applied", async () => {
   const clock = new VirtualClock();
   const kron = createKron({ clock });

@@ -13,7 +13,6 @@ import { countOccurrences, jitterOf, type Recurrence } from "../../core/plan/rec
 import { isSamePause, type Pause, pauseOf } from "../../core/state/pauses.ts";
 import { maxDurationMs, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, maxInstantMs, parseInstant } from "../../core/time/instant.ts";
-import { KeyedMutex } from "../../engine/commands/keyed-mutex.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
@@ -28,8 +27,6 @@ const maxListedTimers = 20;
 /** How far ahead to forecast the effect of an indefinite pause. */
 const indefinitePauseForecastMs = 3_600_000;
 const maxPauses = 1_000;
-
-const mutexes = new WeakMap<Engine, KeyedMutex>();
 
 /** Starts a pause, or updates its end time and reason. Throws on invalid input, or `KRON_QUEUE_FULL` if too many tenants are paused. */
 export async function pauseAll({ engine }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
@@ -86,11 +83,8 @@ export function listPauses({ engine }: QueryContext, { tenant }: InputOf<"pause.
   return pauses.map((pause) => ({ ...pause }));
 }
 
-/** Serializes changes to a pause. Otherwise a call would look like a no-op while the opposite one is still in flight. */
 function inCallOrder<Result>(engine: Engine, tenant: Tenant, change: () => Promise<Result>): Promise<Result> {
-  const mutex = mutexes.get(engine) ?? new KeyedMutex();
-  mutexes.set(engine, mutex);
-  return mutex.run(tenant ?? "", change);
+  return engine.settingLocks.run(`pause ${tenant ?? ""}`, change);
 }
 
 function isCoveredBy(tenant: Tenant, paused: Tenant): boolean {

@@ -90,16 +90,18 @@ async function changeQueue(
   plan: (key: string, queue: QueueView) => RecordsOf<"QUEUE_"> | undefined,
 ): Promise<QueueChangeResult> {
   const { engine } = context;
-  const before = await getQueue(context, input);
-  // Plan against the effects of earlier calls, so that `pause()` followed by `resume()` works without an `await` in between.
-  await engine.logWriter.caughtUp();
-  const record = plan(queueKey(before.tenant, before.name), before);
-  if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
-  engine.requireWritable();
-  const { kind } = await engine.logWriter.submit(record);
-  // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after we respond.
-  await engine.logWriter.caughtUp();
-  return { changed: kind !== "rejected", queue: await getQueue(context, { ...input, isDeclared: true }) };
+  return engine.settingLocks.run(`queue ${input.queue}`, async () => {
+    const before = await getQueue(context, input);
+    // The end of a timed pause is written without the lock, and may be in flight.
+    await engine.logWriter.caughtUp();
+    const record = plan(queueKey(before.tenant, before.name), before);
+    if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
+    engine.requireWritable();
+    const { kind } = await engine.logWriter.submit(record);
+    // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after we respond.
+    await engine.logWriter.caughtUp();
+    return { changed: kind !== "rejected", queue: await getQueue(context, { ...input, isDeclared: true }) };
+  });
 }
 
 function requireRoom(count: number, adjective: string): void {

@@ -1,10 +1,10 @@
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** Across all timers. */
+/** Across all IDs. */
 const maxWaiters = 100_000;
 
-/** Serializes changes per timer ID, in call order, because each change is planned against the state that the previous one left. */
+/** Serializes changes per ID, in call order, because each change is planned against the state that the previous one left. */
 export class KeyedMutex {
   /** The last unsettled change for each ID. These promises never reject. */
   readonly #tails = new ChurnMap<string, Promise<unknown>>();
