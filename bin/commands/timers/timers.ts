@@ -59,7 +59,8 @@ export async function timerList(
     readonly tag?: readonly string[];
   },
 ): Promise<ExitCodeValue> {
-  const { state, task, prefix, tag: tags } = options;
+  const { state, task, prefix } = options;
+  const tags = options.tag?.flatMap((list) => list.split(","));
   const since = options.since === undefined ? undefined : parseTimeOption(options.since, "--since", context);
   const limit = options.limit === undefined ? undefined : parseCountOption(options.limit, "--limit", 1, 1, 100_000_000);
   // Fetch one extra row to find out whether there are more.
