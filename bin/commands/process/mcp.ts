@@ -192,7 +192,7 @@ async function callTool(
   return fetchPage(parseInteger(input.limit ?? defaultPageSize, "limit", 1, maxPageSize), fetch);
 }
 
-/** Sends the call to the runtime, or runs it against the stored data. */
+/** Sends the call to the runtime, or runs it against the stored data. A change isn't repeated if the runtime exits during the call. */
 async function dispatch(
   context: CommandContext,
   exposed: ExposedTool,
@@ -203,7 +203,7 @@ async function dispatch(
     context,
     accessFor(exposed, input),
     ({ client }) => executeOperation(client, exposed.name, input, signal),
-    { isIdempotent: input.limit === undefined },
+    { isIdempotent: false },
   );
 }
 

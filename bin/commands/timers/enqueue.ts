@@ -2,7 +2,7 @@
 
 import { parseJob, toTimerOptions } from "../../../src/core/options/job-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
-import { systemRandom } from "../../../src/system/system.ts";
+import { randomId, systemRandom } from "../../../src/system/system.ts";
 import { withConnection } from "../../connect/connect.ts";
 import { warnNotRunning } from "../../connect/notes.ts";
 import type { CommandContext, Options } from "../../context.ts";
@@ -28,10 +28,11 @@ export async function enqueue(
   const job = parseJob(task, payload, { ...options, id: flags.id }, systemRandom());
   const optionLabel = (option: string): string => (option === "payload" ? option : flagForOption(option));
   const { id: timerId } = parseScheduleOptions(job.id, toTimerOptions(job.options), () => undefined, optionLabel);
+  const requestId = options.unique === "waiting" ? randomId(systemRandom()) : undefined;
   const access = timeoutMs === undefined ? "write" : "runtime";
   const { action, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
     const jobs = [{ ...options, task, payload, id: timerId }];
-    const [enqueued] = await connection.client.call("job.enqueue", { jobs });
+    const [enqueued] = await connection.client.call("job.enqueue", { jobs, requestId });
     const result = { action: enqueued?.action, via: connection.via, delayedBy: undefined, finishedRun: undefined };
     if (connection.via === "files") return result;
     // The job was created even if the runtime has stopped since, so ignore errors here.

@@ -10,6 +10,7 @@ import { targetChoices } from "../../../src/core/options/target-options.ts";
 import { oldestToRunMs } from "../../../src/core/plan/misfire.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { parseExactJson } from "../../../src/primitives/exact-json.ts";
+import { randomId, systemRandom } from "../../../src/system/system.ts";
 import { withConnection } from "../../connect/connect.ts";
 import { warnNotRunning } from "../../connect/notes.ts";
 import { createRecurrences } from "../../connect/recurrences.ts";
@@ -43,12 +44,13 @@ export async function timerAdd(
   const isInPast = (nextRunAtMs: number | undefined): boolean =>
     (nextRunAtMs === undefined && scheduleOptions.cron !== undefined && scheduleOptions.cron !== "@reboot") ||
     atMs < oldestToRunMs(definition, context.nowMs());
+  const input = { id, isDeclared: options.declare === true, requestId: randomId(systemRandom()) };
   await applyAndPrint(
     context,
     id,
     options,
     scheduleOptions,
-    (client, request) => client.call("timer.schedule", { id, options: request, isDeclared: options.declare === true }),
+    (client, request) => client.call("timer.schedule", { ...input, options: request }),
     isInPast,
   );
   if (output.options.isJson) return;
@@ -73,9 +75,8 @@ export async function timerUpdate(
     const hint = "Pass an option such as --timeout 5m. To change the time zone, pass both --cron and --tz";
     throw new CommandError(ExitCode.USAGE, "No options to change", hint);
   }
-  const timezone = context.zoneName;
-  const update = (client: Caller, request: RawOptions) =>
-    client.call("timer.update", { id, options: request, timezone });
+  const input = { id, timezone: context.zoneName, requestId: randomId(systemRandom()) };
+  const update = (client: Caller, request: RawOptions) => client.call("timer.update", { ...input, options: request });
   await applyAndPrint(context, id, options, scheduleOptions, update).catch((error: unknown) => {
     // The runtime validates the merged options, so its errors use `schedule()` option names rather than flags.
     const option = isKronError(error) ? error.details?.option : undefined;

@@ -1,0 +1,68 @@
+/** If the runtime exits during a write, the CLI falls back to the stored data. It must not apply a committed change a second time. */
+
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { until } from "../../support/deadline.ts";
+import { suite } from "../../support/suite.ts";
+import { kronJson, scratchDirectory } from "../command-line.ts";
+import { KronProcess, kronAsync } from "../kron-process.ts";
+
+const test = suite("a runtime that crashes before responding");
+
+/** Starts a runtime that drops its first response containing `marker`. */
+async function startRuntime(marker: string) {
+  const directory = scratchDirectory();
+  const location = ["--data-dir", join(directory, "data")];
+  const preload = join(directory, "drop-response.cjs");
+  writeFileSync(
+    preload,
+    `const { prototype } = require("node:net").Socket;
+    const { write } = prototype;
+    prototype.write = function (chunk, ...rest) {
+      if (!Buffer.from(chunk).includes(${JSON.stringify(marker)})) return write.call(this, chunk, ...rest);
+      prototype.write = write;
+      console.error("response dropped");
+      return true;
+    };`,
+  );
+  const env = { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` };
+  const runtime = new KronProcess(["runtime", "start", ...location], { env });
+  await runtime.waitForStderr(/Kron is ready/);
+  return {
+    location,
+    states: () => (kronJson(["timer", "list", ...location]).timers as { state: string }[]).map(({ state }) => state),
+    /** Runs a command, kills the runtime after `beforeCrash`, and resolves to the command's exit code. */
+    async crashDuring(args: readonly string[], beforeCrash?: () => unknown) {
+      const command = kronAsync([...location, ...args]);
+      await runtime.waitForStderr(/response dropped/);
+      await beforeCrash?.();
+      runtime.child.kill("SIGKILL");
+      await runtime.exited();
+      return (await command).exitCode;
+    },
+  };
+}
+
+test("a bulk change doesn't exceed --limit", async () => {
+  const { location, states, crashDuring } = await startRuntime("changedCount");
+  for (const id of ["a", "b"]) kronJson(["timer", "add", id, "--every", "1h", "--task", "mail", ...location]);
+  assert.is(await crashDuring(["timer", "remove", "--all", "--limit", "1"]), 4);
+  assert.is(states().length, 1);
+});
+
+test("timer add doesn't schedule a job again after it has run", async () => {
+  const { states, crashDuring } = await startRuntime("action");
+  const completed = () => until(() => states().includes("completed"), "the job has completed");
+  assert.is(await crashDuring(["timer", "add", "job", "--after", "0s", "--", process.execPath, "-v"], completed), 0);
+  assert.equal(states(), ["completed"]);
+});
+
+test("enqueue --unique waiting doesn't bring back a job that has since been cancelled", async () => {
+  const { location, states, crashDuring } = await startRuntime("action");
+  const cancel = () => kronJson(["timer", "cancel", "job", ...location]);
+  assert.is(await crashDuring(["enqueue", "mail", "--id", "job", "--unique", "waiting"], cancel), 0);
+  assert.equal(states(), ["cancelled"]);
+});
+
+test.run();
