@@ -7,7 +7,7 @@ import { type SyncResult, syncTimers, type TimerStore } from "../../../src/confi
 import { Kron, startPaused } from "../../../src/kron.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { assert } from "../../../src/primitives/assert.ts";
-import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
+import { isKronError, type KronError, messageOf } from "../../../src/primitives/errors.ts";
 import type { Runtime } from "../../../src/runtime/runtime.ts";
 import { reserveDirectory } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
@@ -192,8 +192,7 @@ class RuntimeService {
       outcome = "Reload failed; keeping the previous configuration";
       this.#logReloadFailure(error);
     }
-    const { timers, running } = await this.#kron.runtime();
-    notifier.ready(`${outcome}. ${formatStatus(timers, running)}`);
+    notifier.ready(`${outcome}. ${await this.#fetchStatus()}`);
   }
 
   async #sync({ source, timers }: Config): Promise<SyncResult> {
@@ -235,8 +234,13 @@ class RuntimeService {
   }
 
   async #reportStatus(): Promise<void> {
-    const { timers, running } = await this.#kron.runtime();
-    if (!this.#isStopping) this.#deps.notifier.status(formatStatus(timers, running));
+    const status = await this.#fetchStatus();
+    if (!this.#isStopping) this.#deps.notifier.status(status);
+  }
+
+  /** Returns the status line for systemd. If the query fails, as it does during a database outage, that's the error message. */
+  #fetchStatus(): Promise<string> {
+    return this.#kron.runtime().then(({ timers, running }) => formatStatus(timers, running), messageOf);
   }
 
   #logReloadFailure(error: unknown): void {

@@ -4,6 +4,7 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { NotifyReceiver, receiverSkipReason } from "../../supervisor/notify-receiver.ts";
+import { libraryPath } from "../../support/library-path.ts";
 import { quiet } from "../../support/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
@@ -78,6 +79,29 @@ test("keeps the previous drain timeout if a reload can't sync the timers", async
   run.child.kill("SIGTERM");
   await run.exited();
   assert.match(run.stderr, /"by":"SIGTERM".*"drainMs":20000/);
+});
+
+test("keeps running if it can't fetch the stats for its status line", async () => {
+  const fixture = createFixture({ timers: {} });
+  // Simulates a store that loses its leader after startup. A real outage takes a minute to produce this error.
+  const preload = join(fixture.directory, "preload.mjs");
+  writeFileSync(
+    preload,
+    `import { Kron, KronError } from ${JSON.stringify(libraryPath)};
+    const { runtime } = Kron.prototype;
+    let callCount = 0;
+    Kron.prototype.runtime = async function () {
+      if (++callCount === 1) return runtime.call(this);
+      console.error("rejected call " + callCount);
+      throw new KronError("KRON_UNREACHABLE", "This store has no leader right now");
+    };`,
+  );
+  const run = start(fixture, { NODE_OPTIONS: `--import ${JSON.stringify(preload)}` });
+  await run.waitForStderr(/rejected call 2/);
+  run.child.kill("SIGHUP");
+  await run.waitForStderr(/rejected call 3/);
+  run.child.kill("SIGTERM");
+  assert.equal(await run.exited(), { exitCode: 0, signal: null });
 });
 
 test("a SIGHUP during startup reloads the config once Kron is ready", async () => {
