@@ -39,7 +39,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
         ["journal:", `${uuid} (the original was ${source})`],
       ]);
       output.message(
-        "note: don't run this copy alongside the original, or every timer will run twice. Anything the original ran after the backup will run again",
+        "note: don't run this copy alongside the original, or every timer will run twice. Anything the original ran after the backup may run again",
       );
       if (hasAlerts(state)) {
         output.message(

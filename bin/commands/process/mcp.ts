@@ -125,7 +125,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
   const { kind, role, requiresLeader, summary }: Operation = operations[name];
   const { json } = operations[name].input;
   const isDryRun = kind === "change" && !allowChanges;
-  // Compaction and cluster membership don't need the admin role, so we recognize them as changes without `requiresLeader`.
+  // Compaction, leadership transfer and node removal don't need the admin role. They're the changes without `requiresLeader`.
   const isAdministrative = role === "admin" || (kind === "change" && !requiresLeader);
   if (isAdministrative || excludedOperations.includes(name)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;

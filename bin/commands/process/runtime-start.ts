@@ -206,8 +206,11 @@ class RuntimeService {
           { timerId: step.id, reason: step.reason },
           "Cannot create a declared timer, because its ID is already in use",
         );
-      if (step.kind === "keep")
-        logger.info({ timerId: step.id }, "Timer is no longer declared; run `kron sync --prune` to cancel it");
+      if (step.kind === "keep") {
+        // --prune leaves a timer alone if it has been modified elsewhere.
+        const command = step.reason === "prune-disabled" ? "kron sync --prune" : "kron timer cancel";
+        logger.info({ timerId: step.id }, `Timer is no longer declared; run \`${command}\` to cancel it`);
+      }
     }
     return result;
   }
