@@ -2,7 +2,7 @@
  * Adapts a Raft node to the engine's `Log` interface. The leader accepts entries, and every node receives the committed ones in order.
  * Proposals made in the same event loop iteration are sent together.
  *
- * We learn a proposal's outcome when its index commits: the entry there is either ours or another leader's. A deposed leader that can't
+ * We learn a proposal's outcome when its index commits, or when an entry from a later term does. A deposed leader that can't
  * reach a majority never finds out, and eventually reports `KRON_OUTCOME_UNKNOWN`.
  */
 
@@ -96,6 +96,7 @@ export class ReplicatedLog implements Log, NodeListener {
       const isBlank = type === "EntryConfChange" || data.length === 0;
       sink.committed(index, term, proposed ?? (isBlank ? blank : decodeCommitted(committed, decodeEntry)));
     }
+    this.#proposals.takeSuperseded(entries.at(-1)?.term ?? 0, lost);
     if (lost.length > 0) sink.rejected(lost, this.notLeaderError());
     sink.settled();
   }
@@ -281,6 +282,17 @@ class PendingProposals {
     if (appended.term === term) return appended.entry;
     lost.push(appended.entry);
     return undefined;
+  }
+
+  /**
+   * Moves the proposals from before `committedTerm` to `lost`. Terms never decrease along the log, so they can no longer commit, and we
+   * may reuse their indexes if we lead again.
+   */
+  takeSuperseded(committedTerm: number, lost: Entry[]): void {
+    for (let index = this.#appended.first(); index !== undefined; index = this.#appended.first()) {
+      if ((this.#appended.get(index) as AppendedProposal).term >= committedTerm) return;
+      this.take(index, committedTerm, lost);
+    }
   }
 
   /** Removes and returns the proposals that weren't appended before we lost leadership. */

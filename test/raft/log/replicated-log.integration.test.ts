@@ -107,6 +107,27 @@ test("a follower whose timeouts fire late still campaigns at the normal rate", a
   ok(preVotes > 60 / 1.9, `${preVotes} elections in a minute`);
 });
 
+test("a reelected leader rejects its discarded proposals, even those past the end of the new log", async () => {
+  const rig = await ClusterRig.of(3);
+  const first = rig.node(1);
+  const rejected: unknown[] = [];
+  first.rejected = (entries, { code }) => void rejected.push(...entries.map((entry) => [entry, code]));
+  rig.isolate(1);
+  const lost = rig.propose(10, first);
+  await rig.until(() => rig.hasLeader && rig.leader !== first, "another node leads");
+  rig.isolate(1, false);
+  await rig.expectAgreement();
+  rig.leader.log.node.transferLeader(1);
+  await rig.until(() => first.log.node.isLeading, "node 1 leads again");
+  await rig.expectAgreement(...rig.propose(10));
+  await rig.run(6_000);
+  equal(
+    rejected,
+    lost.map((entry) => [entry, "KRON_NOT_LEADER"]),
+  );
+  is(first.log.pendingBytes, 0);
+});
+
 test("a partitioned leader reports unknown outcomes, and discards the lost entries when it rejoins", async () => {
   const rig = await ClusterRig.of(3);
   rig.isolate(1);
