@@ -74,7 +74,14 @@ function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isCance
       if (count === 0) return;
       if (!canSendMore) break;
     }
-    link.socket.once("drain", sendMore);
+    link.socket.once("drain", () => {
+      try {
+        sendMore();
+      } catch (error) {
+        // A failed read ends the transfer, not the process. The peer retries.
+        link.destroy(error as Error);
+      }
+    });
   };
   sendMore();
 }

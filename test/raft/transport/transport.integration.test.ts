@@ -308,4 +308,22 @@ test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one",
   await server.transport.close();
 });
 
+test("survives a read error partway through serving a snapshot", async () => {
+  const bytes = Buffer.alloc(1 << 20, 1);
+  const offer = { name: "s", bytes: bytes.length, sha256: createHash("sha256").update(bytes).digest() };
+  let readCount = 0;
+  const read: SnapshotFile["read"] = (into, position) => {
+    readCount += 1;
+    if (readCount === 3) throw new Error("EIO");
+    return bytes.copy(into, 0, position);
+  };
+  const open = (): SnapshotFile => ({ bytes: bytes.length, read, close: () => undefined });
+  const { transport } = await listen(1, () => initialMembers, { snapshots: { open } });
+  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey, tls: undefined };
+  const disk = new SimDisk();
+  await fetchSnapshot({ id: 1, address: transport.address }, { ...deps, credentials }, offer, disk, "/snapshot");
+  ok(disk.contents("/snapshot").equals(bytes));
+  await transport.close();
+});
+
 test.run();
