@@ -335,6 +335,8 @@ export function hostArguments(execArgv: readonly string[]): string[] {
     const argument = execArgv[at] as string;
     if (inlineCodeFlags.test(argument)) at += argument.includes("=") ? 0 : 1;
     else if (!excludedFlags.test(argument)) args.push(argument);
+    // Drop the flag's value too, as in `--inspect-port 9230`. Node.js would run it as the script.
+    else if (execArgv[at + 1]?.startsWith("-") === false) at += 1;
   }
   return args;
 }

@@ -20,4 +20,9 @@ test("drops debugger, watch, test and syntax check flags", () => {
   assert.equal(hostArguments(["--inspect-brk=9229", "--watch", "--test", "--check", "-c", "--debug-port=1"]), []);
 });
 
+test("drops a dropped flag's separate value, which Node.js would run as the script", () => {
+  const flags = ["--input-type", "module", "--inspect-port", "9230", "--watch", "-r", "./early.cjs"];
+  assert.equal(hostArguments(flags), ["-r", "./early.cjs"]);
+});
+
 test.run();
