@@ -147,7 +147,8 @@ export const ERROR_CODES = {
   /**
    * - **When**: A client defines a module, command, or HTTP timer, or passes a payload to one, without permission. That takes `--allow`
    *   and, on a server, an admin token that has no tenant. The dashboard uses this code when it denies a request. You also get it if
-   *   `within(tx).schedule` would change a timer that isn't a one-time job for the same task. Use `kron.schedule` for that.
+   *   `within(tx).schedule` would change a timer that isn't a one-time job for the same task. Use `kron.schedule` for that. A tenant
+   *   gets it for trying to change a shared queue's limits.
    * - **What to do**: Use a task that a worker executes, or grant the permission. See [tokens.md](docs/operations/tokens.md).
    */
   KRON_FORBIDDEN: "the token is valid but doesn't allow this request, or this change isn't allowed in a transaction",
@@ -232,8 +233,8 @@ export const ERROR_CODES = {
   KRON_LEASE_LOST: "the worker's lease expired without a heartbeat",
   /**
    * - **When**: `kron server start` finds that the port is in use, the address doesn't belong to this machine, or the address is reachable
-   *   from other machines and there's no certificate. `start()` also reports this if it can't use `store.listen` or the `metrics` address,
-   *   and so does `kron ui` if it can't use its port.
+   *   from other machines and there's no certificate. `start()` also reports this if it can't use `store.listen`, the `metrics` address,
+   *   or its cluster address, and so does `kron ui` if it can't use its port.
    * - **What to do**: Choose another address with `--http`, or pass `--tls-cert` and `--tls-key`. On a private network, you can use
    *   `--insecure` instead.
    */
@@ -338,7 +339,7 @@ export const ERROR_CODES = {
   KRON_RUN_NOT_FOUND: "no unfinished run has this ID",
   /**
    * - **When**: An attempt is interrupted by running out of memory, `process.exit()`, a crash, or a supervised app exiting. It also happens
-   *   if an attached app is unresponsive for its whole 10-second lease.
+   *   if an attached app is unresponsive for its whole 10-second lease, or if a module would exceed the limit of 64 module hosts.
    * - **What to do**: Check the output of the run and the app. Kron retries the run up to `retry.maxInterruptions` times, so use
    *   `idempotencyKey` to make the work safe to repeat.
    */

@@ -74,8 +74,8 @@ export interface Storage {
   /** Called only while the node is being created. */
   initialState(): InitialState;
   /**
-   * Returns the entries in `[lo, hi)`, limited to `maxBytes` (see `limitBytes`) but always at least one. Neither side may modify the array
-   * afterward.
+   * Returns a prefix of the entries in `[lo, hi)`, limited to `maxBytes` (see `limitBytes`) but always at least one. Neither side may
+   * modify the array afterward.
    */
   entries(lo: number, hi: number, maxBytes: number): readonly Entry[];
   /** Returns the term of the entry at `index`. Also works for `firstIndex() - 1`, and returns 0 for index 0. */

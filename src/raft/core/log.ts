@@ -117,14 +117,14 @@ export class RaftLog {
     return lo > this.lastIndex ? noEntries : this.slice(lo, this.lastIndex + 1, maxBytes);
   }
 
-  /** Returns the entries in `[lo, hi)`, limited to `maxBytes` but always at least one. */
+  /** Returns a prefix of the entries in `[lo, hi)`, limited to `maxBytes` but always at least one. */
   slice(lo: number, hi: number, maxBytes: number): readonly Entry[] {
     assert(lo >= this.firstIndex && lo < hi && hi <= this.lastIndex + 1, `Entries ${lo} to ${hi} are out of bounds`);
     const { offset } = this.unstable;
     if (lo >= offset) return limitBytes(this.unstable.slice(lo, hi), maxBytes);
     const stable = this.#storage.entries(lo, Math.min(hi, offset), maxBytes);
     assert(stable.length > 0 && stable[0]?.index === lo, `Storage didn't return entry ${lo}`);
-    // If storage returned fewer entries than requested, we've hit the size limit.
+    // If storage returned fewer entries than requested, adding the unstable ones would leave a gap.
     if (hi <= offset || stable.length < offset - lo) return stable;
     return limitBytes([...stable, ...this.unstable.slice(offset, hi)], maxBytes);
   }

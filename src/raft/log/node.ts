@@ -371,7 +371,7 @@ export class ClusterNode {
     return agreeingCount >= quorum || comparedCount > others.length || (hasWaited && comparedCount >= quorum);
   }
 
-  /** Transfers leadership away, because this node is unfit or can't write to its journal. */
+  /** Transfers leadership away, because this node is shutting down, has a skewed clock, or can't write to its journal. */
   #stepDown(): void {
     const best = this.bestTransferee;
     if (best !== undefined) this.transferLeader(best);
