@@ -78,7 +78,7 @@ export interface TimerView {
   readonly lastScheduledAtMs: number | undefined;
   /** When the most recent run finished. */
   readonly lastFinishedAtMs: number | undefined;
-  /** How long the latest finished attempt took. Undefined until a run has finished. */
+  /** How long the latest finished attempt took, or 0 if a pending run has been cancelled since. Undefined until a run has finished. */
   readonly lastDurationMs: number | undefined;
   /** The outcome of the most recent run, or missed or skipped occurrence. */
   readonly lastOutcome: RunOutcome | undefined;

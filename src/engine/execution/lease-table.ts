@@ -5,7 +5,7 @@
  * attempt is over. In between, the table guarantees that:
  *
  * - a run has at most one lease, and `verify` accepts only its holder and fencing token;
- * - it proposes at most one result per lease, so a late result can't race with an expiry.
+ * - it proposes at most one result per lease. A worker's own report bypasses the table, so if it races with an expiry, the log decides.
  *
  * Deciding when a holder is dead is up to the caller, because the two transports have different evidence. A worker offers nothing but
  * heartbeats, so each of its leases expires on its own deadline. An app has a connection and often a process we can inspect, so it

@@ -53,7 +53,7 @@ export class ClockMonitor {
   #pendingShift: Promise<void> | undefined;
   /** Whether this process has seen its clock step, or agree with another leader's. */
   #hasClockEvidence = false;
-  /** The latest span of wall time. */
+  /** The last of `ClockHistory.spans`, as of the previous `onApplied` call. */
   #span: Span | undefined;
   #needsRewind = false;
   #rewindAtMonotonicMs = Number.POSITIVE_INFINITY;
