@@ -55,7 +55,8 @@ export class RunLogs implements OutputFiles {
   fileFor(timerId: string, runId: string): OutputFile {
     const directory = this.#directoryOf(timerId);
     // If there are too many to track, sweep the directories that exist instead. Most runs print nothing.
-    if (this.#sweepQueue.size < maxDirectories) this.#sweepQueue.add(directory);
+    // Listing them waits for the queue to empty, so don't add to it until then.
+    if (this.#isListed && this.#sweepQueue.size < maxDirectories) this.#sweepQueue.add(directory);
     else this.#isListed = false;
     this.#wakeWithin(sweepDelayMs);
     // Faster than `join`. Every attempt needs a path, though few print anything.

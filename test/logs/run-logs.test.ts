@@ -143,6 +143,16 @@ test("still prunes after thousands of timers run without output", async () => {
   assert.equal(runsIn(path, "t"), [`${runId(2)}.log`]);
 });
 
+test("prunes inactive timers' logs while other runs start continuously", async () => {
+  const { path, clock, logs } = createRunLogs();
+  writeRunLog(path, "old", runId(1), 10, start - 8 * dayMs);
+  for (let run = 2; run < 200; run += 1) {
+    logs.fileFor("busy", runId(run));
+    await clock.advance(50);
+  }
+  assert.is(existsSync(join(path, "logs/runs/old")), false);
+});
+
 test("close() stops pruning", async () => {
   const { path, clock, logs } = createRunLogs({ runs: 1 });
   for (const run of [1, 2]) writeRunLog(path, "t", runId(run), 1, start);
