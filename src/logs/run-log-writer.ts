@@ -4,7 +4,7 @@
  */
 
 import { closeSync, constants, existsSync, fstatSync, mkdirSync, openSync, writeSync } from "node:fs";
-import { basename, dirname } from "node:path";
+import { basename, dirname, join, sep } from "node:path";
 import type { OutputFile } from "../ports.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { encodeMarker, type RunLogMarker } from "./run-log-format.ts";
@@ -52,7 +52,9 @@ export const appendFiles: AppendFiles = {
 
 /** Creates parents too, but only up to `logs`. A line of output must not resurrect a data directory that was deleted or unmounted. */
 function createDirectory(path: string): void {
-  if (basename(path) !== "logs" && !existsSync(dirname(path))) createDirectory(dirname(path));
+  // A timer can be named "logs" too.
+  const isRoot = basename(path) === "logs" && !path.endsWith(join(sep, "logs", "runs", "logs"));
+  if (!isRoot && !existsSync(dirname(path))) createDirectory(dirname(path));
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {

@@ -51,6 +51,15 @@ test("creates no file for an attempt without output", () => {
   assert.is(existsSync(join(path, "..")), false);
 });
 
+test('creates the parent directories for a timer named "logs"', () => {
+  const path = join(directory, "logs", "runs", "logs", "run_1.log");
+  const { log, errors, write } = createWriter(path);
+  write("a");
+  log.close();
+  assert.equal(errors, []);
+  assert.is(readFileSync(path, "utf8"), `${header}a`);
+});
+
 test("creates a private directory and file with a header on the first write", () => {
   const path = freshPath();
   const { log, write } = createWriter(path);
