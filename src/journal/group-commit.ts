@@ -224,6 +224,9 @@ export class GroupCommit {
   #sync(onDurable: () => void): void {
     const { disk, segment, clock } = this.#context;
     const covered = this.#writtenIndex;
+    // A drain can get here while an `everysec` sync is scheduled, and the two must not overlap.
+    this.#cancelEverysec?.();
+    this.#cancelEverysec = undefined;
     this.#syncStartedMs = clock.monotonicMs();
     disk.syncData(segment.file, (error) => {
       this.#syncStartedMs = undefined;

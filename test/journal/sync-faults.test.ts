@@ -107,6 +107,31 @@ test("everysec: waits for the sync in flight before rotating", async () => {
   equal(numbersOf(open(disk.copy()).replayed), [1, 2]);
 });
 
+test("everysec: doesn't start a second sync while a slow one is draining the journal", async () => {
+  const disk = new SimDisk();
+  const { journal, clock } = open(disk, { ...oneSegment, durability: { kind: "everysec" } });
+  let syncs = 0;
+  disk.failIf = (call, at) => {
+    if (call === "syncData" && at === `${directory}/kron.aof`) syncs += 1;
+    return undefined;
+  };
+  disk.holdSyncs = true;
+  journal.propose(entryOf(1));
+  await turns();
+  clock.advance(1000);
+  journal.propose(entryOf(2));
+  await turns();
+  const drained = journal.drain();
+  disk.releaseSyncs();
+  await turns();
+  clock.advance(1000);
+  disk.holdSyncs = false;
+  disk.releaseSyncs();
+  await drained;
+  await turns();
+  is(syncs, 2);
+});
+
 test("everysec: writes consecutive batches without syncing in between", async () => {
   const disk = new SimDisk();
   const limits = { ...oneSegment.limits, maxBatchBytes: 600 };
