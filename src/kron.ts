@@ -789,7 +789,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Searches runs and jobs, excluding those of tenants. Returns unfinished ones first, then finished ones from newest to oldest. A string
    * query uses the same syntax as `kron search`.
    *
-   * @throws `KRON_OPTION_INVALID`
+   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_ZONE_INVALID`
    * @example
    * ```ts
    * const { items } = await kron.search("dead mail since:yesterday");
@@ -822,7 +822,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Returns a timer's next `count` due times (default 10, maximum 10,000).
+   * Returns a timer's next `count` due times (default 10, maximum 10,000). A fixed-delay `every` timer has at most one.
    *
    * @throws `KRON_TIMER_NOT_FOUND`
    */

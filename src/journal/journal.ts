@@ -82,6 +82,7 @@ export interface LockedFiles<Journal> extends LockedLog<Journal> {
  * - `KRON_JOURNAL_CORRUPT` if an acknowledged entry is damaged or missing.
  * - `KRON_SNAPSHOT_FOREIGN` if the snapshot belongs to a different journal.
  * - `KRON_SNAPSHOT_CORRUPT` if the journal's first entries were dropped and there's no snapshot.
+ * - `KRON_DATA_VERSION` if a frame was written by a newer version.
  */
 export function lockJournal(options: JournalOptions): LockedFiles<FileJournal> {
   const opening = new JournalOpening(options);

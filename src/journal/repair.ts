@@ -44,8 +44,8 @@ export interface RepairReport {
 /**
  * Truncates the journal in `directory` just before the first damaged entry that recovery needs, if any.
  *
- * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for a cluster node's directory, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk
- * error.
+ * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for a cluster node's directory, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`,
+ * `KRON_JOURNAL_CORRUPT` if there's no readable segment or sync marker, or a disk error.
  */
 export function repairJournal(directory: string, disk: Disk, options: RepairOptions): RepairReport {
   const lock = (options.acquireLock ?? acquireLock)(directory);

@@ -47,7 +47,7 @@ export function createReplica(
 
 /**
  * Like `lockJournal`, for a replica. Only entries known to be committed are passed to `replay`. Also throws `KRON_DIR_UNUSABLE` if the
- * directory doesn't belong to a node and `bootstrapNode` isn't set.
+ * directory doesn't belong to a node and `bootstrapNode` isn't set, or `KRON_JOURNAL_CORRUPT` if the node's journal is missing.
  */
 export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJournal> {
   const opening = new JournalOpening({ ...options, isReplica: true });
