@@ -239,8 +239,8 @@ export interface SnapshotBackend {
    */
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void;
   /**
-   * Applies one atomic batch, and resolves once it's durable. `fill` may span many event loop iterations. If `fill` or the disk fails,
-   * nothing changes, and this rejects with `fill`'s error, `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`. Only one write may be in flight.
+   * Applies one atomic batch, and resolves once it's durable. `fill` may span many event loop iterations. Rejects with `fill`'s error,
+   * `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`. After a disk error, the batch may have been applied. Only one write may be in flight.
    */
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void>;
   /** Copies the latest write to a single file without blocking the event loop. The copy is verified, and is either complete or absent. */

@@ -100,6 +100,22 @@ class Fixture {
   }
 }
 
+test("removes an unused definition that a failed checkpoint had already committed", async () => {
+  const fixture = new Fixture();
+  const { state, store } = fixture;
+  const number = state.definitions.retain(definitionOf());
+  const write = store.write.bind(store);
+  store.write = async (fill) => {
+    await write(fill);
+    throw new Error("The directory sync failed after the rename");
+  };
+  assert.not.ok(await fixture.checkpoint(() => undefined));
+  store.write = write;
+  state.definitions.release(number);
+  assert.ok(await fixture.checkpoint(() => undefined));
+  assert.is(fixture.load().definitions.size, 0);
+});
+
 test("a snapshot matches the state at its index despite concurrent changes", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.nat(2 ** 20), { minLength: 200, maxLength: 400 }), async (numbers) => {

@@ -17,7 +17,7 @@ interface InternedDefinition {
 /** The definitions that a checkpoint has to write. */
 export interface DefinitionChanges {
   readonly added: readonly (readonly [number: number, definition: TimerDefinition])[];
-  /** The numbers of dropped definitions that an earlier checkpoint wrote. */
+  /** The numbers of dropped definitions that an earlier checkpoint may have written. */
   readonly removed: readonly number[];
 }
 
@@ -30,6 +30,8 @@ export class DefinitionTable {
   /** Since the last checkpoint: the numbers assigned, and the previously written numbers that were dropped. */
   #added = new Set<number>();
   #removed: number[] = [];
+  /** `#lastNumber` as of the last `takeChanges`. Even a failed checkpoint may have committed the definitions up to here. */
+  #lastTakenNumber = 0;
   /** Caches the last lookup, since adjacent timers usually share a definition. */
   #latest: InternedDefinition | undefined;
   #lastNumber = 0;
@@ -105,7 +107,7 @@ export class DefinitionTable {
     if (isReboot(entry.definition)) this.#rebootCount -= 1;
     if (entry.definition.target.kind === "task") this.#taskCount -= 1;
     if (usesAlerts(entry.definition)) this.#alertCount -= 1;
-    if (!this.#added.delete(number)) this.#removed.push(number);
+    if (!this.#added.delete(number) || number <= this.#lastTakenNumber) this.#removed.push(number);
   }
 
   /** Returns and resets the changes since the last call. */
@@ -114,6 +116,7 @@ export class DefinitionTable {
     const changes: DefinitionChanges = { added, removed: this.#removed };
     this.#added = new Set();
     this.#removed = [];
+    this.#lastTakenNumber = this.#lastNumber;
     return changes;
   }
 
