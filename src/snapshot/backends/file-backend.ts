@@ -64,6 +64,7 @@ class FileBackend implements SnapshotBackend {
 
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
     return this.#guard.run(async () => {
+      const old = this.#file;
       const writer = new PagesWriter(this.#disk, this.#path);
       try {
         await fill(this.#guard.guard(writer));
@@ -72,7 +73,7 @@ class FileBackend implements SnapshotBackend {
         this.#guard.throwIfClosed();
         this.#replace(await writer.finish(slice));
       } catch (error) {
-        writer.discard();
+        if (this.#file === old) writer.discard();
         throw error;
       }
     });
@@ -121,7 +122,7 @@ class FileBackend implements SnapshotBackend {
     }
   }
 
-  /** Swaps in the new file. Reads use the old one until the new one is durable. */
+  /** Swaps in the new file. Reads use the old one until the new one is durable, unless it had to be closed. */
   #replace(written: PagesFile): void {
     const old = this.#file;
     const rename = (): void => this.#disk.rename(nextPath(this.#path), this.#path);
@@ -135,7 +136,10 @@ class FileBackend implements SnapshotBackend {
         if (old === undefined || !isInUse(error)) throw error;
         mustClose = true;
       }
-      if (mustClose) old?.whileClosed(rename);
+      if (mustClose) {
+        old?.whileClosed(rename);
+        this.#file = written;
+      }
       this.#disk.syncDirectory(dirname(this.#path));
     } catch (error) {
       throw writeError(this.#path, error);

@@ -240,6 +240,19 @@ test("closes the file to replace it if the OS requires that, and reopens it if t
   equal(disk.openCount, 0);
 });
 
+test("stays usable if the directory sync fails after the old file was closed and replaced", async () => {
+  const disk = await createWrittenDisk();
+  const store = await open(disk);
+  const renameErrors = ["EPERM"];
+  disk.failIf = (call) => (call === "rename" ? renameErrors.pop() : call === "syncDirectory" ? "EIO" : undefined);
+  await rejects(change(store), hasCode("KRON_SNAPSHOT_FAILED"));
+  disk.failIf = undefined;
+  await change(store);
+  deepEqual(contentOf(store), newer);
+  await store.close();
+  equal(disk.openCount, 0);
+});
+
 test("rejects a write even if its callback swallows a disk error", async () => {
   const disk = await createWrittenDisk();
   const store = await open(disk);
