@@ -24,7 +24,7 @@ export interface InspectedSnapshot {
   readonly error: unknown;
   /** Undefined if the file is empty or its metadata is unreadable. */
   readonly meta: SnapshotMeta | undefined;
-  /** A digest of the state. Undefined if it can't be loaded. */
+  /** A digest of the state. Undefined if the file is empty or can't be loaded. */
   readonly digest: string | undefined;
   /** How many values passed their checksums, and their total size including keys. */
   readonly verified?: { readonly values: number; readonly bytes: number };

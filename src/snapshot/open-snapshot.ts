@@ -13,7 +13,7 @@ import { chooseGeneration, type JournalSummary, type LoadedState, loadState } fr
 import type { ReportSnapshotNotice } from "./errors.ts";
 import { readMeta } from "./load.ts";
 
-/** Only needed when the newest snapshot is unusable. */
+/** Only needed when the newest snapshot is missing or damaged. */
 const loadSnapshotReader = lazily(() => import("./read-snapshot.ts"));
 
 /** Options for `openSnapshot`. */

@@ -58,7 +58,7 @@ export class AppOutput {
     const prefix = this.#prefix(instance, stream);
     const print = (bytes: Buffer): void => {
       if (bytes.length === 0) return;
-      // Latin-1 round-trips every other byte unchanged.
+      // Latin-1 round-trips all other bytes unchanged.
       if (useColor) writeToLog(Buffer.from(bytes.toString("latin1").replace(colorCodes, ""), "latin1"));
       target.write(this.#formatLines(prefix, bytes));
     };

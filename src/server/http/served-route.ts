@@ -345,7 +345,7 @@ function nextLink(url: string, next: string): string {
 }
 
 /**
- * Throws an `HttpError` describing the first validation error. Query checks also coerce numbers, booleans, and single values to arrays, in
+ * Throws an `HttpError` describing the first validation error. Query checks also coerce strings to numbers, booleans, and arrays, in
  * place.
  */
 type Check = (value: unknown) => void;

@@ -54,7 +54,7 @@ export interface FrozenAuxiliaryState {
   readonly queueLists: QueueLists | undefined;
 }
 
-/** Copies the auxiliary state, so it can be encoded later while the engine keeps running. */
+/** Copies the auxiliary state for a checkpoint. */
 export function freezeAuxiliaryState(state: State): FrozenAuxiliaryState {
   const { workers, requests, clockHistory, queueStarts, pauses, alerts, restarts, untrustedClock } = state;
   return {
