@@ -390,8 +390,9 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   #take(): unknown {
     const item = this.#items[this.#from];
     this.#from += 1;
-    if (this.#from === this.#items.length) {
-      this.#items = [];
+    // Compact the buffer occasionally, since a slow consumer may never drain it.
+    if (this.#from > this.#items.length / 2) {
+      this.#items = this.#items.slice(this.#from);
       this.#from = 0;
     }
     this.#countConsumed();

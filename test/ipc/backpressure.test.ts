@@ -5,6 +5,7 @@ import { Duplex } from "node:stream";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { equal, is, ok } from "uvu/assert";
+import { ClientStream } from "../../src/ipc/client.ts";
 import { Connection } from "../../src/ipc/connection.ts";
 import { CHANNEL } from "../../src/ipc/protocol.ts";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
@@ -153,6 +154,28 @@ test("a client with a permanent backlog doesn't retain completed requests", asyn
   runInNewContext("gc")();
   const retainedCount = requests.filter((params) => params.deref() !== undefined).length;
   ok(retainedCount < 100, `${retainedCount} are retained`);
+});
+
+test("a stream whose consumer never catches up doesn't retain consumed items", async () => {
+  const source = { grant: () => undefined, cancelRequest: () => undefined };
+  const stream = new ClientStream(source, { method: "s", params: null, window: 8 }, () => undefined);
+  const items: WeakRef<object>[] = [];
+  const receive = (): void => {
+    const item = { n: items.length };
+    items.push(new WeakRef(item));
+    stream.items([item]);
+  };
+  receive();
+  for (let n = 0; n < 1_000; n++) {
+    receive();
+    equal((await stream.next()).value, { n });
+  }
+  await new Promise(setImmediate);
+  setFlagsFromString("--expose-gc");
+  runInNewContext("gc")();
+  const retainedCount = items.filter((item) => item.deref() !== undefined).length;
+  ok(retainedCount < 100, `${retainedCount} are retained`);
+  equal((await stream.next()).value, { n: 1_000 });
 });
 
 test("limits a stream's credit", () => {
