@@ -216,7 +216,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       this.#respond(seq, CHANNEL.call, result);
       return;
     }
-    const open: OpenRequest = { channel: CHANNEL.call, call, isPending: true };
+    const open: OpenRequest = { channel: CHANNEL.call, call, isPending: false };
     this.#add(seq, open);
     this.#awaitMethod(
       result,
@@ -241,7 +241,6 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     try {
       const opened: unknown = method.open(request.params, call);
       if (!isThenable(opened)) return;
-      open.isPending = true;
       this.#awaitMethod(opened, seq, open, () => undefined, onError);
     } catch (thrown) {
       onError(thrown);
@@ -262,7 +261,6 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     const onError = (thrown: unknown): void => link.fail(this.#toClientError(thrown, request.method));
     try {
       const reply = method.open(request.params, link, peer);
-      open.isPending = isThenable(reply);
       if (isThenable(reply)) this.#awaitMethod(reply, seq, open, opened, onError);
       else opened(reply);
     } catch (thrown) {
@@ -297,6 +295,9 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     done: (value: unknown) => void,
     failed: (thrown: unknown) => void,
   ): void {
+    open.isPending = true;
+    // The method may have ended its stream or link before returning the promise.
+    if (this.#open.get(seq) !== open) this.#lingering += 1;
     const settled = (): void => {
       open.isPending = false;
       if (this.#open.get(seq) !== open) this.#lingering -= 1;

@@ -120,6 +120,20 @@ test("rejects each request beyond the in-flight limit", () => {
   is(session.inFlight, 2);
 });
 
+test("an async method that ends its stream or link immediately is in flight until it settles", async () => {
+  const { session } = openServer({
+    methods: {
+      stream: { kind: "stream", open: async (_, stream) => stream.end() },
+      link: { kind: "link", open: async (_, link) => link.close() },
+    },
+  });
+  session.feed(frame(FRAME_KIND.request, ["stream", 0, null, 4], { seq: 1, stream: CHANNEL.stream }));
+  session.feed(frame(FRAME_KIND.request, ["link", 0, null], { seq: 2, stream: CHANNEL.link }));
+  const pendingCount = session.inFlight;
+  await new Promise(setImmediate);
+  equal([pendingCount, session.inFlight], [2, 0]);
+});
+
 test("closes the connection with an error when the send queue overflows", () => {
   const { session } = openServer({
     methods: { big: { kind: "unary", call: async () => "x".repeat(1_000_000) } },
