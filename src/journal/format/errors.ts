@@ -47,7 +47,7 @@ export function syncFailedError(cause: unknown): KronError {
     `A disk sync failed, so Kron can't accept any more changes: ${messageOf(cause)}`,
     {
       cause,
-      hint: "Check the disk, then restart. No acknowledged changes will be lost",
+      hint: "Check the disk, then restart. Changes that were already synced are safe",
     },
   );
 }
