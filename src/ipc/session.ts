@@ -203,9 +203,6 @@ export function unexpectedFrameError(frame: IncomingFrame): KronError {
   return protocolError(`Unexpected frame for request ${frame.seq}: ${kindName(frame.kind)}`, { fault: "order" });
 }
 
-// One side of a link, shared by the client and the server. Outgoing messages are batched in the session's output, and incoming ones arrive
-// through `receive`.
-
 /** What the session provides to `SessionLink`. */
 export interface LinkCarrier {
   readonly queuedBytes: number;
@@ -217,7 +214,7 @@ export interface LinkCarrier {
 
 type Messages = readonly (readonly unknown[])[];
 
-/** A `Link` over a session. */
+/** Either side of a `Link`. Outgoing messages are batched in the session's output, and incoming ones arrive through `receive`. */
 export class SessionLink implements Link {
   readonly #carrier: LinkCarrier;
   readonly #seq: number;

@@ -222,7 +222,7 @@ export class Starter {
     this.#lastWaitingJob = created;
   }
 
-  /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait. */
+  /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait or targets a task. */
   pickExecutorForNewRun(timerIndex: number): Executor | undefined {
     if (!this.#canStart() || !this.#deps.canRun(timerIndex) || this.#parts.tasks.taskOf(timerIndex) !== undefined)
       return undefined;

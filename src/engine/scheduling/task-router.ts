@@ -210,6 +210,6 @@ export class WorkerSignals {
 
   /** One of the worker's leases expired. The worker counts as gone, even though a suspended process keeps its connections open. */
   onUnresponsive: (worker: number) => void = noop;
-  /** Another engine is now the leader. */
+  /** This engine is no longer the leader. */
   onStepDown: () => void = noop;
 }
