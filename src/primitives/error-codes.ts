@@ -222,7 +222,7 @@ export const ERROR_CODES = {
   KRON_JOURNAL_CORRUPT: "acknowledged data in the journal is damaged",
   /**
    * - **When**: The disk returned an error from fsync. Kron enters the `failed` state, rejects all changes, and emits an `error` event.
-   * - **What to do**: Check the disk and the system log, then restart. No acknowledged change is lost.
+   * - **What to do**: Check the disk and the system log, then restart. Synced changes are safe.
    */
   KRON_JOURNAL_FAILED: "a sync to disk failed, so Kron has stopped",
   /**
