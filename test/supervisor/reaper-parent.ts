@@ -11,10 +11,11 @@
  * - `exit`: exits normally.
  * - `released`: unregisters the child.
  * - `closed`: closes the reaper and keeps running.
+ * - `no-descriptors`: like `watched`, but has no free file descriptors when the reaper first starts.
  */
 
 import { spawn } from "node:child_process";
-import { writeSync } from "node:fs";
+import { closeSync, openSync, writeSync } from "node:fs";
 import type { Logger } from "../../src/ports.ts";
 import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -29,7 +30,14 @@ const logger: Logger = {
 };
 const reaper = new Reaper({ clock: systemClock(), random: systemRandom(), logger, graceMs: Number(graceMs) });
 
+const descriptors: number[] = [];
+try {
+  while (phase === "no-descriptors") descriptors.push(openSync("/dev/null", "r"));
+} catch {
+  // We've reached the limit.
+}
 const expected = reaper.prepareSpawn();
+for (const descriptor of descriptors) closeSync(descriptor);
 const [name, mark] = expected.variable;
 const child = spawn("/bin/sh", ["-c", command], {
   detached: true,

@@ -173,10 +173,12 @@ export class Reaper {
     this.#shell = shell;
     shell.unref();
     if (shell.stdin instanceof Socket) shell.stdin.unref();
-    // A broken pipe is always followed by `exit`.
-    shell.stdin.on("error", () => undefined);
     shell.once("error", (error) => this.#onShellExit(shell, error));
     shell.once("exit", (code, signal) => this.#onShellExit(shell, new Error(`Exited with ${signal ?? code}`)));
+    // If we're out of file descriptors, there's no pipe, and `error` will follow.
+    if (!shell.stdin) return;
+    // A broken pipe is always followed by `exit`.
+    shell.stdin.on("error", () => undefined);
     for (const mark of this.#marks) shell.stdin.write(`? ${mark}\n`);
     for (const [pgid, watchers] of this.#groups) shell.stdin.write(`+ ${pgid}\n`.repeat(watchers));
   }

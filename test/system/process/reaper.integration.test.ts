@@ -29,7 +29,8 @@ const busy = "trap '' TERM; echo up; while :; do :; done";
 const started: number[] = [];
 
 function spawnParent(phase: string, text: string, graceMs = 300): Parent {
-  const parent = spawn(process.execPath, [parentPath, phase, String(graceMs), text], {
+  const script = 'ulimit -n 256; exec "$0" "$@"';
+  const parent = spawn("/bin/sh", ["-c", script, process.execPath, parentPath, phase, String(graceMs), text], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   let printed = "";
@@ -152,6 +153,14 @@ test("a killed reaper is restarted with the current list of children", async () 
   process.kill(first, "SIGKILL");
   await until(() => parent.pid("reaper") !== first, "a new reaper has started");
   assert.is(parent.lines().filter((line) => line.startsWith("warned")).length, 1);
+  parent.process.kill("SIGKILL");
+  await assertBothExit(parent);
+});
+
+test("retries starting the reaper after running out of file descriptors", async () => {
+  const parent = spawnParent("no-descriptors", plain);
+  await until(() => parent.pid("reaper") > 1 || parent.process.exitCode !== null, "the reaper has started");
+  assert.is(parent.process.exitCode, null);
   parent.process.kill("SIGKILL");
   await assertBothExit(parent);
 });
