@@ -93,6 +93,7 @@ function parsePolicy(options: SuperviseOptions): ChildPolicy {
   const duration = (value: string | undefined, flag: string, defaultMs: number): number =>
     value === undefined ? defaultMs : parseDuration(value, flag, { minMs: 1, maxMs: maxTimeoutMs });
   const defaults = defaultChildPolicy;
+  const backoffBaseMs = duration(restartDelay, "--restart-delay", defaults.backoffBaseMs);
   return {
     ...defaults,
     restart: parseChoice(restart ?? defaults.restart, "--restart", restartPolicies),
@@ -102,7 +103,8 @@ function parsePolicy(options: SuperviseOptions): ChildPolicy {
       0,
       maxRestartsLimit,
     ),
-    backoffBaseMs: duration(restartDelay, "--restart-delay", defaults.backoffBaseMs),
+    backoffBaseMs,
+    backoffCapMs: Math.max(defaults.backoffCapMs, backoffBaseMs),
     readyTimeoutMs: duration(readyTimeout, "--ready-timeout", defaults.readyTimeoutMs),
     waitReady: options.waitReady === true,
   };

@@ -3,7 +3,7 @@ import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/primitives/errors.ts";
-import { defaultChildPolicy } from "../../src/supervisor/child/child.ts";
+import { defaultChildPolicy, initialChild, restartVerdict } from "../../src/supervisor/child/child.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { parseSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
@@ -63,6 +63,13 @@ test("parses each option", () => {
     backoffBaseMs: 10,
   });
   assert.equal(settings.nodeArgs, ["--inspect"]);
+});
+
+test("honors a restart delay longer than the default backoff cap", () => {
+  const { policy } = parse({ restartDelay: "5m" });
+  const exit = { code: 1, signal: undefined, isFailure: true };
+  const verdict = restartVerdict({ ...initialChild, failures: 1 }, exit, policy, 0);
+  assert.equal(verdict, { kind: "restart", delayMs: 300_000, failures: 2 });
 });
 
 test("accepts pm2's syntax for instances and sizes", () => {

@@ -149,10 +149,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .option("--max-memory <size>", "Reload an instance that exceeds this much memory for 3 seconds, such as 512MB")
     .choice("--restart <when>", "When to restart the app (default: on-failure)", restartPolicies)
     .option("--max-restarts <count>", "Give up after this many restarts in 5 minutes (default: 10)")
-    .option(
-      "--restart-delay <duration>",
-      "Delay before the second consecutive restart; doubles each time (default: 1s)",
-    )
+    .option("--restart-delay <duration>", "Delay before the second consecutive restart; doubles up to 1m (default: 1s)")
     .option("--wait-ready", "Require the app to report that it's ready, and stop it if it times out")
     .option("--ready-timeout <duration>", "How long to wait for the app to become ready (default: 30s)")
     .option(
