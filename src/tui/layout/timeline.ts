@@ -71,8 +71,8 @@ function peakRows(model: Model, columns: number, maxRows: number): Row[] {
   if (peaks.length === 0) return [...lines, row(["  No two timers are next due in the same second", "dim"])];
   const maxCount = Math.max(...peaks.map(({ count }) => count));
   // If the peaks don't all fit, drop the smallest.
-  const minCount = [...peaks].sort((a, b) => b.count - a.count)[Math.max(0, maxRows - 1)]?.count ?? 0;
-  const shown = peaks.filter(({ count }) => count >= minCount).slice(0, Math.max(1, maxRows));
+  const largest = peaks.toSorted((a, b) => b.count - a.count).slice(0, Math.max(1, maxRows));
+  const shown = peaks.filter((peak) => largest.includes(peak));
   const barWidth = Math.max(5, Math.floor(columns * 0.25) - 10);
   const idsWidth = columns - barWidth - 43;
   for (const { atMs, count, ids } of shown) {
