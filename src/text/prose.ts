@@ -1,4 +1,4 @@
-/** Builds the sentences that the dashboard and the terminal UI share. */
+/** Builds the sentences that the dashboard, the terminal UI, and the CLI share. */
 
 import { formatCount } from "./format.ts";
 

@@ -28,7 +28,7 @@ export type ChildState =
   | { readonly kind: "ready" }
   /** The current process is ready. The next one has been spawned but isn't ready yet. */
   | { readonly kind: "reloading" }
-  /** The current process has been asked to exit. With the goal `fail`, its exit counts as a failure under the restart policy. */
+  /** The current process is draining or has been asked to exit. With the goal `fail`, its exit counts as a failure. */
   | { readonly kind: "stopping"; readonly goal: "stop" | "start" | "fail" }
   /** No process. One will start after the delay. */
   | { readonly kind: "backoff" }
@@ -148,7 +148,7 @@ export interface ChildPolicy {
   readonly windowMs: number;
 }
 
-/** The default policy. */
+/** The default policy. `kron supervise` turns `waitReady` off unless you pass `--wait-ready`. */
 export const defaultChildPolicy: ChildPolicy = {
   restart: "on-failure",
   readyTimeoutMs: 30_000,

@@ -128,7 +128,7 @@ function viewTabs(model: Model, columns: number): Row {
   return tabsRow(tabs, columns);
 }
 
-/** The status line: a text prompt, a connection problem, an action's result, or details of the selected row. */
+/** The status line: a text prompt, a connection problem, an action's result, a pause, or details of the selected row. */
 function messageRow(model: Model): Row {
   const { overlay, connection, notice, zone, nowMs, timers } = model;
   if (overlay.kind === "filter") return row(["/", "accent"], [`${timers.filter}▏`, "strong"]);

@@ -107,7 +107,7 @@ function handleSearchInputKey(model: Model, text: string, key: string): Model {
   if (key === "escape") return { ...model, overlay: { kind: "none" } };
   if (key !== "enter") return { ...model, overlay: { kind: "search", text: editText(text, key) } };
   const { view, search, detail } = model;
-  // Esc should return to a view that has a tab.
+  // Esc must not return to the search or timer detail view, whose own Esc may lead back here.
   const from =
     [view, view === "detail" ? detail?.from : undefined, search.from].find(
       (candidate) => candidate !== undefined && candidate !== "search" && candidate !== "detail",

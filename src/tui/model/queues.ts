@@ -133,7 +133,7 @@ export function filterJobs(model: Model, change: Partial<Pick<QueuePane, "state"
 
 const commonStates: readonly JobState[] = ["waiting", "running", "retrying", "scheduled", "dead", "completed"];
 
-/** Returns the states that get a tab: the common ones, and any other that has jobs. */
+/** Returns the states that get a tab: the common ones, the current one, and any other that has jobs. */
 export function stateTabs({ state, totals }: QueuePane): readonly JobState[] {
   return jobStates.filter((tab) => tab === state || commonStates.includes(tab) || (totals?.totals[tab] ?? 0) > 0);
 }
