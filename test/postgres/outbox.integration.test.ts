@@ -596,6 +596,20 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
   await consumer.close();
 });
 
+test("a steady stream of enqueues doesn't postpone the poll", async () => {
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema: newSchema() } });
+  await kron.within(pool).enqueue("note", 1);
+  // Each event loop iteration outlasts the poll interval and ends with an enqueue, which skips the database so that it leaves no gap.
+  for (let turn = 0; turn < 300 && payloads.length === 0; turn += 1) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+    await kron.within(async () => undefined).enqueue("note");
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+  const pickedUp = [...payloads];
+  await kron.shutdown();
+  equal(pickedUp, [1]);
+});
+
 test("with a store, the outbox uses the same database and any process can enqueue", async () => {
   const store = { url: server.url, schema: newSchema(), lease: "2s" };
   const { kron, payloads } = await start({ dataDir: undefined, store });

@@ -279,6 +279,8 @@ export class Outbox {
   /** The caller's transaction usually commits within moments. */
   #pollSoon(): void {
     this.#isUnavailable = false;
+    // Don't restart a short wait, or a steady stream of calls would keep postponing the poll.
+    if (this.#pollIntervalMs === minPollIntervalMs) return;
     this.#pollIntervalMs = minPollIntervalMs;
     if (this.#isOpen && this.#polling === undefined) this.#schedulePoll();
   }
