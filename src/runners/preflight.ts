@@ -53,7 +53,7 @@ function missingForCommand(
   // Windows has different rules for finding programs.
   if (shell || process.platform === "win32") return undefined;
   if (program.includes("/")) {
-    const path = cwd === undefined ? program : resolve(cwd, program);
+    const path = cwd !== undefined && isAbsolute(cwd) ? resolve(cwd, program) : program;
     return !isAbsolute(path) || existsSync(path) ? undefined : `program ${path} not found${hint}`;
   }
   const directories = (env.PATH ?? searchPath ?? "").split(delimiter);

@@ -21,6 +21,8 @@ test("reports a missing directory or program when that can be determined in adva
   equal(missing(["run.sh"]), undefined);
   equal(missing(["./none"]), `program ${none} not found`);
   equal(missing([none], { cwd: undefined }), `program ${none} not found`);
+  equal(missing([none], { cwd: "." }), `program ${none} not found`);
+  equal(missing(["./run.sh"], { cwd: "." }), undefined);
   equal(missing(["none"]), `program none not found in ${cwd}`);
   equal(missing(["run.sh"], { env: { PATH: none } }), `program run.sh not found in ${none}`);
   equal(missing(["run.sh"], { cwd: none }), `directory ${none} not found`);
