@@ -92,7 +92,7 @@ interface Disconnected {
   readonly sinceMs: number;
   /** Stops reconnecting. */
   stop: () => void;
-  /** Set when waiting is pointless because the journal is gone. Calls reject with it immediately. */
+  /** Set when waiting is pointless because the journal is gone. New calls reject with it immediately. */
   fatalError?: KronError | undefined;
   /** The code of the last error that prevented this process from becoming the leader. */
   lastFailoverCode?: string;
