@@ -29,5 +29,5 @@ jobs:
           cache: npm
       - run: npm ci
       - run: sudo --preserve-env=CHROMIUM bash .ci/install-tools
-      - run: sudo apt-get install -y -qq redis-server
+      - run: sudo apt-get install -y -qq redis-server faketime
       - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" npm run ${{ matrix.script }}
