@@ -88,12 +88,14 @@ export class Membership {
     if (to === undefined || !this.members.confState.voters.includes(to)) {
       throw new KronError(
         "KRON_CONFLICT",
-        to === undefined ? "No other node is able to become the leader right now" : `Node ${to} isn't a voter`,
+        to === undefined
+          ? "No other node is able to become the leader right now"
+          : `Node ${this.#nameOf(to)} isn't a voter`,
       );
     }
     this.#node.transferLeader(to);
     if (await pollUntil(this.#clock, () => this.#node.leader === to, 2 * this.#timing.electionMs)) return to;
-    throw new KronError("KRON_CONFLICT", `The leadership transfer to node ${to} timed out`);
+    throw new KronError("KRON_CONFLICT", `The leadership transfer to node ${this.#nameOf(to)} timed out`);
   }
 
   /**
@@ -203,6 +205,11 @@ export class Membership {
     return [self.id, self.address, ...(await snapshots.offer(minIndex))];
   }
 
+  /** The label that `kron server nodes` shows. Numbers follow the join order, so node 2 may be named n3. */
+  #nameOf(id: number): string {
+    return this.members.nodes.get(id)?.name ?? String(id);
+  }
+
   #isUp(id: number): boolean {
     return id === this.status.id || this.#node.peers.hasHeardFrom(id, this.#timing.electionMs);
   }
@@ -214,16 +221,17 @@ export class Membership {
       this.#requireLeadership();
       const { voters } = this.members.confState;
       const remaining = voters.filter((voter) => voter !== id);
-      if (remaining.length === 0) throw new KronError("KRON_CONFLICT", `Cannot remove node ${id}: it's the only voter`);
+      if (remaining.length === 0)
+        throw new KronError("KRON_CONFLICT", `Cannot remove node ${this.#nameOf(id)}: it's the only voter`);
       const unresponsive = remaining.filter(
         (voter) => voter !== this.status.id && !this.#node.peers.hasRespondedSince(voter, startMs),
       );
       if (unresponsive.length < remaining.length / 2) return;
       if (this.#clock.monotonicMs() - startMs > this.#timing.electionMs) {
-        const down = unresponsive.map((voter) => `node ${voter}`).join(" and ");
+        const down = unresponsive.map((voter) => `node ${this.#nameOf(voter)}`).join(" and ");
         throw new KronError(
           "KRON_CONFLICT",
-          `Cannot remove node ${id}: with ${down} down, there would be no majority`,
+          `Cannot remove node ${this.#nameOf(id)}: with ${down} down, there would be no majority`,
           {
             hint: `Restart ${down}, or first remove any node that isn't coming back`,
           },

@@ -106,6 +106,21 @@ test("membership changes preserve a quorum when a node repeatedly loses its disk
   for (const node of [last, second, first]) await node.remove();
 });
 
+test("a rejected removal identifies nodes by name, which may not match their numbers", async () => {
+  const n1 = await TcpNode.start({ name: "n1" });
+  await until(() => n1.isLeading, "n1 is the leader");
+  const n3 = await TcpNode.start({ name: "n3", join: [addressOf(n1)] });
+  const n2 = await TcpNode.start({ name: "n2", join: [addressOf(n1)] });
+  const { membership } = n1.log;
+  await until(() => membership.members.confState.voters.length === 3, "all nodes are voters");
+  await n3.remove();
+  try {
+    await rejects(membership.remove(3), { code: "KRON_CONFLICT", message: /n2.*n3/, hint: /n3/ });
+  } finally {
+    for (const node of [n2, n1]) await node.remove();
+  }
+});
+
 test("with TLS, a node can only connect under an ID that its certificate allows", async () => {
   const pem = (name: string): Buffer => readFileSync(join("test", "data", "node-tls", `${name}.pem`));
   const tlsOf = (name: string) => {

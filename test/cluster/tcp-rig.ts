@@ -27,6 +27,7 @@ export const testKey = new Uint8Array(32).fill(42);
 
 /** Options for `TcpNode.start`. */
 export interface TcpNodeOptions {
+  readonly name?: string;
   readonly join?: readonly string[];
   readonly key?: Uint8Array;
   readonly timing?: Timing;
@@ -59,6 +60,7 @@ export class TcpNode implements LogSink {
     const node = new TcpNode(options.directory ?? mkdtempSync(join(tmpdir(), "kron-tcp-")));
     const listenAddress = options.address ?? `127.0.0.1:${await freePort()}`;
     const settings = {
+      name: options.name,
       listen: listenAddress,
       address: listenAddress,
       http: "",
