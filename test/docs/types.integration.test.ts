@@ -113,7 +113,13 @@ function compile(compiler: string, files: Readonly<Record<string, string>>, opti
     ...options,
   };
   writeFileSync(join(directory, "tsconfig.json"), JSON.stringify({ compilerOptions }));
-  return spawnSync(repositoryPath(`node_modules/${compiler}`), ["-p", directory], { encoding: "utf8" }).stdout;
+  const result = spawnSync(repositoryPath(`node_modules/${compiler}`), ["-p", directory], { encoding: "utf8" });
+  // A compiler that crashes prints no diagnostics, which would look like success.
+  assert.ok(
+    result.status === 0 || result.stdout,
+    `${compiler} failed: ${result.error ?? result.signal ?? result.stderr}`,
+  );
+  return result.stdout;
 }
 
 test.run();

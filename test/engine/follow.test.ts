@@ -49,7 +49,7 @@ test("a new leader continues without losing or repeating runs", async () => {
   assert.deepEqual(follower.historySummary("beat"), ["SUCCEEDED @60", "SUCCEEDED @120", "SUCCEEDED @180"]);
 });
 
-test("stepping down aborts running attempts without writing anything", async () => {
+test("stepping down aborts running attempts, and the next term retries them", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 30_000);
   await rig.add("slow", { every: "1m" }, work.run);

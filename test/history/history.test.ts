@@ -30,14 +30,14 @@ test("a row retains an evicted job's payload and definition", async () => {
   const payloads = [
     { to: "ü@example.org", nested: { list: [1, -3, 2.5, null, true], none: {} }, long },
     Object.fromEntries(long.map((at) => [`m${at}`, at])),
-    { large: "x".repeat(40_000), bytes: Uint8Array.of(1) },
+    { large: "x".repeat(40_000), bytes: Buffer.of(1) },
     "text",
   ];
   for (const [at, payload] of payloads.entries()) lab.job(`job-${at}`, { payload, isDead: at === 0 });
   const rows = (await readAll(history)).reverse();
   assert.equal(
-    rows.map(({ payload }) => JSON.stringify(payload, ["to", "nested", "list", "none", "long", "large", "m19"])),
-    payloads.map((payload) => JSON.stringify(payload, ["to", "nested", "list", "none", "long", "large", "m19"])),
+    rows.map(({ payload }) => payload),
+    payloads,
   );
   assert.equal(rows[0]?.definition, onceOf());
   assert.equal(rows[0]?.detail?.failures?.[0]?.error, boom);

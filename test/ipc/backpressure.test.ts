@@ -33,13 +33,14 @@ test("disconnects a client that sends one byte per second", () => {
 
 test("the timeout applies per frame, so a series of slow frames is allowed", () => {
   const { session, time } = openServer({ methods: echo });
+  session.feed(request(1).subarray(0, 30));
   for (let seq = 1; seq <= 20; seq += 1) {
-    const bytes = request(seq);
-    session.feed(bytes.subarray(0, 30));
     time.nowMs += 9_999;
     session.tick();
-    session.feed(Buffer.concat([bytes.subarray(30), request(seq + 1).subarray(0, 0)]));
+    // Each chunk also starts the next frame, so one is always incomplete.
+    session.feed(Buffer.concat([request(seq).subarray(30), request(seq + 1).subarray(0, 30)]));
   }
+  session.feed(request(21).subarray(30));
   time.nowMs += 3_600_000;
   session.tick();
   is(verdict(session), "continues");

@@ -3,6 +3,7 @@
  * reaches the decoder or be decoded correctly.
  */
 
+import { deepStrictEqual } from "node:assert";
 import { equal, is } from "uvu/assert";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { suite } from "../support/suite.ts";
@@ -75,7 +76,8 @@ function assertRejected(body: Uint8Array): void {
 function assertDecodes(body: Uint8Array, value: unknown): void {
   const calls: unknown[] = [];
   is(asParams(body, calls), "continues");
-  equal(calls, [value]);
+  // uvu's `equal` doesn't distinguish 0 from -0.
+  deepStrictEqual(calls, [value]);
   is(asResponse(body), "continues");
 }
 

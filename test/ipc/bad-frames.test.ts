@@ -24,7 +24,6 @@ import {
   resealed,
   sent,
   serverHello,
-  token,
   verdict,
 } from "./session-rig.ts";
 
@@ -182,7 +181,7 @@ test("rejects nonzero prev, durable and flags fields", () => {
 });
 
 test("rejects any other frame before the handshake completes", () => {
-  const { welcome, challenge, hello: first, ...others } = FRAME_KIND;
+  const { welcome, challenge: _, hello: first, ...others } = FRAME_KIND;
   for (const kind of Object.values(others).filter((value) => value > first && value <= others.close)) {
     const fields = { term: 0, seq: kind === others.error ? 1 : 0 };
     is(verdictBeforeHandshake(frame(kind, ["echo", 0, "x"], fields)), "KRON_IPC_PROTOCOL order");
@@ -199,7 +198,6 @@ test("rejects any other frame before the handshake completes", () => {
   unproven.session.feed(greeting().subarray(0, greeting().length - 80));
   unproven.session.feed(frame(welcome, [4, 1_024, 256]));
   is(verdict(unproven.session), "KRON_IPC_PROTOCOL order", "a welcome without a proof");
-  ok(challenge > 0);
 });
 
 test("rejects a second HELLO or proof", () => {
@@ -331,13 +329,15 @@ test("both sides reject a peer that doesn't know the token", () => {
   is(verdict(reflected.session), "KRON_UNAUTHORIZED", "the server's own proof, reflected");
 
   const client = newClient();
-  const before = sent(client.session);
   client.session.feed(greeting(new Uint8Array(32)));
   is(verdict(client.session), "KRON_UNAUTHORIZED");
   equal(client.opened, []);
+  // `verdict` drains the output, so inspect it in another session.
+  const { session: rejecting } = newClient();
+  rejecting.feed(greeting(new Uint8Array(32)));
   equal(
-    before.map(({ kind }) => kind),
-    [FRAME_KIND.hello],
+    sent(rejecting).map(({ kind }) => kind),
+    [FRAME_KIND.hello, FRAME_KIND.error],
     "no proof was sent",
   );
   const changed = newClient();
@@ -345,7 +345,6 @@ test("both sides reject a peer that doesn't know the token", () => {
   changed.session.feed(frame(FRAME_KIND.challenge, [1, "uuid-1", "supervised", 815, serverHello.nonce]));
   changed.session.feed(challenge.subarray(challenge.length - 80));
   is(verdict(changed.session), "KRON_UNAUTHORIZED", "the proof covers the entire challenge");
-  is(token.length, 32);
 });
 
 test.run();

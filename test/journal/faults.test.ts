@@ -202,7 +202,9 @@ test("handles short reads and writes", async () => {
   disk.maxTransferBytes = 100;
   const result = await runWorkload(disk, { kind: "always" });
   is(result?.acknowledged.length, result?.proposed.length);
-  equal(numbersOf(open(disk.copy()).replayed), result?.proposed);
+  const copy = disk.copy();
+  copy.maxTransferBytes = 100;
+  equal(numbersOf(open(copy).replayed), result?.proposed);
 });
 
 test("treats a failed sync as fatal and stops acknowledging, accepting, and syncing entries", async () => {

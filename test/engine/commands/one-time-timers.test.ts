@@ -109,11 +109,11 @@ test("rescheduling a retrying job replaces its run", async () => {
   assert.equal(rig.historySummary("mail"), ["CANCELLED(replaced) @0", "SUCCEEDED @1"]);
 });
 
-test("scheduling a job again takes effect whether it's waiting, running, or finished", async () => {
+test("scheduling a job again takes effect whether it's pending, running, or finished", async () => {
   const rig = new EngineRig();
   const { seen, callback } = createRecorder(rig, () => rig.sleep(2_000));
   const options = { task: "index", after: "5s" } as const;
-  // The later calls arrive while the job is waiting, finished, and running, respectively.
+  // The later calls arrive while the job is pending, finished, and running, respectively.
   for (const pause of ["3s", "10s", "6s", "10s"] as const) {
     rig.task("index", callback);
     assert.is.not((await rig.add("page", options)).action, "unchanged");

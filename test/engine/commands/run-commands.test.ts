@@ -267,7 +267,7 @@ test("retry() during shutdown makes the next attempt due without starting it", a
   assert.equal([isIdle, rig.engine.scheduler.startsProposed], [true, 0]);
 });
 
-test("retry() makes a run due while its handler is gone, and the run starts when the handler returns", async () => {
+test("retry() makes a run due while its handler is gone, and the run starts when the handler is back", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: { base: "1h" } }, ({ attempt }) => {
     if (attempt === 1) throw new Error("no");

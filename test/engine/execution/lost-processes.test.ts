@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("lost processes");
 
-test("runs a due occurrence if its handler returns within `orphanAfter`", async () => {
+test("runs a due occurrence if its handler is back within `orphanAfter`", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
@@ -79,7 +79,7 @@ test("no timer is orphaned while orphaning is suspended, and each gets the full 
   assert.equal([rig.view("gone").state, rig.view("gone").missedCount > 0], ["orphaned", true]);
 });
 
-test("records occurrences as missed once they're a minute old, and catches up when the handler returns", async () => {
+test("records occurrences as missed once they're a minute old, and catches up when the handler is back", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   const once = new Work(rig, 0);
@@ -99,7 +99,7 @@ test("records occurrences as missed once they're a minute old, and catches up wh
   assert.equal(once.startedAt, [95], "a one-time job waits indefinitely");
 });
 
-test("a retry waits until its handler returns", async () => {
+test("a retry waits until its handler is back", async () => {
   const rig = new EngineRig();
   const starts: number[] = [];
   await rig.add("t", { after: "1s", retry: { base: "10s", backoff: "fixed" } }, ({ attempt }) => {
@@ -123,7 +123,7 @@ test("a retry waits until its handler returns", async () => {
   assert.equal([starts[2], rig.view("t").succeededCount], [3_612_000, 1]);
 });
 
-test("a retry blocked by another run of its timer also starts when the handler returns", async () => {
+test("a retry blocked by another run of its timer also starts when the handler is back", async () => {
   const rig = new EngineRig();
   const options = { every: "1h", overlap: "allow", concurrency: 1, retry: { base: "1s" } } as const;
   const starts: string[] = [];
@@ -145,7 +145,7 @@ test("a retry blocked by another run of its timer also starts when the handler r
   assert.ok(starts[2]?.endsWith(" 2"));
 });
 
-test("a waiting run starts when its handler returns", async () => {
+test("a waiting run starts when its handler is back", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 5_000);
   await rig.add("hog", { every: "1h" }, work.run);
@@ -177,7 +177,7 @@ test("an occurrence doesn't take a slot while its handler is missing", async () 
   assert.equal(blocked.startedAt, [13]);
 });
 
-test("an attempt whose process exits is LOST, and is retried when a process returns", async () => {
+test("an attempt whose process exits is LOST, and is retried when its handler is back", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 5_000);
   await rig.add("t", { after: 0, retry: { base: "1s", maxAttempts: 2 } }, work.run);
@@ -206,7 +206,7 @@ test("a start that's being written when the handler goes away is recorded as los
   assert.is(rig.view("t").state, "orphaned");
   rig.rejoin("t");
   await rig.clock.advance("1s");
-  assert.ok(work.startedAt.length >= 1);
+  assert.equal([rig.runEvents("t")[2], work.contexts[0]?.attempt], ["RUN_LOST 1", 2]);
   assert.is(rig.view("t").lastOutcome, "SUCCEEDED");
 });
 
@@ -256,6 +256,7 @@ test("handler changes write nothing to the log, and are safe while draining", as
   rig.engine.step("drain");
   rig.rejoin("t");
   rig.leave("t");
+  await rig.clock.settle();
   assert.is(rig.engine.state, "draining");
   assert.is(
     rig.store

@@ -70,7 +70,7 @@ test("starting with a wrong clock doesn't lose a job, and timers resume once the
   const [work, once] = [new Work(rig, 0), new Work(rig, 0)];
   const add = async (): Promise<void> => {
     await rig.add("cron", { cron: "* * * * *" }, work.run);
-    await rig.add("once", { after: "30d" }, once.run);
+    await rig.declare("once", { after: "30d" }, once.run);
   };
   await add();
   await rig.clock.advance("5m10s");
@@ -94,7 +94,7 @@ test("starting with a wrong clock doesn't lose a job, and timers resume once the
   }
   const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
   assert.is(new Set(scheduled).size, scheduled.length);
-  assert.is(rig.view("once").state, "scheduled");
+  assert.equal([rig.view("once").state, once.startedAt], ["scheduled", []]);
   assertLogVerifies(rig.store.entries());
 });
 

@@ -97,7 +97,7 @@ test("@reboot respects its overlap policy when the clock is behind and a retry i
   }
 });
 
-test("cancelling and rescheduling resets a due time that a wrong clock pushed years ahead", async () => {
+test("a timer that's recreated after the clock was years ahead runs on schedule", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   const options = { cron: "* * * * *" };

@@ -272,16 +272,16 @@ test("a manual run waits until its timer has a handler", async () => {
 test("a retry waits until its timer has a handler", async () => {
   const rig = new EngineRig();
   const options = { after: 0, retry: { base: "1s" } } as const;
-  await rig.add("t", options, () => {
+  await rig.declare("t", options, () => {
     throw new Error("no");
   });
   await rig.clock.advance("500ms");
   rig.restart();
   await rig.clock.advance("1m");
   assert.is(rig.view("t").succeededCount, 0);
-  await rig.add("t", options);
+  await rig.declare("t", options);
   await rig.clock.advance("1s");
-  assert.is(rig.view("t").succeededCount, 1);
+  assert.equal([rig.view("t").succeededCount, rig.history("t")[0]?.attempts], [1, 2]);
 });
 
 test("uses the most recently registered handler", async () => {

@@ -57,7 +57,7 @@ async function copyAfterDrop(disk: SimDisk, index: number): Promise<SimDisk> {
   return after.copy();
 }
 
-test("lockJournal() locks without reading entries, and recover() replays those after the snapshot", async () => {
+test("lockJournal() takes the lock, and recover() replays the entries after the snapshot", async () => {
   const disk = await longDisk(count);
   const calls: string[] = [];
   const options = {
@@ -301,8 +301,6 @@ test("continues the chain from the newest sealed segment when the active segment
 });
 
 test("rejects entries with a lower term than the snapshot", async () => {
-  const opened = open(new SimDisk());
-  await opened.journal.close();
   const disk = await longDisk(0);
   const base = { ...baseAt(0), term: 3 };
   const first = open(disk, {}, base);

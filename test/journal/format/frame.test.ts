@@ -22,7 +22,7 @@ test("crc32() matches zlib for every length up to 600 bytes", () => {
   is(crc32(bytes, 5, 5), 0);
   is(crc32(new TextEncoder().encode("123456789"), 0, 9), 0xcbf43926);
   for (let start = 0; start < 5; start += 1) {
-    for (let end = start + 1; end < 600; end += 1) is(crc32(bytes, start, end), zlibCrc32(bytes.subarray(start, end)));
+    for (let end = start + 1; end <= 600; end += 1) is(crc32(bytes, start, end), zlibCrc32(bytes.subarray(start, end)));
   }
 });
 

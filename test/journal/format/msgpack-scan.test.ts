@@ -117,7 +117,7 @@ test("scanMsgpack() requires unique string keys and rejects __proto__", () => {
   }
   is(scan(0x81, ...key("__proto__"), 1), "forbidden key");
   for (const name of ["__proto_", "__proto_a", "prototype", "constructor"]) is(scan(0x81, ...key(name), 1), "good");
-  is(scan(0x91, 0xab, "constructor"), "good", "values aren't restricted");
+  is(scan(0x91, 0xa9, "__proto__"), "good", "values aren't restricted");
   is(scan(0x82, ...key("a"), 1, ...key("a"), 2), "duplicate key");
   is(scan(0x82, ...key("a"), 0x81, ...key("a"), 1, ...key("b"), 2), "good", "a nested map has its own keys");
   is(scan(0x82, ...key("a"), 0x81, ...key("b"), 1, ...key("a"), 2), "duplicate key", "even after a nested map");

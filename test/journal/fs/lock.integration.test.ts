@@ -459,7 +459,7 @@ test("syncDirectory() is a no-op on Windows", () => {
 });
 
 test("createDirectory() creates parent directories and throws if it can't", () => {
-  const path = join(root, "a/b/c");
+  const path = join(root, "new/parent/child");
   nodeDisk.createDirectory(path);
   nodeDisk.createDirectory(path);
   is(statSync(path).mode & 0o777, 0o700);
