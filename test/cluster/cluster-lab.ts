@@ -207,8 +207,9 @@ async function digestOf(node: ServerProcess): Promise<{ readonly appliedIndex: n
     readonly snapshots: readonly { readonly appliedIndex: number; readonly digest: string }[];
   };
   equal(problems, []);
-  const [{ appliedIndex = 0, digest = "" } = {}] = snapshots;
-  return { appliedIndex, digest };
+  const [snapshot] = snapshots;
+  ok(snapshot?.digest, "kron doctor reports a snapshot with a digest");
+  return snapshot;
 }
 
 const noop = (): void => undefined;

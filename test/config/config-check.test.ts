@@ -131,7 +131,7 @@ test("reports all problems at once, each with its path", () => {
     ...["timers.typo.evry", "timers.both.cron", "timers.both.module", "timers.both.cwd", "timers.shell.shell"],
   ])
     assert.ok(reported.has(path), `${path} is missing from ${[...reported].join(" ")}`);
-  assert.not(reported.has("timers.fine"));
+  assert.not([...reported].some((path) => path.startsWith("timers.fine")));
   assert.not(reported.has("timers.shell.command"), "a string command is valid when shell is set");
   assert.match(reportedProblems[0]?.hint ?? "", /concurrency/);
   assert.match(reportedProblems[1]?.hint ?? "", /new Kron/);

@@ -41,7 +41,7 @@ function keyOf(run: Run): string {
   return idempotencyKeyOf({ timerId: "a", keyRun: keyRunOf(run), scheduledAtMs: run.scheduledAtMs });
 }
 
-/** Every way for an attempt to end without succeeding. */
+/** Ways for an attempt to end without succeeding. */
 const unsuccessfulEndings: readonly ((run: Run) => LogRecord)[] = [
   ({ id, token }) => [Kind.RUN_FAILED, id, token, 5, 15_000, 0, boom],
   ({ id, token }) => [Kind.RUN_FAILED, id, token, 5, 0, 0, boom],

@@ -33,7 +33,6 @@ class Model {
   readonly #cancelled = new Set<number>();
   /** The latest consumed occurrence, by timer index. */
   readonly #consumed = new Map<number, number>();
-  #latestToken = 0;
 
   constructor(limits: StateLimits) {
     this.limits = limits;
@@ -58,7 +57,7 @@ class Model {
 
   apply(entry: Entry): void {
     const { state } = this;
-    const before = { ...logPosition(state), digest: digest(state), latestToken: this.#latestToken };
+    const before = { ...logPosition(state), digest: digest(state) };
     const dueTimes = this.#dueTimes();
     const provisional = new Set(state.untrustedClock?.timers);
     let sequence = state.recordCount;
@@ -88,7 +87,7 @@ class Model {
   #expectUnchanged(before: ReturnType<typeof logPosition> & { digest: string }): void {
     const after = logPosition(this.state);
     const { digest: digestBefore, ...head } = before;
-    Object.assign(this.state, { ...head, latestToken: undefined });
+    Object.assign(this.state, head);
     this.#expect(digest(this.state) === digestBefore, "a rejected record changes nothing");
     Object.assign(this.state, after);
   }
@@ -147,9 +146,12 @@ class Model {
       this.#records.trackRun(outcome);
       if (record[0] === Kind.RUN_DUE) this.#consume(outcome.timerIndex, record[2], record[2]);
     }
-    if (outcome.token === sequence) {
-      assert.ok(sequence > this.#latestToken, "fencing tokens increase");
-      this.#latestToken = sequence;
+    if (outcome.state === "running") {
+      assert.is(
+        outcome.token,
+        sequence,
+        "a fencing token is the sequence number of the record that started the attempt",
+      );
       this.#expect(!this.state.isJobPaused(outcome.timerIndex), "a paused job starts no attempts");
     }
     assert.not.ok(this.#finished.has(outcome.id), "a finished run never changes again");

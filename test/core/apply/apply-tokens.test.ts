@@ -19,7 +19,7 @@ function write(state: State, atMs: number, record: LogRecord): string | undefine
 
 const expiries = ({ tokens }: State) => tokens?.map(({ digest, expiresAtMs }) => [Number(digest[0]), expiresAtMs]);
 
-test("a name can be reused only by rotating its token or after the token expires, and a repeated request has no effect", () => {
+test("a live token's name can be reused only by rotating it, and a repeated request has no effect", () => {
   const state = new State();
   assert.is(write(state, 0, [Kind.TOKEN_CREATED, token("ci", 1)]), "accepted");
   assert.is(write(state, 0, [Kind.TOKEN_CREATED, token("ci", 1)]), "accepted");

@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { LogVerifier } from "../../../src/core/checks/verify.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import { type Entry, Kind, type LogRecord } from "../../../src/core/model/record.ts";
+import { type Entry, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import { defaultRetry } from "../../../src/core/model/retry.ts";
 import { State } from "../../../src/core/state/state.ts";
@@ -66,11 +66,17 @@ test("allows a one-time timer to be rescheduled before its latest occurrence", (
   const entries: Entry[] = [
     [0, [Kind.TIMER_CREATED, "a", encodeDefinition(onceOf()), 5 * minuteMs, 5 * minuteMs, null]],
     [5 * minuteMs, [Kind.RUN_DUE, 0, 5 * minuteMs, 0, 0, 1], [Kind.RUN_SUCCEEDED, 2, 2, 1, 0, null, null]],
-    [minuteMs, [Kind.TIMER_UPDATED, 0, encodeDefinition(onceOf()), 2 * minuteMs, 2 * minuteMs, null]],
+    [
+      minuteMs,
+      [Kind.TIMER_UPDATED, 0, encodeDefinition(onceOf()), 2 * minuteMs, 2 * minuteMs, null, JobIntent.REQUEST],
+    ],
     [2 * minuteMs, [Kind.RUN_DUE, 0, 2 * minuteMs, 0, 0, 1]],
   ];
-  assert.equal(problemsOf(verifyFrom(0, entries)), []);
-  assert.equal(problemsOf(verifyFrom(3, entries)), []);
+  for (const startIndex of [0, 3]) {
+    const verifier = verifyFrom(startIndex, entries);
+    assert.equal([...verifier.rejected], []);
+    assert.equal(problemsOf(verifier), []);
+  }
 });
 
 test("starting partway through a log reports no problems that a full verification wouldn't", () => {

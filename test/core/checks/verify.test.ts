@@ -237,8 +237,9 @@ test("notes an unknown time zone, but rethrows unexpected errors", () => {
 });
 
 test("counts records for timers that are evicted immediately", () => {
-  const lab = new Lab(recurrenceOf, { maxEvictable: 0 }).create("a", onceOf(), 7, 7);
-  lab.entry([Kind.RUN_MISSED, 0, 7, 7, 1, 0, "late"]);
+  const lab = new Lab().create("a", onceOf(), 7, 7);
+  lab.entry([Kind.RUN_MISSED, 0, 7, 7, 1, 0, "late"], [Kind.TIMERS_EVICTED, [0]]);
+  assert.is(lab.state.timers.size, 0);
   assert.equal(lab.codes(), []);
   assert.is(lab.verifier.timers.tally.missed, 1);
 });

@@ -54,6 +54,7 @@ function play(...steps: readonly HealthFacts[]): string[] {
 test("a failure-rate issue opens at 10% and 3 dead jobs, and clears below 5%", () => {
   const dying = (count: number, deadCount: number) =>
     factsOf({ lastDeathMs: nowMs, recent: recentRuns(count, deadCount) });
+  assert.equal(play(dying(3, 3)), ["1/0"]);
   assert.equal(play(dying(2, 2), dying(100, 9), dying(100, 10), dying(100, 5), dying(100, 4)), [
     ...["0/0", "0/0", "1/0", "1/0", "0/1"],
   ]);

@@ -155,6 +155,7 @@ test("still records the error when its details throw or change between reads", (
     },
   };
   assert.equal(toLoggedError(withDetails(unstable)).slice(0, 2), ["Error", "x"]);
+  reads = 0;
   assert.is(detailsOf(unstable), undefined);
   const failing = Object.defineProperty(new Error("x"), "details", {
     get: () => {

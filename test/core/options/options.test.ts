@@ -74,7 +74,7 @@ test("parses every kind of schedule", () => {
   assert.is(parse({ at: 1 }).atMs, 1);
 });
 
-test("parses every policy option and the payload", () => {
+test("parses policy options and the payload", () => {
   const payload = { to: "a@example.org" };
   const request = parse({
     every: "1m",

@@ -96,6 +96,9 @@ test("merges the closest spans when there are too many, but never the latest two
   const copy = new ClockHistory();
   copy.restore(history.spans);
   assert.equal(copy.spans, history.spans);
+  // Now the latest gap is the shortest.
+  history.recordStep(40 * dayMs, 40 * dayMs + minuteMs);
+  assert.equal([history.spans.length, history.spans.at(-1)?.fromMs], [16, 40 * dayMs + minuteMs]);
 });
 
 test.run();

@@ -42,7 +42,7 @@ test("behaves like a map across chunks", () => {
   );
 });
 
-test("sets cells on both sides of every growth and chunk boundary", () => {
+test("sets cells on both sides of growth and chunk boundaries", () => {
   for (const edge of [64, 128, 8_192, 16_384, 32_768]) {
     const column = wordColumn();
     for (const at of [edge - 1, edge]) column.set(at, at);

@@ -60,7 +60,7 @@ function changeFailure(lab: StateLab, change: Partial<AttemptRecord>): void {
   run.failures = [{ ...failure, ...change }];
 }
 
-test("covers every part of the state", () => {
+test("covers the log position, runtime, timers, definitions, and runs", () => {
   const timerIndex = (lab: StateLab): number => lab.timerIndex("a");
   const runOf = (lab: StateLab): Run => [...lab.state.runs.values()][0] as Run;
   const changes: ((lab: StateLab) => unknown)[] = [

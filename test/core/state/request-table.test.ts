@@ -23,6 +23,8 @@ test("evicts the oldest requests when the count, size, or age limit is exceeded"
   assert.equal(idsOf(table), ["d", "e", "f"]);
   table.add("g", { atMs: 6_001, runs: [] });
   assert.equal(idsOf(table), ["f", "g"]);
+  for (const id of ["h", "i"]) table.add(id, { atMs: 6_001, runs: [] });
+  assert.equal(idsOf(table), ["g", "h", "i"]);
 });
 
 test("drops a request that exceeds the size limit on its own", () => {

@@ -65,6 +65,8 @@ test("a table is full at its limit, and accepts another timer after a removal", 
   assert.throws(() => table.insert("c"), /there is room/);
   table.remove([0]);
   assert.not.ok(table.isFull);
+  assert.is(table.insert("c"), 0);
+  table.remove([0]);
   assert.throws(() => table.insert("b"), /is new/);
   assert.throws(() => table.remove([7]), /index is in use/);
 });

@@ -85,8 +85,8 @@ test("drop() has a separate cutoff for dead jobs, and neither cutoff moves backw
   equal(known(15_001, 15_002, 100, 110), [false, true, false, true]);
   equal([ids.counts.completed, ids.counts.dead], [4_499, 1_990]);
   equal([ids.isBehind(15_001, 100), ids.isBehind(15_002, 0), ids.isBehind(0, 101)], [false, true, true]);
-  ids.add([{ id: "job:7", ...tombstoneAt(7) }], "");
-  equal(known(7), [false]);
+  for (const n of [7, 10]) ids.add([{ id: `job:${n}`, ...tombstoneAt(n) }], "");
+  equal(known(7, 10), [false, false]);
 });
 
 test("the layout depends on the secret and the IDs, not on insertion order", () => {

@@ -35,6 +35,10 @@ test("markLost() evicts the oldest lost worker that has no runs", () => {
   c.runningCount = 1;
   table.markLost(c);
   assert.equal(idsOf(table), ["a", "c"]);
+
+  const idle = new WorkerTable({ maxAlive: 9, maxLost: 1 });
+  for (const [index, id] of ["a", "b"].entries()) idle.markLost(add(idle, id, index + 1) as Worker);
+  assert.equal(idsOf(idle), ["b"]);
 });
 
 test("restore() preserves the order of values()", () => {

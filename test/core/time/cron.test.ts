@@ -62,7 +62,7 @@ test("next() carries over seconds, minutes, hours, days, months and years", () =
     const cron = compile(expression);
     assert.deepEqual(nextDates(cron, after, 1, 19), [expected], expression);
     const back = cron.prev(Date.parse(`${expected}Z`));
-    assert.ok(back === undefined || back <= Date.parse(after), expression);
+    assert.ok(back !== undefined && back <= Date.parse(after), expression);
   }
 });
 

@@ -126,7 +126,7 @@ test("returns targets that can't hold secrets as is, and freezes a copy of the H
   const body = { list: [1] };
   const redacted = redactDefinition(definitionOf({ target: { ...http({}), body } }));
   assert.throws(() => ((redacted.target as { body: typeof body }).body.list[0] = 2));
-  assert.equal(body.list, [1]);
+  assert.equal([body.list, Object.isFrozen(body.list)], [[1], false]);
 });
 
 test("runs in linear time on long strings", () => {
