@@ -68,7 +68,7 @@ test("the context throws a hint when a payload field or a snake_case name is rea
   ]);
 });
 
-test("printing the context shows all of its properties", () => {
+test("printing the context shows its properties", () => {
   const { runner } = createRunner();
   const outputs: string[] = [];
   runner.register(3, (context) => outputs.push(inspect(context), JSON.stringify(context)));

@@ -88,8 +88,9 @@ test("abort() also terminates grandchildren in the process group", async () => {
 
 test("a grandchild that ignores SIGTERM doesn't outlive the command", async () => {
   const { handle, outcome, waitForLine, number } = startShell(
-    "(trap '' TERM; exec sleep 300) & echo grandchild $!; echo up; wait",
+    "(trap '' TERM; echo ignoring; exec sleep 300) & echo grandchild $!; echo up; wait",
   );
+  await waitForLine("ignoring");
   await waitForLine("up");
   handle.abort(timedOut);
   await outcome;

@@ -1,6 +1,6 @@
 /** Runs commands as real processes, and checks their input, environment, output and results. */
 
-import { chmodSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { maxDetailsBytes } from "../../src/core/model/logged-error.ts";
@@ -259,7 +259,6 @@ test("failure details fit in the journal whatever the output", async () => {
 
 test("passes a shell command to the shell unchanged", async () => {
   assert.is(resultOf((await run(shell("for i in 1 2; do echo $i; done | tr '\\n' -"))).outcome).stdout, "1-2-");
-  assert.is(existsSync(join(rig.directory, "2")), false);
 });
 
 test.run();

@@ -189,6 +189,7 @@ test("truncates a large body to fit the history, at a character boundary", async
       const result = resultOf(await send("/large"));
       assert.is(result.isBodyTruncated, true);
       assert.ok(String(result.body).length > 4_000);
+      if (encoding === "utf8") assert.ok(text.startsWith(String(result.body)), "no character is split");
       assert.ok(checkPayload(result, "result", 16 * 1024) > 0);
     }
   }

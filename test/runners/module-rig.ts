@@ -176,11 +176,11 @@ export class ModuleFiles {
 /** Starts an attempt, and returns its handle and a promise for its result. */
 export function startAttempt(runner: TargetRunner, spec: AttemptSpec): StartedAttempt {
   let handle: AttemptHandle | undefined;
-  const outcome = new Promise<AttemptResult>((resolve, reject) => {
+  const outcome = new Promise<AttemptResult>((resolve) => {
     let count = 0;
     handle = runner.start(spec, (result) => {
       count += 1;
-      if (count > 1) reject(new Error("The attempt finished twice"));
+      if (count > 1) throw new Error("The attempt finished twice");
       resolve(result);
     });
   });

@@ -32,7 +32,7 @@ test("dismissals survive a snapshot", async () => {
   await first.finished((await first.trigger("timer")).runId);
   await first.finished("job");
   equal([(await first.dismiss("job")).changed, (await first.dismiss("timer")).changed], [true, true]);
-  await kronAsync(["journal", "compact", "--data-dir", dataDir]);
+  is((await kronAsync(["journal", "compact", "--data-dir", dataDir])).exitCode, 0);
   await first.shutdown();
   const second = createKron({ dataDir });
   await second.start();

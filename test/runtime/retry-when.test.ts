@@ -31,7 +31,7 @@ test("retry.when can give up, set the delay, or follow the policy, for callbacks
   await attached.start({ attach: true });
   const seen: unknown[] = [];
   const retry = {
-    maxAttempts: 3,
+    maxAttempts: 4,
     base: 1,
     when: (error: unknown, attempt: number) => {
       const { status } = error as HttpError;

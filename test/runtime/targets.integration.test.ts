@@ -133,6 +133,7 @@ test("a failed HTTP request is retried with the same body and idempotency key", 
     assert.equal(entry.failures[0]?.error.details, { status: 503, body: '{"count":1}' });
     const [first, second] = server.received.slice(-2);
     assert.equal([first?.body, second?.body], ['{"a":1}', '{"a":1}']);
+    assert.type(first?.headers["idempotency-key"], "string");
     assert.is(first?.headers["idempotency-key"], second?.headers["idempotency-key"]);
     assert.equal([first?.headers["x-kron-attempt"], second?.headers["x-kron-attempt"]], ["1", "2"]);
   });
@@ -161,8 +162,8 @@ test("validates the output and baseDir options", async () => {
     { runs: 0 },
     { runs: 1_001 },
     { runSize: 100 },
-    { bytes: "1KB" },
-    { bytes: -1 },
+    { size: "1KB" },
+    { size: -1 },
     { age: "x" },
     { x: 1 },
     5,

@@ -94,7 +94,7 @@ test("concurrency limits apply per process, and rate limits across processes", a
   is(counts.leader + counts.attached, 5);
   await attached.shutdown();
   // The rate limit was declared by the attached app, so it no longer applies.
-  await until(() => counts.leader > 0 && finishers.length === 1, "the next run has started");
+  await until(() => finishers.length === 1, "the next run has started");
   finishers[0]?.();
   await leader.shutdown({ drain: 0 }).catch(() => undefined);
 });
@@ -112,7 +112,10 @@ test("each process adds its slots, and they fill evenly", async () => {
   }
   await leader.start();
   await attached.start({ attach: true });
-  await attached.enqueue(Array.from({ length: 5 }, () => ({ task: "fetch" })));
+  await attached.enqueue([{ task: "fetch" }, { task: "fetch" }]);
+  await until(() => finishers.length === 2, "two runs have started");
+  equal(counts, [1, 1]);
+  await attached.enqueue(Array.from({ length: 3 }, () => ({ task: "fetch" })));
   await until(() => finishers.length === 4, "all slots are in use");
   equal(counts, [2, 2]);
   finishers[0]?.();

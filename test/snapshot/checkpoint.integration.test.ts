@@ -152,10 +152,11 @@ test("a finished timer stays consistent in the snapshot when it's triggered mid-
   fixture.apply([2, [Kind.RUN_DUE, timer, 1_000, 0, 0, 1], [Kind.RUN_SUCCEEDED, 201, 201, 5, 0, null, null]]);
   assert.ok(fixture.state.evictable.has(199));
   let isTriggered = false;
-  await fixture.checkpoint(() => {
+  const isWritten = await fixture.checkpoint(() => {
     if (!isTriggered) fixture.apply([3, [Kind.RUN_TRIGGERED, timer, 1, null]]);
     isTriggered = true;
   });
+  assert.ok(isWritten);
   assert.not.ok(fixture.state.evictable.has(199));
   assert.equal(checkState(fixture.load()), []);
 });

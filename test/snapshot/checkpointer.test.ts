@@ -134,6 +134,7 @@ test("checkpoints an interval after the first change, and never when idle", asyn
   const fixture = new Fixture();
   fixture.change(1);
   await fixture.clock.advance(59_999);
+  await fixture.idle();
   assert.is(fixture.written, 0);
   await fixture.clock.advance(1);
   await fixture.idle();
@@ -262,6 +263,7 @@ test("clamps the interval to the maximum timeout", async () => {
   const fixture = new Fixture({ records: 10, bytes: 1_000, everyMs: 2 ** 40 });
   fixture.change(1);
   await fixture.clock.advance(2 ** 31 - 2);
+  await fixture.idle();
   assert.is(fixture.written, 0);
   await fixture.clock.advance(1);
   await fixture.idle();

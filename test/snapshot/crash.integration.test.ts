@@ -32,11 +32,14 @@ function entryAt(number: number): Entry {
   const atMs = 10_000 + number * 100;
   const definition = encodeDefinition(number % 3 === 0 ? onceOf() : definitionOf({ overlap: "allow" }));
   const payload = "p".repeat((number * 97) % 700);
+  // A run's ID and first token are the number of the record that created it. A stale token leaves every fourth run active.
+  const run = number * 4 - 2;
+  const token = number % 4 === 0 ? run - 1 : run;
   return [
     atMs,
     [Kind.TIMER_CREATED, `t-${number}`, definition, 0, atMs + 50, payload],
     [Kind.RUN_TRIGGERED, number % 7, 1, null],
-    [Kind.RUN_SUCCEEDED, number * 4 - 1, number * 4 - 1, 5, 0, "result", null],
+    [Kind.RUN_SUCCEEDED, run, token, 5, 0, "result", null],
     [Kind.TIMER_CANCELLED, (number * 5) % 11],
   ];
 }
@@ -116,6 +119,7 @@ test("power loss before any disk operation loses no acknowledged changes", async
   await scenario(machine, expectedLog);
   disk.failIf = undefined;
   assert.ok(machine.journal.firstIndex > 5, "segments were dropped");
+  assert.ok(machine.state.historyCount > 5 && machine.state.runs.size > 0, "some runs finished, and some are active");
   assert.is(expectedLog.acknowledged, 20);
   await machine.close();
   for (const image of casesOf(images)) await checkRecovery(image.disk, image.expectedLog, image.what);
@@ -210,7 +214,8 @@ for (const [damage, applyDamage] of [
     const { disk } = await createClosedDirectory();
     applyDamage(disk, newest);
     applyDamage(disk, older);
-    const before = disk.paths();
+    const files = () => disk.paths().map((path) => [path, disk.contents(path).toString("hex")]);
+    const before = files();
     try {
       await open(disk);
       assert.unreachable();
@@ -218,7 +223,7 @@ for (const [damage, applyDamage] of [
       assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
       assert.match(error.hint ?? "", /backup/);
     }
-    assert.equal(disk.paths(), before);
+    assert.equal(files(), before);
     assert.is(disk.openCount, 0);
   });
 
@@ -261,6 +266,7 @@ test("a read error during a checkpoint loses nothing", async () => {
   };
   await machine.commit(entryAt(24));
   expectedLog.committed.set(24, entryAt(24));
+  expectedLog.acknowledged = 24;
   await machine.checkpointer.checkpoint().catch(() => undefined);
   disk.failIf = undefined;
   await machine.close();

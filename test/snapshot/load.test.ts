@@ -69,7 +69,7 @@ function load(store: MemorySnapshots): State {
   return state;
 }
 
-test("round-trips a state with every kind of data, including the next free timer index", async () => {
+test("round-trips timers, runs, payloads, and the next free timer index", async () => {
   const lab = createBusyLab();
   const store = await storeOf(lab.state);
   const loaded = load(store);

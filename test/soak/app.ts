@@ -102,8 +102,8 @@ await kron.start({ signals: true }).catch((error) => {
   if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
   return kron.start({ signals: true, attach: true });
 });
-const load = keepEnqueuing();
 // Any unexpected rejection crashes the app, which the fleet reports.
+const load = keepEnqueuing();
 process.on("disconnect", () => process.exit(1));
 process.on("message", async ([method, argument]: [keyof AppMethods, number]) => {
   process.send?.((await methods[method](argument)) ?? null);

@@ -39,6 +39,7 @@ test("the backoff resets when the file changes or loads successfully", () => {
   assert.is(file.cachedError(clock), error);
   file.markLoaded(file.version(1_000));
   assert.is(file.cachedError(clock), undefined);
+  assert.is(file.recordFailure(error, file.version(1_000), 1_000), 1_000);
 });
 
 test.run();

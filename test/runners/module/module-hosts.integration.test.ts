@@ -98,12 +98,13 @@ test("a module with process isolation gets its own host, and other modules share
 
 test("killing a host interrupts its attempts immediately, and the next attempt gets a new host", async () => {
   const hosts = createHosts();
-  const { outcome } = startAttempt(hosts, files.spec(waits, { isolate: "process" }));
+  // With thread isolation, both modules use the shared host.
+  const { outcome } = startAttempt(hosts, files.spec(waits, { isolate: "thread" }));
   await files.waitForLog("waiting");
   const [host] = pidsOf(hosts);
   process.kill(host as number, "SIGKILL");
   assert.match(formatResult(await outcome), `lost KRON_RUNNER_LOST: The process running the attempt was killed`);
-  assert.match(await run(hosts, healthy), "succeeded");
+  assert.match(await run(hosts, healthy, { isolate: "thread" }), "succeeded");
   assert.is.not(pidsOf(hosts)[0], host);
 });
 

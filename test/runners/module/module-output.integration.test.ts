@@ -78,8 +78,8 @@ test("drops and counts log lines that arrive faster than they're read", async ()
   await new Promise((resolve) => setTimeout(resolve, 200));
   while (performance.now() < deadlineMs);
   assert.is(formatResult(await flood.outcome), 'succeeded "done"');
-  assert.ok(files.logged.length <= 60_001);
   await startAttempt(pool, files.spec("lines.mjs")).outcome;
+  assert.ok(files.logged.filter(([kind]) => kind === "line").length < 120_000);
   assert.match(JSON.stringify(files.logged), "lines of output that arrived too fast");
 });
 

@@ -199,14 +199,11 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   );
   await attached.trigger("t");
   await started;
-  const lost = nextRunEvent(leader, "RUN_LOST");
-  await assertRejects(
-    attached.shutdown({ drain: 0 }).then(() => Promise.reject(new Error("clean exit"))),
-    /clean exit/,
-  );
+  const firstResult = Promise.race([nextRunEvent(leader, "RUN_LOST"), nextRunEvent(leader, "RUN_SUCCEEDED")]);
+  await attached.shutdown({ drain: 0 });
   assert.ok(aborted, "the callback was aborted");
   // That callback stopped in time, so its run wasn't interrupted. The next app's callback ignores the abort.
-  void lost.catch(() => undefined);
+  assert.is((await firstResult).type, "RUN_SUCCEEDED");
   const other = await attach(dataDir);
   const handlerStarted = nextRunEvent(leader, "RUN_STARTED");
   await other.schedule("t", options, () => new Promise(() => undefined));

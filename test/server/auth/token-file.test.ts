@@ -99,6 +99,8 @@ test("rejects the whole file for one invalid entry, and names the entry", () => 
 
 test("never includes a token in an error message", () => {
   assert.not.match(reasonOf('{"tokens":[{"token":"kron_verysecret" "role":"admin"}]}'), /verysecret/);
+  // Here, the error from `JSON.parse` quotes the start of the token.
+  assert.not.match(reasonOf('{"tokens":[{"token":kron_verysecret}]}'), /kron_very/);
   assert.not.match(reasonOf('{"tokens":[{"name":"a","role":"admin","token":"kron_very secret"}]}'), /very/);
 });
 

@@ -1,4 +1,4 @@
-/** Invalid, hostile and malformed requests. Each must get a JSON error and leave the server running. */
+/** Invalid, hostile and malformed requests. Each must get an error response and leave the server running. */
 
 import { connect, createServer, Socket } from "node:net";
 import * as assert from "uvu/assert";
@@ -306,7 +306,7 @@ const malformedRequests: readonly (readonly [description: string, bytes: string,
 
 for (const [description, bytes, status] of malformedRequests) {
   test(`${description}: ${status}, and the connection is closed`, async () => {
-    const response = await raw(bytes);
+    const response = await raw(bytes, rig.port, { waitForClose: true });
     assert.match(response, new RegExp(`^HTTP/1\\.1 ${status} `));
     if (description !== "no host") assert.match(response, /\r\n\r\n\{"error":".+"\}$/);
   });
@@ -391,14 +391,14 @@ function assertRejected({ status, json, headers, text }: HttpResponse, expected:
 }
 
 /** Writes `bytes` to a new connection and resolves to the raw response. */
-function raw(bytes: string, port = rig.port): Promise<string> {
+function raw(bytes: string, port = rig.port, { waitForClose = false } = {}): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1");
     let text = "";
     socket.on("data", (chunk: Buffer) => {
       text += chunk.toString();
       // The JSON error is complete. Don't wait for the server, which may still be draining the request.
-      if (text.includes("}")) socket.destroy();
+      if (!waitForClose && text.includes("}")) socket.destroy();
     });
     socket.on("close", () => resolve(text));
     socket.on("error", (error) => (text === "" ? reject(error) : resolve(text)));

@@ -53,7 +53,7 @@ test("documents exactly the routes that are served", () => {
   assert.equal(served.sort(), expected.sort(), "each operation with a route is served");
 });
 
-test("documents every error status that a route can return", async () => {
+test("POST /v1/timers documents the error statuses that the guide lists", async () => {
   const guide = readFileSync(repositoryPath("docs/guide/http-api.md"), "utf8");
   // 405 applies to methods that a path doesn't support, so no operation lists it.
   const statuses = [...guide.matchAll(/^\| ([45]\d\d) /gm)]
@@ -86,7 +86,7 @@ test("each role can call exactly the routes that the table allows", async () => 
   }
 });
 
-test("every response matches the document", async () => {
+test("responses to generated requests match the document", async () => {
   const operations = new Map(
     Object.entries(document.paths).flatMap(([path, methods]) =>
       Object.entries(methods).map(([method, operation]) => [`${method.toUpperCase()} ${path}`, operation] as const),

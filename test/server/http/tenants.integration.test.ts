@@ -48,9 +48,16 @@ test("each tenant, including the default one, has its own ID namespace", async (
   assert.equal(namesOf(await send("reader", "GET", "/v1/timers?tenant_id=globex")), [["globex", "daily"]]);
   await send("operator@acme", "DELETE", "/v1/timers/daily");
   assert.is(await taskOf("reader@globex"), "task-globex");
+  const stateOf = async (token: string): Promise<string> =>
+    ((await send(token, "GET", "/v1/timers/daily")).json as { state: string }).state;
+  assert.equal(await Promise.all(["reader@acme", "reader@globex", "reader"].map(stateOf)), [
+    "cancelled",
+    "scheduled",
+    "scheduled",
+  ]);
 });
 
-test("no route reveals or changes another tenant's data", async () => {
+test("a tenant can't read or change another tenant's timers and runs", async () => {
   await create("operator@acme", "secret", "send", { payload: { card: "4711" } });
   const { run_id: runId } = (await send("operator@acme", "POST", "/v1/timers/secret/trigger", {})).json as {
     run_id: string;
