@@ -200,8 +200,11 @@ export function nextFrame(
     });
     link.onFrame((frame) => {
       if (frame.kind === kind) finish(() => resolve(frame));
-      else if (frame.kind === FRAME_KIND.nodeRejection) finish(() => reject(decodeRejection(frame)));
-      else finish(() => reject(handshakeError(`an unexpected frame of kind ${frame.kind}`)));
+      else if (frame.kind === FRAME_KIND.nodeRejection) {
+        // Decode first. If that throws, the connection closes, and `onClose` must still be listening.
+        const error = decodeRejection(frame);
+        finish(() => reject(error));
+      } else finish(() => reject(handshakeError(`an unexpected frame of kind ${frame.kind}`)));
     });
     const onClose = (error?: Error): void =>
       finish(() => reject(connectionClosedError(error, link.maxBodyBytes === maxAuthenticatedBodyBytes)));
