@@ -162,14 +162,22 @@ export class Reaper {
   #startNow(): void {
     this.#startedMs = this.#clock.monotonicMs();
     const tenths = String(Math.ceil(this.#graceMs / 100));
-    // Use a separate session, so that signals to this process's group or terminal don't reach the shell. Pass the script in an environment
-    // variable, because `ps` and `systemctl status` show all arguments.
-    const shell = spawn("/bin/sh", ["-c", 'eval "$SCRIPT"', "kron-reaper", tenths], {
-      cwd: "/",
-      env: { PATH: process.env.PATH ?? "/usr/bin:/bin", SCRIPT: reaperScript },
-      detached: true,
-      stdio: ["pipe", "ignore", "ignore"],
-    });
+    let shell: ChildProcess;
+    try {
+      // Use a separate session, so that signals to this process's group or terminal don't reach the shell. Pass the script in an
+      // environment variable, because `ps` and `systemctl status` show all arguments.
+      shell = spawn("/bin/sh", ["-c", 'eval "$SCRIPT"', "kron-reaper", tenths], {
+        cwd: "/",
+        env: { PATH: process.env.PATH ?? "/usr/bin:/bin", SCRIPT: reaperScript },
+        detached: true,
+        stdio: ["pipe", "ignore", "ignore"],
+      });
+    } catch (error) {
+      // Some failures, such as ENOMEM, are thrown rather than emitted.
+      this.#warnOnce(error as Error, "Cannot start the child process reaper; retrying");
+      this.#startLater(minUptimeMs);
+      return;
+    }
     this.#shell = shell;
     shell.unref();
     if (shell.stdin instanceof Socket) shell.stdin.unref();

@@ -5,8 +5,10 @@ import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
 import { Reaper } from "../../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
+import { VirtualClock } from "../../../src/testing.ts";
 import { until } from "../../support/deadline.ts";
 import { isAlive } from "../../support/processes.ts";
+import { quiet } from "../../support/quiet.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("reaper");
@@ -163,6 +165,24 @@ test("retries starting the reaper after running out of file descriptors", async 
   assert.is(parent.process.exitCode, null);
   parent.process.kill("SIGKILL");
   await assertBothExit(parent);
+});
+
+test("retries starting the reaper if spawn throws", async () => {
+  const clock = new VirtualClock();
+  const reaper = new Reaper({ clock, random: systemRandom(), logger: quiet });
+  const { PATH } = process.env;
+  // This causes E2BIG, which `spawn` throws synchronously, as it does ENOMEM.
+  process.env.PATH = "x".repeat(4 << 20);
+  try {
+    reaper.prepareSpawn();
+    await clock.advance("2s");
+    assert.is(reaper.pid, undefined);
+  } finally {
+    process.env.PATH = PATH;
+  }
+  await clock.advance("1s");
+  assert.ok(reaper.pid);
+  reaper.close();
 });
 
 test("the reaper ignores SIGTERM, SIGINT and SIGHUP", async () => {
