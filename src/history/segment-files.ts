@@ -18,7 +18,7 @@ import {
   writeFully,
 } from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { codeOf } from "../primitives/errors.ts";
+import { codeOf, KronError } from "../primitives/errors.ts";
 import { readError } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
@@ -187,11 +187,12 @@ export class SegmentFiles implements Archive {
   /** Loads a file's blocks up to the snapshot, and truncates the rest. Returns undefined if nothing is left. */
   #open(path: string): Segment | undefined {
     const { disk, count } = this.#deps;
-    const contents = this.#read(path, (reader) => {
+    const readIndex = (reader: SegmentReader) => {
       const trailer = reader.trailer();
       if (trailer !== undefined && trailer.lastSeq <= count) return { index: trailer, size: reader.size };
       return { index: reader.scan().filter(({ header }) => header.firstSeq <= count), size: reader.size };
-    });
+    };
+    const contents = this.#read(path, readIndex, this.#isWriter ? throwUnreadable(path) : undefined);
     if (contents === undefined) return undefined;
     const { index, size } = contents;
     if (!Array.isArray(index)) return { path, summary: index, index };
@@ -220,12 +221,16 @@ export class SegmentFiles implements Archive {
   }
 
   /** Returns undefined if the file has been deleted. */
-  #read<Result>(path: string, read: (reader: SegmentReader) => Result): Result | undefined {
+  #read<Result>(
+    path: string,
+    read: (reader: SegmentReader) => Result,
+    onIoError?: (cause: unknown) => never,
+  ): Result | undefined {
     const { disk } = this.#deps;
     let file: FileHandle | undefined;
     try {
       file = disk.openRead(path);
-      return read(new SegmentReader(disk, file));
+      return read(new SegmentReader(disk, file, onIoError));
     } catch (error) {
       if (codeOf(error) === "ENOENT") return undefined;
       throw readError(path, error);
@@ -263,7 +268,8 @@ export class SegmentFiles implements Archive {
     const { disk } = this.#deps;
     const at = this.#appendOffset(segment);
     const file = this.#openForWrite(segment, at);
-    const { index, trailer } = new SegmentReader(disk, file).seal(blocks, { ...segment.summary, bytes: at });
+    const reader = new SegmentReader(disk, file, throwUnreadable(segment.path));
+    const { index, trailer } = reader.seal(blocks, { ...segment.summary, bytes: at });
     writeFully(disk, file, index, at);
     // An earlier failed write may have left extra bytes.
     disk.truncate(file, trailer.bytes);
@@ -296,7 +302,8 @@ export class SegmentFiles implements Archive {
     if (at === undefined) return;
     // After a failed fsync, the kernel may mark the pages clean even though they never reached the disk, so write them again.
     if (openFile.hasSyncFailed) {
-      writeFully(disk, file, new SegmentReader(disk, file).read(at, segment.summary.bytes - at), at);
+      const reader = new SegmentReader(disk, file, throwUnreadable(segment.path));
+      writeFully(disk, file, reader.read(at, segment.summary.bytes - at), at);
     }
     // A power loss can garble a sector that's being written, so later blocks must not share one with these.
     if (Array.isArray(segment.index)) disk.truncate(file, roundToSectors(segment.summary.bytes));
@@ -316,4 +323,15 @@ export class SegmentFiles implements Archive {
     this.#openFiles.delete(segment);
     if (openFile !== undefined) ignoreErrors(() => this.#deps.disk.close(openFile.file));
   }
+}
+
+/** An I/O error may be temporary, so it must never cause a segment to be truncated, deleted, or indexed incorrectly. */
+function throwUnreadable(path: string): (cause: unknown) => never {
+  return (cause) => {
+    throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${path}: I/O error`, {
+      cause,
+      details: { path },
+      hint: "Check the disk. If the file stays unreadable, stop Kron and delete it, which loses that part of the history",
+    });
+  };
 }

@@ -45,8 +45,11 @@ export interface StoredBlock {
 export class SegmentReader {
   readonly #disk: Disk;
   readonly #file: FileHandle;
+  readonly #onIoError: ((cause: unknown) => never) | undefined;
 
-  constructor(disk: Disk, file: FileHandle) {
+  /** Unreadable bytes are treated as damage. A caller that writes based on what it reads must throw from `onIoError` instead. */
+  constructor(disk: Disk, file: FileHandle, onIoError?: (cause: unknown) => never) {
+    this.#onIoError = onIoError;
     this.#disk = disk;
     this.#file = file;
   }
@@ -55,13 +58,14 @@ export class SegmentReader {
     return this.#disk.size(this.#file);
   }
 
-  /** Returns a short read at the end of the file, and an empty buffer on an I/O error. */
+  /** Returns a short read at the end of the file, and an empty buffer on an I/O error unless `onIoError` is set. */
   read(at: number, count: number): Buffer {
     const bytes = Buffer.allocUnsafe(count);
     try {
       return bytes.subarray(0, readFully(this.#disk, this.#file, bytes, at));
     } catch (error) {
       if (codeOf(error) !== "EIO") throw error;
+      this.#onIoError?.(error);
       return bytes.subarray(0, 0);
     }
   }
@@ -98,14 +102,20 @@ export class SegmentReader {
   }
 
   termsOf(block: StoredBlock): Int32Array {
+    if (block.terms !== undefined) return block.terms;
     const bytes = headerBytes + 4 * block.header.count;
-    block.terms ??= termsOf(Buffer.concat([this.read(block.at, bytes)], bytes), block.header);
-    return block.terms;
+    const read = this.read(block.at, bytes);
+    const terms = termsOf(Buffer.concat([read], bytes), block.header);
+    // A failed read may succeed next time, so don't cache it.
+    if (read.length === bytes) block.terms = terms;
+    return terms;
   }
 
   /** Filters `blocks` to those that might match. */
   choose(blocks: readonly StoredBlock[], filter: BlockFilter): StoredBlock[] {
-    const hasTerms = (block: StoredBlock): boolean => filter.terms.every((term) => this.termsOf(block).includes(term));
+    // Keep a block whose terms couldn't be read, so that it's searched or reported as damaged.
+    const hasTerms = (block: StoredBlock): boolean =>
+      filter.terms.every((term) => this.termsOf(block).includes(term) || block.terms === undefined);
     return blocks.filter((block) => mayMatch(block.header, filter) && hasTerms(block));
   }
 

@@ -374,7 +374,8 @@ export const ERROR_CODES = {
   KRON_SNAPSHOT_CORRUPT: "the snapshots are damaged, and the journal no longer has every entry",
   /**
    * - **When**: `kron.checkpoint()` fails, `snapshot: "lmdb"` is set and LMDB doesn't work, or Kron can't read a snapshot at startup for a
-   *   reason other than damage, such as file permissions. If an automatic checkpoint fails, Kron logs the error and tries again.
+   *   reason other than damage, such as file permissions. It also reports an unreadable history file. If an automatic checkpoint fails,
+   *   Kron logs the error and tries again.
    * - **What to do**: Free up space, check the disk and file permissions, or use `snapshot: "file"`. To move an existing LMDB snapshot to
    *   a machine that can't run LMDB, use `kron backup` and `kron restore`. Nothing is lost.
    */

@@ -1,3 +1,4 @@
+import { rejects } from "node:assert/strict";
 import { basename } from "node:path";
 import * as assert from "uvu/assert";
 import { type HistoryFilter, type Retention, unlimitedRetention } from "../../src/core/model/history.ts";
@@ -223,6 +224,29 @@ test("buffers rows in memory while the disk is full, without losing or duplicati
     await lab.flush();
   }
   assert.equal(toExpectedRows(await readAll(lab.reopened())), lab.rows);
+});
+
+test("a read error at startup doesn't delete or truncate segments", async () => {
+  const lab = new FilesLab();
+  await lab.fill(10);
+  const history = lab.reopened(undefined, lab.sim, small);
+  lab.sim.failIf = (call, path) => (call === "read" && path?.endsWith(".json") === false ? "EIO" : undefined);
+  await rejects(history.verify(), { code: "KRON_SNAPSHOT_FAILED" });
+  lab.sim.failIf = undefined;
+  await history.verify();
+  assert.is(history.missingRows, 0);
+  assert.equal(toExpectedRows(await readAll(history)), lab.rows);
+});
+
+test("a read error during a search doesn't hide rows from later searches", async () => {
+  const lab = new FilesLab();
+  await lab.fill(1);
+  const history = lab.reopened(undefined, lab.sim, small);
+  await history.verify();
+  lab.sim.failIf = (call) => (call === "read" ? "EIO" : undefined);
+  await readAll(history, { timerId: "job-2" }).catch(() => undefined);
+  lab.sim.failIf = undefined;
+  assert.is((await readAll(history, { timerId: "job-2" })).length, 1);
 });
 
 test("rewrites blocks after a failed sync", async () => {
