@@ -195,9 +195,10 @@ export class Servers extends Distributed implements Deployment {
     this.#progressTimer = setInterval(() => ledger.reportProgress(), 100);
   }
 
-  /** Restarts the leader instead of the worker, which would report the attempts that it aborts as failures rather than interruptions. */
-  restart(): Promise<Interruption> {
-    return this.failover();
+  async restart(): Promise<Interruption> {
+    await this.#stopWorker();
+    this.#startWorker();
+    return "stop";
   }
 
   /** Reverting a cluster node's files would lose entries that it acknowledged after the copy, so a cluster fails over instead. */
