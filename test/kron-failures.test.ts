@@ -6,6 +6,7 @@ import type { Disk } from "../src/ports.ts";
 import type { KronError } from "../src/primitives/errors.ts";
 import { yieldToEventLoop } from "../src/system/system.ts";
 import { copyDirectory } from "./support/copy-directory.ts";
+import { until } from "./support/deadline.ts";
 import { quiet } from "./support/quiet.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
@@ -16,7 +17,7 @@ test.after(removeDirectories);
 
 /** Wraps the real disk with faults that a test can switch on. */
 function faultyDisk() {
-  const faults = { isFull: false, syncFails: false, closeFails: false };
+  const faults = { isFull: false, syncFails: false, closeFails: false, rejectedWrites: 0 };
   const disk: Disk = {
     ...nodeDisk,
     close(file) {
@@ -24,8 +25,9 @@ function faultyDisk() {
       if (faults.closeFails) throw Object.assign(new Error("permission denied"), { code: "EACCES" });
     },
     write(file, from, position) {
-      if (faults.isFull) throw Object.assign(new Error("no space left"), { code: "ENOSPC" });
-      return nodeDisk.write(file, from, position);
+      if (!faults.isFull) return nodeDisk.write(file, from, position);
+      faults.rejectedWrites += 1;
+      throw Object.assign(new Error("no space left"), { code: "ENOSPC" });
     },
     syncData(file, done) {
       if (faults.syncFails) setImmediate(() => done(new Error("input/output error")));
@@ -49,8 +51,11 @@ test("a full disk rejects changes and holds run results until space is freed", a
   faults.isFull = true;
   assert.is(await codeOf(() => kron.pause("t")), "KRON_DISK_FULL");
   assert.is((await kron.runtime()).isWritable, false);
+  const { rejectedWrites } = faults;
   release();
   const done = nextRun(kron, "RUN_SUCCEEDED");
+  await until(() => faults.rejectedWrites > rejectedWrites, "the disk rejects the result");
+  assert.is((await kron.status("t"))?.state, "running");
   faults.isFull = false;
   await done;
   assert.is((await kron.runtime()).isWritable, true);

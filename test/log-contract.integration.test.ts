@@ -1,6 +1,7 @@
 /** Contract tests for `Log`, run against the journal, the Raft log, and the PostgreSQL log. */
 
 import { Buffer } from "node:buffer";
+import { createHash } from "node:crypto";
 import { equal, is, ok } from "uvu/assert";
 import type { Entry } from "../src/core/model/record.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
@@ -246,8 +247,8 @@ for (const [name, createLog, skipReason] of logs) {
   test.run();
 }
 
-/** Summarizes an entry as its time, length, and middle byte. */
+/** Summarizes an entry as its time, length, and hash. */
 function summarize([atMs, record]: Entry): readonly unknown[] {
   const bytes = record?.[1] as unknown as Uint8Array;
-  return [atMs, bytes.length, bytes[bytes.length >> 1]];
+  return [atMs, bytes.length, createHash("sha256").update(bytes).digest("hex")];
 }

@@ -39,9 +39,9 @@ test("readJournal() yields every entry with its position and writes nothing", as
   const disk = await createJournal();
   disk.trace.length = 0;
   const positions: string[] = [];
-  const journalResult = readJournal(directory, disk, (index, _term, _entry, { segment, offset, bytes }) => {
+  const journalResult = readJournal(directory, disk, (_index, _term, _entry, { segment, offset, bytes }) => {
     ok(disk.contents(`${directory}/${segment}`).length >= offset + bytes);
-    positions.push(`${segment}:${offset}:${index}`);
+    positions.push(`${segment}:${offset}`);
   });
   is(new Set(positions).size, 30);
   equal(journalResult.verdict, { kind: "clean" });

@@ -129,7 +129,7 @@ test("followLog() waits for the file to appear and streams output until the run 
   assert.is(text, '\u001e{"attempt":1,"at":5}\none\ntwo\nlast words\n');
 });
 
-test("followLog() starts over after truncation and stops after deletion", async () => {
+test("followLog() starts over after truncation and tolerates deletion", async () => {
   const path = join(directory, "logs", "cut", "run_1.log");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, "a long beginning\n");
@@ -170,7 +170,7 @@ test("followLog() picks up changes through the file watcher without waiting for 
     return checkCount > 1;
   };
   let text = "";
-  for await (const bytes of followLog(path, { clock: systemClock(), isComplete, pollMs: 20_000 })) {
+  for await (const bytes of followLog(path, { clock: systemClock(), isComplete, pollMs: 3_600_000 })) {
     text += Buffer.from(bytes).toString("latin1");
   }
   assert.is(text, "ab");

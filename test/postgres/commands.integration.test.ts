@@ -151,7 +151,7 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
   is(kron(["timer", "pause", "acme\u241ftick", "--store", store]).exitCode, 0);
   // Pausing doesn't stop an active run, and killing the app now would leave that run unfinished.
   const status = ["timer", "status", "acme\u241ftick", "--store", store];
-  await until(() => (kronJson(status).timer as { state: string }).state === "paused", "the last run has finished");
+  await until(() => (kronJson(status).timer as TimerView).runningCount === 0, "the last run has finished");
   await killApplication(application);
   check();
   for (const change of ["resume", "pause"]) {

@@ -69,7 +69,7 @@ test("removes a dead process's temp directory even if its PID has been reused", 
   for (const storeNode of [next, node]) await storeNode.close();
 });
 
-test("a suspended leader starts no runs when it resumes, and attaches to its successor", async () => {
+test("a suspended leader repeats no runs when it resumes, and attaches to its successor", async () => {
   const first = await startApplication(server.url, "suspended");
   await until(() => linesAfter(first, "end").length > 0, "the first process runs the timer");
   const second = await startApplication(server.url, "suspended");

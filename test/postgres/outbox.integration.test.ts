@@ -252,7 +252,7 @@ test("every process finds a job as soon as its transaction has committed", async
     });
     const [first, second] = index % 2 === 0 ? processes : [...processes].reverse();
     is((await first?.finished(`job-${index}`))?.outcome, "SUCCEEDED");
-    ok(await second?.cancel(`later-${index}`));
+    is((await second?.cancel(`later-${index}`))?.changed, true);
   }
   await Promise.all(processes.map((kron) => kron.shutdown()));
 });

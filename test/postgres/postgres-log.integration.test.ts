@@ -267,7 +267,7 @@ test("an append that started before a failover writes nothing", async () => {
   await table.database.close();
 });
 
-test("the server parses and plans an append once", async () => {
+test("appends share one prepared statement", async () => {
   const table = await freshLogTable(server);
   const epoch = (await table.acquire())?.epoch ?? 0;
   for (let seq = 0; seq < 110; seq += 1) ok(await table.append(seq, seq + 1, epoch, new Uint8Array(8)));

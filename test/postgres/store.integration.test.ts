@@ -295,6 +295,10 @@ test("shutdown() doesn't wait for a blocked snapshot upload", async () => {
     // This blocks snapshots but not writes to the log.
     await query(`lock table ${stores.schema}.snapshot`);
     const checkpointCode = codeOf(() => kron.checkpoint());
+    await until(
+      async () => (await query("select from pg_locks where not granted")).rows.length > 0,
+      "the upload is blocked",
+    );
     await kron.shutdown();
     is(await checkpointCode, "KRON_STOPPED");
   });

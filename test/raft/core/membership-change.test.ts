@@ -31,7 +31,6 @@ test("an empty node can join a single-node cluster and replace the original node
 
 test("bug 47: 4.1: allows no change until the leader commits an entry in its term", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
-  cluster.cut(3);
   cluster.isLost = ({ type, from }) => from === 3 || type === "MsgApp";
   cluster.elect(1);
   const { node, storage } = cluster.get(1);

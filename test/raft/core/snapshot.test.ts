@@ -58,6 +58,8 @@ test("a leader sends one snapshot at a time and retries after a failure", () => 
 test("sends no snapshot to an unresponsive node, and probes a node that's reported unreachable", () => {
   const cluster = clusterWithLaggingNode();
   cluster.tick(10);
+  // This rewinds node 3 to the compacted entries.
+  cluster.get(1).node.reportUnreachable(3);
   cluster.get(1).node.propose(bytes("d"));
   cluster.settle();
   assert.equal(cluster.take("MsgSnap"), []);

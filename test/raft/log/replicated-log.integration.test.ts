@@ -141,7 +141,7 @@ test("a partitioned leader reports unknown outcomes, and discards the lost entri
   const committed = rig.propose(2);
   rig.isolate(1, false);
   await rig.expectAgreement(...committed);
-  ok(lost.every((entry) => !rig.node(1).acknowledgedEntries.has(entry)));
+  ok(lost.every((entry) => !rig.node(1).hasCommitted(entry)));
   is(rig.node(1).log.pendingCount, 0);
 });
 
@@ -182,14 +182,19 @@ test("resumes leading after a failed transfer", async () => {
 test("readIndex() on a follower waits for earlier commits, and rejects at its deadline", async () => {
   const rig = await ClusterRig.of(3);
   const follower = rig.node(2);
-  rig.propose(5);
+  rig.filter = ({ type, to }) => type !== "MsgApp" || to !== 2;
+  const entries = rig.propose(5);
+  await rig.until(() => entries.every((entry) => rig.leader.hasCommitted(entry)), "the leader commits");
   let isRead = false;
   const read = follower.log.node.readIndex(1_000).then(() => {
     isRead = true;
     return follower.committedText.length;
   });
+  await rig.run(200);
+  is(isRead, false);
+  rig.filter = () => true;
   await rig.until(() => isRead, "the read", 500);
-  ok((await read) >= 3);
+  is(await read, rig.leader.committedText.length);
   rig.isolate(2);
   let code = "";
   follower.log.node.readIndex(1_000).catch((error: { code: string }) => {
@@ -251,7 +256,7 @@ test("a leader that resumes after a long suspension steps down before doing anyt
   suspended.clock.resume();
   rig.isolate(1, false);
   await rig.expectAgreement(...rig.propose(1, rig.leader));
-  ok(!suspended.acknowledgedEntries.has(entries[0] ?? [0]));
+  ok(entries.every((entry) => !suspended.hasCommitted(entry)));
 });
 
 test.run();

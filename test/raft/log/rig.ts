@@ -149,6 +149,11 @@ export class RigNode implements LogSink, RoleListener {
     this.#recordCommit(index, term, entry);
   }
 
+  /** Whether this node has committed `entry`, or a decoded copy of it. */
+  hasCommitted(entry: Entry): boolean {
+    return this.committedText.some((text) => text.endsWith(`:${entry[1]?.[1]}`));
+  }
+
   /** Records a committed entry, asserting that it never changes, even across restarts. */
   #recordCommit(index: number, term: number, entry: Entry): void {
     const text = `${term}:${entry[1]?.[1] ?? "-"}`;

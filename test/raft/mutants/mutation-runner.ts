@@ -8,7 +8,7 @@ import type { Mutant } from "./mutants.ts";
 /** What killed a mutant: the protocol tests, the simulation, or nothing. */
 export type Verdict = "rules" | "simulation" | "survived";
 
-/** A mutant may loop forever. The tests normally take a few seconds at most. */
+/** A mutant may loop forever. The simulation normally takes about half a minute. */
 const timeoutMs = 120_000;
 
 /** Runs tests against a copy of the build, mutating one file at a time. */

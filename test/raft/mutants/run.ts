@@ -17,7 +17,7 @@ const chosen = mutants.filter(({ description }) => description.includes(values.o
 const runner = new MutationRunner();
 let survivors = 0;
 try {
-  if (runner.run(undefined, ["rules"]) !== "survived") throw new Error("The tests fail even without a mutant");
+  if (runner.run(undefined) !== "survived") throw new Error("The tests fail or time out even without a mutant");
   for (const mutant of chosen) {
     const verdict = runner.run(mutant, values.simulation ? ["simulation"] : ["rules", "simulation"]);
     if (verdict === "survived") survivors += 1;

@@ -56,7 +56,7 @@ export function loseLeaderInChange(world: World): void {
   if (leader === undefined) return;
   const { voters, learners } = leader.core.status().config;
   const others = [...nodes.values()].filter(({ id, isUp }) => id !== leader.id && isUp && voters.includes(id));
-  // Grow from three voters to four, one of which is then lost, or shrink from four to three.
+  // Only remove a voter if at least three would remain.
   const isPromotion = learners.length > 0 || voters.length < 4;
   const nodeId = isPromotion ? (learners[0] ?? Math.max(...nodes.keys()) + 1) : seeded.pick(others).id;
   if (isPromotion && !nodes.has(nodeId)) {
@@ -94,7 +94,7 @@ export function loseLeaderInChange(world: World): void {
   expectLeader(world, isPermanent ? leader : undefined, `during ${type} ${nodeId}`);
 }
 
-/** Waits for the cluster to be idle and returns its leader, or undefined if there are fewer than `minVoters` voters. */
+/** Waits for the cluster to be idle and returns its leader, or undefined on timeout or if there are fewer than `minVoters` voters. */
 function waitForIdleLeader(world: World, minVoters = 3): SimNode | undefined {
   const deadlineMs = world.timeline.nowMs + failoverTimeoutMs;
   for (; world.timeline.nowMs < deadlineMs; world.step()) {

@@ -274,6 +274,7 @@ test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one",
   const bytes = Buffer.alloc(3_000_000, "kron snapshot ");
   const sha256 = new Uint8Array(createHash("sha256").update(bytes).digest());
   let opened = 0;
+  let servedBytes = 0;
   let isCorrupted = false;
   const open = (): SnapshotFile => {
     opened += 1;
@@ -285,6 +286,7 @@ test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one",
         // The first three transfers stop after a few chunks, as if the file had ended.
         if (chunks > 3 && opened < 4) return 0;
         const count = bytes.copy(into, 0, position);
+        servedBytes += count;
         if (isCorrupted) into[7] = 0;
         return count;
       },
@@ -300,7 +302,7 @@ test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one",
   };
   await fetch("/snapshot");
   ok(disk.contents("/snapshot").equals(bytes));
-  is(opened, 4, "each transfer resumed where the previous one stopped");
+  equal([opened, servedBytes], [4, bytes.length], "each transfer resumed where the previous one stopped");
   isCorrupted = true;
   await rejects(fetch("/other"), { code: "KRON_SNAPSHOT_CORRUPT" });
   is(disk.contents("/other").length, 0, "the corrupt download is discarded");
