@@ -204,7 +204,7 @@ async function typeInto(shell: string, args: readonly string[], setup: string): 
     await terminal.shows(/^\S*ready> *$/m);
   };
   try {
-    await enter("kron exp", /ready> kron exp(lain|ort)?/);
+    await enter("kron expl", /ready> kron explain/);
     await clear();
     await enter("kron timer hist", /kron timer history$/m);
     await complete("nightly-r", /kron timer history nightly-report$/m);
@@ -295,9 +295,13 @@ test("completes timer and run IDs from a live runtime", async () => {
   runtime = await startRuntime(live);
   const complete = (...args: string[]): string =>
     kron(["__complete", "fish", "--", "kron", "--data-dir", live, ...args]).stdout;
-  assert.is(complete("timer", "status", "fl"), "timers\nflaky\tscheduled\n");
+  // A lookup gives up after two seconds, which a busy machine can exceed.
+  await until(() => complete("timer", "status", "fl") === "timers\nflaky\tscheduled\n", "the timer ID is completed");
   assert.is(kron(["timer", "trigger", "endless", "--data-dir", live]).exitCode, 0);
-  assert.match(complete("run", "cancel", "run_"), /^run_\w+\trunning \(endless\)\n/m);
+  await until(
+    () => /^run_\w+\trunning \(endless\)\n/m.test(complete("run", "cancel", "run_")),
+    "the run ID is completed",
+  );
 });
 
 test.run();

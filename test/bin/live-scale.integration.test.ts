@@ -109,7 +109,7 @@ test("doesn't query a runtime that belongs to another directory", () => {
   symlinkSync(join(dataDir, "kron.sock"), join(copy, "kron.sock"));
   const status = kron(["runtime", "status", "--data-dir", copy]);
   assert.equal([status.exitCode === 0, status.stdout], [false, ""], status.stderr);
-  const { runtime: runtimeInfo } = kronJson(["timer", "status", "quick", "--offline", "--data-dir", copy]);
+  const { runtime: runtimeInfo } = kronJson(["timer", "status", "quick", "--data-dir", copy]);
   assert.is((runtimeInfo as { via: string }).via, "files");
 });
 

@@ -1,4 +1,4 @@
-/** Checks in Chromium that each kind of health issue appears on the Overview and then clears, on files and on PostgreSQL. */
+/** Checks in Chromium that an issue from each health check appears on the Overview and then clears, on files and on PostgreSQL. */
 
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -338,7 +338,7 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
   await button("Copied").waitFor();
 });
 
-test("an action's result stays visible on a URL without a run ID, and a rerun job isn't counted twice", async () => {
+test("an action's result stays visible on a URL without a run ID, and search counts reruns as runs, not jobs", async () => {
   await shop.clock.advance("1s");
   await open(/#\/([^?]*)/.exec(page.url())?.[1] ?? "");
   await confirm("Run again…", "Run again");

@@ -102,6 +102,7 @@ test("trigger() reuses its request ID when it retries", async () => {
   assert.equal(result, { timerId: "a", runId: "run_1", state: "waiting" });
   const [first, second] = server.received.slice(-2).map(({ body }) => body as { request_id: string; payload: number });
   assert.is(first?.payload, 5);
+  assert.type(first?.request_id, "string");
   assert.is(first?.request_id, second?.request_id);
 });
 

@@ -102,11 +102,18 @@ test("executes every run without exceeding the concurrency limit", async () => {
 
 test("claims and reports fast jobs in batches", async () => {
   const { clock, server, worker } = rig({ concurrency: 500 }, true);
+  const { report } = server;
+  let reportCount = 0;
+  server.report = (...args) => {
+    reportCount += 1;
+    return report.apply(server, args);
+  };
   server.offer("mail", 10_000);
   worker.work();
   await clock.settle();
   assert.is(new Set(server.reported.map(({ runId }) => runId)).size, 10_000);
   assert.ok(server.polls.length < 50, `${server.polls.length} requests`);
+  assert.ok(reportCount < 100, `${reportCount} report requests`);
   await worker.stop(0);
 });
 
@@ -299,7 +306,10 @@ test("a heartbeat response cancels the run with the matching fencing token", asy
   worker.work();
   const [first, second] = server.offer("mail", 2);
   await clock.settle();
-  server.stop = [{ runId: first?.runId ?? "", fencingToken: first?.fencingToken ?? 0, reason: "requested" }];
+  server.stop = [
+    { runId: first?.runId ?? "", fencingToken: first?.fencingToken ?? 0, reason: "requested" },
+    { runId: second?.runId ?? "", fencingToken: 99, reason: "requested" },
+  ];
   await clock.advance("5s");
   assert.is(codeOf(started[0]?.aborted), "KRON_CANCELLED");
   assert.is(started[1]?.claim, second);
@@ -366,6 +376,7 @@ test("stop() drains active runs and claims no more", async () => {
   const stopping = worker.stop(10_000);
   await clock.advance("9s");
   server.offer("mail");
+  await clock.settle();
   assert.is(started.length, 1);
   assert.is(started[0]?.aborted, undefined);
   started[0]?.done(succeeded);

@@ -21,6 +21,8 @@ export class FakeStream implements IpcStream {
   end: () => void;
   error: KronError | undefined;
   isClosed = false;
+  /** Pushes attempted after the stream closed. These never appear in `items`. */
+  latePushCount = 0;
   readonly #controller = new AbortController();
   readonly #listeners: (() => void)[] = [];
   #waiters: (() => void)[] = [];
@@ -35,6 +37,7 @@ export class FakeStream implements IpcStream {
   }
 
   push(item: unknown): boolean {
+    if (this.isClosed) this.latePushCount += 1;
     if (this.credit === 0 || this.isClosed) return false;
     this.credit -= 1;
     this.items.push(overTheWire(item, true));

@@ -260,7 +260,7 @@ test("occurrences missed during a pause aren't on the timeline", async () => {
   assert.is((await shop.query("timeline")).all.missed, undefined);
 });
 
-test("the timeline moves a row to the top once its jobs have waited over a minute", async () => {
+test("the timeline marks a row as needing attention once its jobs have waited over a minute", async () => {
   const shop = new Shop();
   for (const id of ["a", "b"]) await shop.rig.add(id, { task: "erp", after: 0 });
   for (const [waitMs, needsAttention] of [

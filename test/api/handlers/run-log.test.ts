@@ -1,3 +1,5 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
 import { RunLogWriter } from "../../../src/logs/run-log-writer.ts";
 import { RunLogs } from "../../../src/logs/run-logs.ts";
@@ -70,7 +72,7 @@ test("applies backpressure to a slow client and stops when it disconnects", asyn
   stream.cancel();
   stream.grant(10);
   await new Promise((resolve) => setImmediate(resolve));
-  is(stream.items.length, 2);
+  equal([stream.items.length, stream.latePushCount], [2, 0]);
 });
 
 test("IDs can't escape the log directory", async () => {
@@ -82,6 +84,7 @@ test("IDs can't escape the log directory", async () => {
     );
     ok(isKronError(error, "KRON_RUN_NOT_FOUND"), runId);
   }
+  writeFileSync(join(dataDir, "run_0000000001.log"), "outside");
   equal(await service.collect("run.output", { timerId: "../..", runId: "run_0000000001" }), []);
 });
 

@@ -133,14 +133,14 @@ test("adding or cancelling timers during a scan doesn't affect the others", asyn
   ok(originalIds.every((id) => ids.includes(id)));
 });
 
-test("stops scanning when the client disconnects", async () => {
+test("stops sending pages when the client disconnects", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
   while (stream.items.length < 1) await nextTick();
   stream.cancel();
-  stream.credit = 100;
+  stream.grant(100);
   for (let turns = 0; turns < 10; turns++) await nextTick();
-  is(stream.items.length, 1);
+  equal([stream.items.length, stream.latePushCount], [1, 0]);
 });
 
 test("in-process results share identical options objects, but not across different at values", async () => {

@@ -98,7 +98,7 @@ function names(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, at) => `${prefix}-${at}`);
 }
 
-/** Returns a queue with a job in every state, where one group is at its limit. */
+/** Returns a queue with a job in every state but `missed`, where one group is at its limit. */
 async function busyShop(): Promise<Shop> {
   const shop = new Shop({ groupConcurrency: 1 });
   await shop.enqueue("done");

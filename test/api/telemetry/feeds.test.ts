@@ -90,7 +90,7 @@ test("with begin, events reports the starting log index and each event's index",
   equal(stream.items.at(-1), { kind: "begin", index: data.appliedIndex });
   stream.cancel();
   await service.runtime.snapshots.compact();
-  is(stream.items.length, items.length + 2);
+  equal([stream.items.length, stream.latePushCount], [items.length + 2, 0]);
 });
 
 test("sends log lines and progress even if their fields can't be serialized", () => {

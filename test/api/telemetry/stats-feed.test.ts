@@ -93,9 +93,8 @@ test("subscribers share counters, which are discarded when the last one leaves",
   is(service.runtime.events.tap === undefined, false);
   second.cancel();
   is(service.runtime.events.tap, undefined);
-  const before = [first.items.length, second.items.length];
   await service.rig.clock.advance("10s");
-  equal([first.items.length, second.items.length], before);
+  equal([first.latePushCount, second.latePushCount], [0, 0]);
   const again = await watch(service);
   is(last(again).totals.started, 0);
 });

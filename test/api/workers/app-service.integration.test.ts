@@ -112,8 +112,8 @@ test("app.register accepts active timers and returns the IDs it doesn't recogniz
 
 test("a disconnecting app loses its active run and takes no new ones after draining", async () => {
   const client = await attach();
-  await client.call("app.schedule", packRegistration(parse("away", { every: "1h" }), 0));
-  await client.call("app.ready", { concurrency: 1 });
+  await client.call("app.schedule", packRegistration(parse("away", { every: "1h", overlap: "allow" }), 0));
+  await client.call("app.ready", { concurrency: 2 });
   const lost = new Promise((resolve) =>
     leader.on("run", ({ type, timerId }) => {
       if (type === "RUN_LOST" && timerId === "away") resolve(undefined);

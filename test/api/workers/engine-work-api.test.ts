@@ -226,7 +226,7 @@ test("repeating a claim() request ID omits runs that are being released", async 
   assert.is((await work.claimOne("w")).attempt, 1);
 });
 
-test("a duplicate claim() sent while the first is in flight gets the same response and writes nothing", async () => {
+test("a duplicate claim() sent while the first is in flight gets the same response and doesn't flood the log", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("a", { after: "10s", task: "mail" });

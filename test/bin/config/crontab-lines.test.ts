@@ -130,8 +130,14 @@ test("strips carriage returns and reports their lines", () => {
 });
 
 test("classifies each line of arbitrary input exactly once", () => {
+  // Random characters alone almost never form an entry or a variable.
+  const fragment = fc.constantFrom("* ", "5\t", "@daily ", "A=", "cmd", " ", "#", "\n", "\r\n");
+  const input = fc.oneof(
+    fc.string({ maxLength: 60, unit: "binary-ascii" }),
+    fc.string({ maxLength: 30, size: "max", unit: fragment }),
+  );
   fc.assert(
-    fc.property(fc.string({ maxLength: 60, unit: "binary-ascii" }), (text) => {
+    fc.property(input, (text) => {
       const { entries, variables, problems } = parseCrontab(text, false);
       const lines = text.split("\n");
       const meaningful = lines.filter((line) => /[^ \t\r]/.test(line) && !/^[ \t]*#/.test(line));
@@ -145,7 +151,7 @@ test("classifies each line of arbitrary input exactly once", () => {
         assert.ok(source.replace(/\r$/, "").endsWith(command));
       }
     }),
-    { numRuns: 2_000 },
+    { numRuns: 4_000 },
   );
 });
 

@@ -1,6 +1,6 @@
 /** Tests `kron config print` and `kron sync`. */
 
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../support/quiet.ts";
@@ -178,9 +178,8 @@ test("applies changes through a live runtime", async () => {
   }
 });
 
-test("looks for the config in the working directory", () => {
+test("fails if there's no config in the working directory", () => {
   const directory = scratchDirectory();
-  mkdirSync(join(directory, "empty"));
   const none = kron(["sync", "--data-dir", join(directory, "data")], { KRON_HOME: "" });
   assert.is(none.exitCode, 2);
   assert.match(none.stderr, /No config file found in the working directory/);

@@ -272,7 +272,7 @@ test("import reports every error with its line number and changes nothing", () =
   for (const [at, [line, expected]] of invalidLines.entries()) {
     const message = stderr.split("\n").find((errorLine) => errorLine.startsWith(`line ${at + 3}: `));
     if (line === invalidLines[17]?.[0]) assert.is(message, undefined);
-    else assert.match(message ?? stderr, expected);
+    else assert.match(message ?? "", expected, stderr);
   }
   assert.match(stderr, /\nkron: 18 problems in the import; nothing was changed\n$/);
   assert.not(existsSync(dataDir));
@@ -370,19 +370,23 @@ test("import doesn't rerun an occurrence that has already run", async () => {
   });
   await source.start();
   const at = Date.now() + 50;
-  await source.schedule("once", { at }, () => {
+  const countRun = (): void => {
     runs += 1;
-  });
+  };
+  source.task("count", countRun);
+  await source.schedule("once", { at, task: "count" });
   const text = exportOf(dataDir);
   await ran;
   await source.shutdown();
   assert.is(importText(dataDir, text, "--on-conflict", "replace").exitCode, 0);
-  const after = [header(), timer("once", { after: 1 }, { anchorMs: at - 1 })].join("\n");
+  const after = [header(), timer("once", { after: 1, task: "count" }, { anchorMs: at - 1 })].join("\n");
   // The due time is the same, so this only edits the job.
   assert.match(importText(dataDir, after, "--on-conflict", "replace").stdout, /1 replaced/);
   const target = new Kron({ dataDir, logger: quiet });
+  target.task("count", countRun);
   await target.start();
   await target.schedule("other", { after: 1 }, noop);
+  await target.finished("other");
   assert.is((await target.status("once"))?.state, "completed");
   await target.shutdown();
   assert.is(runs, 1);

@@ -2,6 +2,7 @@ import { spawnSync } from "node:child_process";
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { createContext } from "../../../bin/context.ts";
 import { formatProgressLine, ProgressLine, type ProgressState } from "../../../bin/format/progress.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { displayWidth } from "../../../src/text/format.ts";
@@ -144,11 +145,20 @@ if (hasTmux()) {
   });
 }
 
-test("shows no progress on a pipe or with --json", async () => {
+test("shows progress on a pipe only with --progress, and never with --json", async () => {
   const dataDir = await exampleDirectory();
   for (const extraArgs of [[], ["--json", "--progress"]]) {
     assert.is(kron(["journal", "verify", "--data-dir", dataDir, ...extraArgs]).stderr, "");
   }
+  // That command finishes before any progress would appear, so check the setting too. The test runner's stderr may be a terminal.
+  const { isTTY } = process.stderr;
+  process.stderr.isTTY = false;
+  const contexts = [{}, { progress: true }, { progress: true, json: true }].map((options) => createContext(options));
+  process.stderr.isTTY = isTTY;
+  assert.equal(
+    contexts.map(({ output }) => output.options.showsProgress),
+    [false, true, false],
+  );
 });
 
 test.run();

@@ -69,7 +69,7 @@ test("without --allow-changes, allows only reads and dry runs", async () => {
   is((await call("timer_get", { id: "b" })).options.task, "mail", "from the files");
 });
 
-test("with --allow-changes, schedules timers even while Kron is stopped, but never commands", async () => {
+test("with --allow-changes, schedules timers even while Kron is stopped, but only with allowed targets", async () => {
   const dataDir = freshDirectory();
   await using agent = await connectAgent(dataDir, "--allow-changes", "--allow", "http");
   const { call, tools } = agent;

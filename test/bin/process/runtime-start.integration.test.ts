@@ -226,7 +226,7 @@ test("fails to start if the config is invalid or the directory is locked", async
   await holder.shutdown();
 });
 
-test("without a config, runs existing timers and accepts commands", async () => {
+test("without a config, keeps existing timers and accepts commands", async () => {
   const fixture = createFixture({ timers: { existing: { every: "1h", command: ["true"] } } });
   const initialSync = kron(["sync", "--config", fixture.file, "--data-dir", fixture.dataDir]);
   assert.is(initialSync.exitCode, 0, initialSync.stderr);
@@ -253,10 +253,15 @@ test("reports an ID conflict with an app's timer instead of replacing it", async
   await run.waitForStderr(ready);
   run.child.kill("SIGTERM");
   assert.is((await run.exited()).exitCode, 0);
-  const { timers } = kronJson(["timer", "list", "--data-dir", fixture.dataDir]) as { timers: { id: string }[] };
+  const { timers } = kronJson(["timer", "list", "--data-dir", fixture.dataDir]) as {
+    timers: { id: string; options: { command?: string[] } }[];
+  };
   assert.equal(
-    timers.map(({ id }) => id),
-    ["mine", "taken"],
+    timers.map(({ id, options }) => [id, options.command]),
+    [
+      ["mine", ["true"]],
+      ["taken", undefined],
+    ],
   );
 });
 
@@ -264,7 +269,7 @@ const skipReason = receiverSkipReason();
 if (skipReason !== undefined) test.skip("notifies systemd of its state", skipReason);
 else {
   test("notifies systemd of its state and hides the socket from jobs", async () => {
-    const fixture = createFixture({ timers: { env: { ...often, command: ["sh", "-c", "env > env.txt"] } } });
+    const fixture = createFixture({ timers: { env: { ...often, command: ["sh", "-c", "env >> env.txt"] } } });
     const address = `@kron-start-${process.pid}`;
     const receiver = await NotifyReceiver.listen(address);
     const run = start(fixture, { NOTIFY_SOCKET: address, WATCHDOG_USEC: "200000", KRON_LOG_LEVEL: "debug" });

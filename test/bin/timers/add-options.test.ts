@@ -35,7 +35,7 @@ test("omitted options get schedule()'s defaults", () => {
   assert.equal([definition, payload], [plain.definition, undefined]);
 });
 
-test("maps every schedule and policy option", () => {
+test("maps schedule and policy options", () => {
   const { definition, payload } = parse(
     {
       cron: "0 9 * * *",

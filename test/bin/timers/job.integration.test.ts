@@ -63,7 +63,7 @@ test("timer list --state filters by state", () => {
   assert.match(invalid.stderr, /^kron: Expected --state to be one of scheduled, .*, got "payed"\n$/);
 });
 
-test("timer list --json includes every field", () => {
+test("timer list --json includes each timer's state, options, and payload", () => {
   const { command, runtime, timers } = kronJson(exampleArgs("timer", "list"));
   assert.is(command, "timer list");
   assert.is((runtime as { state: string }).state, "stopped");
@@ -80,7 +80,7 @@ test("timer list --json includes every field", () => {
   assert.equal(kronJson(exampleArgs("timer", "list", "--state", "dead")).timers, []);
 });
 
-test("timer status shows every field and escapes control characters", () => {
+test("timer status shows a timer's details and escapes control characters", () => {
   const { exitCode, stdout } = kron(exampleArgs("timer", "status", "flaky"));
   assert.is(exitCode, 0);
   assert.snapshot(

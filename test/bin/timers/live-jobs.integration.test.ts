@@ -28,8 +28,8 @@ function json(...args: readonly string[]): Record<string, unknown> {
   return kronJson([...args, ...commonArgs]);
 }
 
-function timer(id: string): Record<string, unknown> {
-  return json("timer", "status", id).timer as Record<string, unknown>;
+function timer(id: string, ...flags: readonly string[]): Record<string, unknown> {
+  return json("timer", "status", id, ...flags).timer as Record<string, unknown>;
 }
 
 test("pause and resume are durable and idempotent", () => {
@@ -38,12 +38,12 @@ test("pause and resume are durable and idempotent", () => {
   assert.is(reportedDataDir, dataDir);
   const { state, pid, via } = runtimeInfo as Record<string, unknown>;
   assert.equal([state, pid, via], ["running", runtime.child.pid, "socket"]);
-  assert.is(timer("quick").state, "paused");
+  assert.equal([timer("quick").state, timer("quick", "--offline").state], ["paused", "paused"]);
   const again = kron(["timer", "pause", "quick", ...commonArgs]);
   assert.equal([again.exitCode, again.stdout, again.stderr], [0, "quick: was already paused\n", ""]);
   assert.is(json("timer", "resume", "quick").changed, true);
   assert.is(json("timer", "resume", "quick").changed, false);
-  assert.is(timer("quick").state, "scheduled");
+  assert.equal([timer("quick").state, timer("quick", "--offline").state], ["scheduled", "scheduled"]);
 });
 
 test("trigger starts a run, and --wait prints its result", () => {

@@ -70,6 +70,12 @@ test("job list filters by task and time, and previews each payload", () => {
   const { stdout, stderr } = kron(searchArgs("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
   match(stdout, /^TIMER .* TASK +PAYLOAD\nlater .* mail +\{"customer":4713\}\n$/);
   match(stderr, "more timers match");
+  const listed = (...args: string[]) =>
+    (kronJson(searchArgs("job", "list", ...args)).timers as { id: string }[]).map(({ id }) => id);
+  equal(
+    [listed("--task", "mail"), listed("--task", "print"), listed("--since", "yesterday")],
+    [["later", "new", "old"], [], ["later", "new"]],
+  );
 });
 
 test("run logs prints a handler's log lines by job ID or run ID", () => {
