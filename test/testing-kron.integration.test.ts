@@ -44,7 +44,7 @@ test("simulates days against a real data directory without waiting", async () =>
 });
 
 test("starts with every durability mode, because the disk uses real time", async () => {
-  for (const durability of ["group:5ms", "everysec"] as const) {
+  for (const durability of ["always", "group:5ms", "everysec"] as const) {
     const kron = new Kron({ clock: new VirtualClock(), dataDir: directory(), durability });
     await kron.schedule("a", { every: "1h" }, () => undefined);
     await kron.start();

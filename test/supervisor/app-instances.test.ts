@@ -182,7 +182,7 @@ test("a reload falls back to a restart only if that's allowed and the old proces
   assert.is(await outcomeOf(false, true), "restart it");
 });
 
-test("formats each kind of report", () => {
+test("formats restart and failure reports", () => {
   const exit = { code: undefined, signal: "SIGSEGV", isFailure: true } as const;
   const lines = [
     formatReport(0, { kind: "restarting", delayMs: 0, failures: 1 }, undefined),

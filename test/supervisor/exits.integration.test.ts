@@ -44,7 +44,7 @@ test("without --wait-ready, a running app counts as ready", async () => {
 });
 
 test("process.send('ready') marks the app as ready, like kron.start()", async () => {
-  const supervised = Supervised.start("send");
+  const supervised = Supervised.start("send", ["--wait-ready"]);
   await supervised.line(/is ready/);
   await supervised.stop();
 });

@@ -1,6 +1,6 @@
 /** The lifecycle of an app under `kron supervise`, from startup to exit. */
 
-import { readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
@@ -94,6 +94,7 @@ test("rejects a missing app or an invalid option before opening the data directo
   assert.equal([missing.exitCode, /App not found: .*none\.js/.test(missing.stderr)], [2, true]);
   const invalid = kron(["supervise", "-i", "x", "none.js", "--data-dir", dataDir]);
   assert.equal([invalid.exitCode, /--instances/.test(invalid.stderr)], [2, true]);
+  assert.not.ok(existsSync(dataDir));
 });
 
 test("a second supervisor on the same directory reports which process holds it", async () => {

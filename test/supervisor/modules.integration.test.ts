@@ -8,7 +8,7 @@ import { kronJson } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
-import { nextEvent, Supervised } from "./supervised.ts";
+import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("supervised modules");
 
@@ -82,4 +82,5 @@ test("killing the supervisor kills its hosts", async () => {
   await until(() => !isAlive(pidIn(pathOf("pid-1"))), "the host has exited");
 });
 
+test.after(killAllSupervisors);
 test.run();

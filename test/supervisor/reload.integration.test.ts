@@ -41,17 +41,16 @@ test("a reload under load neither loses nor duplicates runs", async () => {
 test("an active run finishes in the old process while the new one takes new runs", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
-  await supervised.startRun("slow");
-  supervised.setGeneration("2");
-  const slow = nextEvent(attached, "RUN_SUCCEEDED");
+  const runId = await supervised.startRun("pause");
   supervised.signal("SIGHUP");
-  await supervised.line(/has replaced/);
-  assert.is((await slow).result, "done in generation 1");
   await supervised.line(/app-0 .*is ready and has replaced/);
-  const [old, current] = supervised.appPids;
+  const [old, current] = supervised.appPids as [number, number];
   const next = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
   assert.is((await next).result, current);
+  process.kill(old, "SIGUSR2");
+  const { outcome } = await attached.finished(runId);
+  assert.equal([outcome, supervised.recordedAttempts().at(-1)], ["SUCCEEDED", `done ${runId} 1 ${old}`]);
   await until(() => !isRunning(old), "the old process has exited");
   await supervised.stop();
   supervised.assertHealthy();

@@ -43,7 +43,7 @@ test("refers to the working directory by the symlink that points to it", () => {
   assert.is(linkedDirectory("app.js", cwd, cwd), cwd, "the user chose this release explicitly");
 });
 
-test("parses each option", () => {
+test("parses instance, memory, readiness, restart and Node.js options", () => {
   const settings = parse({
     instances: "4",
     maxMemory: "512MB",

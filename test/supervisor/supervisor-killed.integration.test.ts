@@ -46,9 +46,7 @@ test("killed during startup or a reload: no app process is left behind", async (
 test("killed while runs are finishing: no attempt is repeated after the restart", async () => {
   const supervised = await Supervised.ready("busy");
   await supervised.line(/started/);
-  const untilMs = performance.now() + 20_000;
-  while (supervised.recordedAttempts().length < 30 && performance.now() < untilMs)
-    await new Promise((done) => setTimeout(done, 10));
+  await until(() => supervised.recordedAttempts().length >= 30, "30 attempts have started");
   // A 30 ms run starts every 20 ms, so some run is always about to finish.
   await supervised.kill();
   supervised.assertHealthy();

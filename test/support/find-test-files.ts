@@ -12,7 +12,7 @@ export const tiers = ["unit", "integration", "campaign"] as const;
 
 export type Tier = (typeof tiers)[number];
 
-/** Tests in this directory install packages. */
+/** Tests in `test/registry` install packages. */
 export const isForRegistry = (file: string): boolean => file.startsWith("registry/");
 
 export function tierOf(file: string): Tier {

@@ -1,4 +1,4 @@
-/** A fake runner for module, command, and HTTP targets. The test decides when and how each attempt finishes. */
+/** A fake runner for module, command, HTTP, and hook targets. The test decides when and how each attempt finishes. */
 
 import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
 

@@ -62,7 +62,7 @@ export class SimulatedWorkers {
     this.#host.check(claims.length <= max, "a claim returns at most the requested number of runs");
     this.#host.check(!controller.signal.aborted || claims.length === 0, "an aborted claim returns nothing");
     if (requestId === undefined || claims.length === 0 || random.chance(0.5)) return claims;
-    // Simulate a lost response. Retrying the request must return the same attempts.
+    // Simulate a lost response. Retrying the request must not claim new attempts.
     const retried = await this.#api.claim({ ...request, waitMs: 0, signal: new AbortController().signal });
     const tokens = new Set(claims.map(({ fencingToken }) => fencingToken));
     this.#host.check(

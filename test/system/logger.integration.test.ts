@@ -124,13 +124,16 @@ test("createDefaultLogger() honors KRON_LOG_LEVEL", async () => {
 test("logger: false disables logging in both Kron and Worker", async () => {
   const codeWith = (logger: string): string => `
     const { Kron, Worker } = await import(${JSON.stringify(libraryPath)});
-    new Worker("http://127.0.0.1:1", { token: "token", logger: ${logger} });
+    // The worker warns that it has fewer slots than its queue allows.
+    const worker = new Worker("http://127.0.0.1:1", { token: "token", concurrency: 1, logger: ${logger} });
+    worker.task("thumbnail", { concurrency: 2 }, () => undefined);
+    await Promise.allSettled([worker.run(), worker.shutdown()]);
     const kron = new Kron({ dataDir: ${JSON.stringify(freshDirectory())}, snapshot: "file", logger: ${logger} });
     await kron.start();
     await kron.schedule("fails", { after: 0, retry: false }, () => { throw new Error("Gateway down"); });
     await kron.finished("fails");
     await kron.shutdown();`;
-  assert.match(await stderrOf(codeWith("undefined")), "Gateway down");
+  assert.match(await stderrOf(codeWith("undefined")), /"total":2.*Gateway down/s);
   assert.is(await stderrOf(codeWith("false"), "debug"), "");
 });
 

@@ -52,6 +52,8 @@ test("wakeAfter() fires once, and not early", async () => {
   });
   // Node's timers have millisecond resolution, so this can fire up to 1 ms early.
   assert.ok(clock.monotonicMs() - startMs >= 4);
+  // A repeating timer would fire again before this one.
+  await new Promise((resolve) => setTimeout(resolve, 20));
   assert.is(wakes, 1);
 });
 

@@ -368,6 +368,7 @@ class Fleet {
       // A process that's stopped while it has no connection fails to start, and exits with an error.
       const isExpected = code === 0 || (!hasReported && !this.#replicas.has(name));
       if (signal === null && !isExpected) this.#checker.problems.push(`${name} exited unexpectedly with code ${code}`);
+      if (signal !== null && this.#replicas.has(name)) this.#checker.problems.push(`${name} was killed by ${signal}`);
     });
     return child;
   }

@@ -28,7 +28,7 @@ const { values } = parseArgs({
 });
 const [rounds, seed, jobs] = [Number(values.rounds), Number(values.seed), Number(values.jobs)];
 if (![rounds, jobs].every((count) => Number.isSafeInteger(count) && count > 0) || !Number.isSafeInteger(seed)) {
-  throw new Error("Expected integers for --rounds, --seed, and --jobs");
+  throw new Error("Expected positive integers for --rounds and --jobs, and an integer for --seed");
 }
 
 const shared = values.store ? "store" : values.attach ? "directory" : undefined;

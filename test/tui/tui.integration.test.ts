@@ -271,17 +271,17 @@ terminalTest("shows a supervised app's restarts and memory, and reloads it", asy
   await supervised.stop();
 });
 
-for (const [name, signal] of [
-  ["SIGTERM", "SIGTERM"],
-  ["SIGHUP", "SIGHUP"],
-  ["an uncaught error", "SIGUSR2"],
+for (const [name, signal, exit] of [
+  ["SIGTERM", "SIGTERM", /exited with 143/],
+  ["SIGHUP", "SIGHUP", /exited with 129/],
+  ["an uncaught error", "SIGUSR2", /boom[\s\S]*exited with 1\b/],
 ] as const) {
   terminalTest(`restores the terminal on ${name}`, async () => {
     const throws = "data:text/javascript,process.on('SIGUSR2',()=>{throw%20new%20Error('boom')})";
     terminal = new Terminal(tui, { env: { NODE_OPTIONS: `--import=${throws}` } });
     await terminal.shows(/● live/);
     process.kill(terminal.pid, signal);
-    await terminal.shows(signal === "SIGUSR2" ? /boom[\s\S]*exited with 1/ : /exited with (143|129)/);
+    await terminal.shows(exit);
     assertRestored();
   });
 }

@@ -158,7 +158,7 @@ test("without waitReady, a process that's still running at the ready timeout cou
   assert.equal([step.child.state.kind, step.child.readyAtMs], ["ready", 7]);
 });
 
-test("a process that never became ready counts as failed, whatever its exit code", () => {
+test("a process that missed its ready timeout counts as failed, whatever its exit code", () => {
   const child: Child = { ...initialChild, state: { kind: "stopping", goal: "fail" } };
   const step = stepChild(child, { kind: "exited", exit: clean }, policy, 1);
   assert.is(step.child.state.kind, "backoff");
