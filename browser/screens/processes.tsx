@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
-import type { ClusterView, NodeView } from "../../src/core/views/cluster-view.ts";
+import { type ClusterView, type NodeView, nodeLabel } from "../../src/core/views/cluster-view.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, pluralize, sentences } from "../../src/text/prose.ts";
 import { formatProcessState } from "../causes.ts";
@@ -35,7 +35,7 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
   const description = sentences(
     processCount === 0 ? emptyText : `${pluralize(processCount, "process", "processes")}, ${health}.`,
     cluster !== undefined &&
-      `${cluster.nodes.length}-node cluster ${cluster.leaderId === null ? "with no leader" : `led by node ${cluster.leaderId}`}.`,
+      `${cluster.nodes.length}-node cluster ${cluster.leaderId === null ? "with no leader" : `led by node ${nodeLabel(cluster, cluster.leaderId)}`}.`,
     unhealthyCount > 0 && `${pluralize(unhealthyCount, "node isn't", "nodes aren't")} ready.`,
     processCount > processes.length && `Showing the first ${processes.length}.`,
   );
@@ -113,7 +113,7 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
 
 function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
   return (
-    <Section name="Nodes" note={`as seen by node ${cluster.nodeId}`}>
+    <Section name="Nodes" note={`as seen by node ${nodeLabel(cluster, cluster.nodeId)}`}>
       <table class="fixed" aria-label="Nodes">
         <thead>
           <tr>
@@ -134,7 +134,7 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
                 <td>
                   <div class="named">
                     <Icon name={state === "ready" ? "none" : "waiting"} />
-                    <b>Node {id}</b>
+                    <b>Node {nodeLabel(cluster, id)}</b>
                   </div>
                 </td>
                 <td class="soft">{role}</td>

@@ -5,7 +5,7 @@ import { layout } from "../../src/tui/layout/layout.ts";
 import { rowText } from "../../src/tui/layout/row.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { after, keys, modelOf } from "./example.ts";
+import { after, clusteredStats, connected, keys, modelOf } from "./example.ts";
 import { goldenPath, screens, screenText, sizes } from "./screens.ts";
 
 const test = suite("golden screens");
@@ -44,6 +44,17 @@ test("every screen exactly fills a terminal of any size", () => {
 test("the timer list's title isn't truncated when the filter has wide characters", () => {
   const model = after(modelOf(80, 24), ...keys("3", "/", ..."日本"));
   assert.match(layout(model, 80, 24).map(rowText)[2] ?? "", /\/日本 +$/);
+});
+
+test("the Cluster view identifies nodes by name", () => {
+  const base = clusteredStats();
+  const { cluster } = base.status;
+  assert.ok(cluster);
+  const nodes = cluster.nodes.map((node) => ({ ...node, name: `board-${5 - node.id}` }));
+  const stats = { ...base, status: { ...base.status, cluster: { ...cluster, nodes } } };
+  const model = modelOf(80, 24, ...connected, { kind: "stats", stats }, ...keys("8"));
+  const text = layout(model, 80, 24).map(rowText).join("\n");
+  assert.match(text, /node board-4.*board-4 \(here\) +leader.*board-2 +voter +down/s);
 });
 
 test.run();

@@ -62,6 +62,11 @@ export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth
   };
 }
 
+/** Returns a node's name, or its ID if it has none. IDs are assigned in join order, so the node named `n3` may have ID 2. */
+export function nodeLabel({ nodes }: Pick<ClusterView, "nodes">, nodeId: number): string {
+  return nodes.find(({ id }) => id === nodeId)?.name ?? String(nodeId);
+}
+
 /** Identifies a node in events and notifications. Unlike its ID, this stays the same when the node rejoins with a blank disk. */
 export function nodeNameOf({
   id,

@@ -1,6 +1,7 @@
 /** Renders the Apps view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
 import type { ProcessView, RuntimeStats } from "../../api/contract/results.ts";
+import { nodeLabel } from "../../core/views/cluster-view.ts";
 import { formatBytes, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
@@ -126,7 +127,11 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
   const { cluster } = stats.status;
   if (cluster === null) return [row(), row(["  Not part of a cluster.", "dim"])];
   const { nodeId, leaderId, term, commitIndex, appliedIndex, nodes } = cluster;
-  const leader: Span = leaderId === null ? ["no leader", "bad"] : [`led by node ${leaderId}`, "good"];
+  const leader: Span =
+    leaderId === null ? ["no leader", "bad"] : [`led by node ${nodeLabel(cluster, leaderId)}`, "good"];
+  const labelOf = ({ id }: NodeInfo): string => `${nodeLabel(cluster, id)}${id === nodeId ? " (here)" : ""}`;
+  const labelWidth = Math.max(8, ...nodes.map((node) => labelOf(node).length));
+  const headers = [cell("NODE", labelWidth), ...nodeColumns.map(([head, width]) => cell(head, width))];
   const hint = "  Node health and replication lag are reported by the leader.";
   return [
     heading("Cluster", columns, `${formatCount(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
@@ -141,14 +146,13 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
       formatCount(appliedIndex),
     ),
     row(),
-    row([`  ${nodeColumns.map(([head, width]) => cell(head, width)).join(" ")} ADDRESS`, "dim"]),
-    ...nodes.map((node) => nodeRow(node, nodeId, columns)),
+    row([`  ${headers.join(" ")} ADDRESS`, "dim"]),
+    ...nodes.map((node) => nodeRow(node, cell(labelOf(node), labelWidth), columns)),
     ...(nodeId === leaderId ? [] : [row(), row([hint, "dim"])]),
   ];
 }
 
 const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
-  ["NODE", 8],
   ["ROLE", 7],
   ["HEALTH", 6],
   ["TERM", 5],
@@ -157,10 +161,9 @@ const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
   ["CLOCK", 8],
 ];
 
-function nodeRow(node: NodeInfo, localId: number, columns: number): Row {
-  const { id, role, health, term, match, lag, clockOffsetMs, address, http } = node;
+function nodeRow(node: NodeInfo, label: string, columns: number): Row {
+  const { role, health, term, match, lag, clockOffsetMs, address, http } = node;
   const values: readonly Span[] = [
-    [id === localId ? `${id} (here)` : String(id), "strong"],
     [role, role === "leader" ? "good" : role === "voter" ? "plain" : "info"],
     // "unresponsive" would push the address off an 80-column screen.
     [
@@ -174,7 +177,7 @@ function nodeRow(node: NodeInfo, localId: number, columns: number): Row {
   ];
   const spans = values.map(([text, tone], at): Span => [`${cell(text, nodeColumns[at]?.[1] ?? 0)} `, tone]);
   const where = columns >= 110 && http !== "" ? `${address}  http ${http}` : address;
-  return row("  ", ...spans, [where, "dim"]);
+  return row("  ", [`${label} `, "strong"], ...spans, [where, "dim"]);
 }
 
 function formatOptionalCount(count: number | null): string {
