@@ -57,4 +57,11 @@ test("the Cluster view identifies nodes by name", () => {
   assert.match(text, /node board-4.*board-4 \(here\) +leader.*board-2 +voter +down/s);
 });
 
+test("the Apps view shows no scheduler process for saved data", () => {
+  const live = modelOf(80, 24, ...connected, ...keys("6"));
+  const saved = { ...live, connection: { kind: "files", holder: undefined } } as const;
+  assert.match(layout(live, 80, 24).map(rowText).slice(2).join("\n"), /pid \d/);
+  assert.not.match(layout(saved, 80, 24).map(rowText).slice(2).join("\n"), /pid \d/);
+});
+
 test.run();

@@ -12,6 +12,8 @@ import { cell, clockTime, heading, type Row, row, type Span, shortDuration } fro
 export function appsRows(model: Model, columns: number): Row[] {
   const { stats, nowMs } = model;
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
+  // With saved data, the status describes this process rather than a scheduler, and the task counts are incomplete.
+  if (model.connection.kind === "files") return [row(), row(["  This view needs a connection to Kron.", "dim"])];
   const { status } = stats;
   return [
     heading("Scheduler", columns, `${status.mode}, Kron ${status.version}`),
