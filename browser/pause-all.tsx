@@ -23,7 +23,7 @@ export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
     <div class="banner">
       <p>
         <strong>{`${scope} is paused${untilMs === undefined ? "" : ` until ${times.when(untilMs)}`}.`}</strong>{" "}
-        {sentences(sentence(reason && bidiIsolate(reason)), `Paused ${times.at(sinceMs)}.`)}
+        {sentences(sentence(reason && `Reason: ${bidiIsolate(reason)}`), `Paused ${times.at(sinceMs)}.`)}
       </p>
       {tenant === (session.tenant ?? currentRoute().query.get("tenant")) && (
         <DialogButton renderDialog={(close) => <ResumeAllDialog close={close} />}>Resume…</DialogButton>

@@ -145,8 +145,8 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
       ...(drain.label === "" || issue?.kind === "backlog"
         ? []
         : ([
-            ["  drains in ", "dim"],
-            [drain.label, severityTone(drain.severity)],
+            [/\d/.test(drain.label) ? "  drains in " : "  backlog ", "dim"],
+            [drain.label.toLowerCase(), severityTone(drain.severity)],
           ] as const)),
     ),
   ];
