@@ -77,7 +77,7 @@ function addServiceCommand(program: KronCommand): void {
       "With --node or --as-server, the service reads its environment, such as the cluster secret, from /etc/<name>.env (~/.config/<name>.env with --user).",
     )
     .note(
-      "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, other commands find its data directory automatically.",
+      "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, commands such as `kron timer list` find its data directory automatically.",
     )
     .withoutServiceDetection();
   const supervise = program.commands.find((command) => command.name() === "supervise");

@@ -33,7 +33,7 @@ export function addServerCommands(program: KronCommand): void {
   server
     .command("leave [node]")
     .description("Permanently remove a node from the cluster (default: this node)")
-    .example("kron server leave 3", "Remove a node that isn't coming back")
+    .example("kron server leave 3", "Remove a node that isn't coming back, as listed by kron server nodes")
     .handler(loadCluster, "serverLeave");
   configureShutdown(server.command("shutdown"))
     .description("Shut down the server gracefully (runs on workers continue)")
@@ -69,7 +69,7 @@ function addStartCommands(server: KronCommand): void {
     .example("kron server start --node-id n1 --cluster-token-file cluster.token", "Use your own admin token")
     .example(
       "kron server start --node-id n1 --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380",
-      "Start a cluster node (the same command on every node, apart from the ID)",
+      "Start a cluster node (each needs its own ID and the same KRON_CLUSTER_TOKEN)",
     )
     .withoutServiceDetection()
     .handler(loadServerStart, "serverStart");

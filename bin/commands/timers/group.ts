@@ -168,7 +168,10 @@ function addBulkCommand(timer: KronCommand, action: BulkCommand): KronCommand {
     .option("--error <text>", "Filter by text in the last error")
     .option("--queue <name>", "Filter jobs by queue (changes them in batches, not atomically)")
     .option("--query <terms>", "Filter task jobs by `kron search` terms (changes them in batches, not atomically)")
-    .option("-n, --limit <count>", "Change at most this many timers, in the order you list them, or else in ID order")
+    .option(
+      "-n, --limit <count>",
+      "Change at most this many timers, in the order you list them, or else in ID order (not with --queue or --query)",
+    )
     .option("--cursor <cursor>", "Continue a previous command that reached its --limit")
     .option("--dry-run", "Show what would change without changing it")
     .optionsGroup("Options:")
