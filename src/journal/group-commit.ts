@@ -109,7 +109,11 @@ export class GroupCommit {
 
   /** Calls `done`, always asynchronously, once everything proposed so far is synced or rejected. */
   drain(done: () => void): void {
-    this.#onDrained = done;
+    const earlier = this.#onDrained;
+    this.#onDrained = () => {
+      earlier?.();
+      done();
+    };
     this.#cancelFlush?.();
     this.#cancelEverysec?.();
     this.#cancelEverysec = undefined;

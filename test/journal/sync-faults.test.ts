@@ -132,6 +132,14 @@ test("everysec: doesn't start a second sync while a slow one is draining the jou
   is(syncs, 2);
 });
 
+test("resolves a drain that overlaps with close()", async () => {
+  const { journal } = open(new SimDisk(), oneSegment);
+  journal.propose(entryOf(1));
+  const drained = journal.drain().then(() => "drained");
+  await journal.close();
+  is(await Promise.race([drained, "pending"]), "drained");
+});
+
 test("everysec: writes consecutive batches without syncing in between", async () => {
   const disk = new SimDisk();
   const limits = { ...oneSegment.limits, maxBatchBytes: 600 };
