@@ -76,7 +76,8 @@ export function listenSecure(
   });
   server.on("connection", (socket: Socket) => unauthenticated.add(socket));
   return new Promise((resolve, reject) => {
-    server.once("error", (cause) => {
+    // Stays attached, because a failed accept also emits "error", which would otherwise crash the process.
+    server.on("error", (cause) => {
       reject(
         new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${formatAddress(address)}: ${cause.message}`, {
           cause,

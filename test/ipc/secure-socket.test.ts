@@ -23,4 +23,14 @@ test("connections that never finish the TLS handshake are limited, and don't dis
   server.close();
 });
 
+test("keeps listening after repeated accept errors", async () => {
+  const server = await listenSecure({ host: "127.0.0.1", port: 0 }, new Uint8Array(32), () => undefined);
+  try {
+    for (const code of ["ENFILE", "ENOBUFS"]) server.emit("error", new Error(`accept ${code}`));
+    is(server.listening, true);
+  } finally {
+    server.close();
+  }
+});
+
 test.run();

@@ -50,7 +50,8 @@ export class Acceptor {
     const { host, port } = parseAddress(address, "a node address");
     const acceptor = new Acceptor(context);
     await new Promise<void>((resolve, reject) => {
-      acceptor.#server.once("error", (cause) => {
+      // Stays attached, because a failed accept also emits "error", which would otherwise crash the process.
+      acceptor.#server.on("error", (cause) => {
         reject(
           new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${address}: ${cause.message}`, {
             cause,
