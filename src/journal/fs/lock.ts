@@ -175,7 +175,7 @@ export function isAlive(pid: number | undefined): boolean {
 /** Identifies a process within one boot. The start time guards against PID reuse. */
 export interface ProcessIdentity {
   readonly pid: number;
-  /** Start time in clock ticks since boot, or 0 if the OS doesn't report it. */
+  /** Start time in clock ticks since boot, or 0 if it couldn't be read. */
   readonly startTicks: number;
 }
 
@@ -190,9 +190,10 @@ export function identifyProcess(pid: number): ProcessIdentity {
   }
 }
 
-/** Whether the same process is still running. */
+/** Whether the same process is still running. Goes by the PID alone if either start time is unknown. */
 export function isStillRunning({ pid, startTicks }: ProcessIdentity): boolean {
-  return isAlive(pid) && identifyProcess(pid).startTicks === startTicks;
+  const currentTicks = identifyProcess(pid).startTicks;
+  return isAlive(pid) && (currentTicks === startTicks || currentTicks === 0 || startTicks === 0);
 }
 
 /** Returns an ID that changes on every reboot, or an empty string if the OS has none. */

@@ -58,7 +58,8 @@ function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
   }
   // See proc_pid_stat(5). The program name may contain spaces, and ends at the last parenthesis.
   const { 1: state = "", 20: ticks } = stat.slice(stat.lastIndexOf(")")).split(" ");
-  if (ticks !== startTicks || "ZX".includes(state)) return "gone";
+  // A start time of 0 means that the app couldn't read it.
+  if ((startTicks !== "0" && ticks !== startTicks) || "ZX".includes(state)) return "gone";
   return "Tt".includes(state) ? "stopped" : state === "R" ? "cpu-bound" : "sleeping";
 }
 

@@ -374,6 +374,10 @@ test("releases a killed process's lock immediately, even if its children survive
   }
 });
 
+test("isStillRunning() goes by the PID if the start time is unknown", () => {
+  equal(isStillRunning({ pid: process.pid, startTicks: 0 }), true);
+});
+
 test("identifyProcess() has no start time for a nonexistent process", () => {
   // Higher than the maximum PID on any OS.
   const pid = 2 ** 30;
