@@ -3,7 +3,7 @@
  * docs/internals/history-format.md for the byte layout.
  *
  *     header   see summary.ts
- *     terms    a sorted hash of each ID, tenant, task, and tag in the block
+ *     terms    the sorted hashes of the block's IDs, tenants, tasks, and tags
  *     head     the rows' numbers, column by column, then their strings: IDs, tasks, tags, processes, and groups
  *     body     the rows' msgpack values: payloads, details, and definitions
  *

@@ -42,7 +42,7 @@ export interface RuntimeJournal extends CheckpointedJournal {
   startEngine(context: JournalStartContext): Promise<void>;
   /** Transfers leadership before this runtime drains, so that another node can start new runs. Absent without a cluster. */
   retire?(): Promise<void>;
-  /** Stops accepting proposals, and resolves once all of them are synced or rejected. */
+  /** Waits for pending proposals before `close`. Don't propose anything after calling it. */
   drain(): Promise<void>;
   close(): Promise<void>;
 }

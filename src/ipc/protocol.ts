@@ -55,7 +55,7 @@ export interface ServerHello {
   readonly nonce: Uint8Array;
 }
 
-/** The server limits that the client must respect. */
+/** The server's limits, which the client must respect. */
 export interface Welcome {
   readonly maxInFlight: number;
   readonly maxRequestBytes: number;
