@@ -106,7 +106,8 @@ export class RunLogs implements OutputFiles {
       // An empty or missing directory counts as one file.
       files += 1 + this.#index.sweep(directory, nowMs);
     }
-    if (files < filesPerStep && this.#index.isOverLimit) this.#index.trim(filesPerStep - files);
+    // Trimming has its own budget, because under steady traffic, sweeps use up every step.
+    if (this.#index.isOverLimit) this.#index.trim(filesPerStep);
     const isDone = this.#isListed && this.#sweepQueue.size === 0 && !this.#index.isOverLimit;
     this.#wakeWithin(isDone ? expiryIntervalMs : stepDelayMs);
   }

@@ -153,6 +153,18 @@ test("prunes inactive timers' logs while other runs start continuously", async (
   assert.is(existsSync(join(path, "logs/runs/old")), false);
 });
 
+test("enforces the size limit while sweeps use up every step", async () => {
+  const { path, clock, logs } = createRunLogs({ runs: 1_000, bytes: 100 * 4_096 });
+  for (let run = 1; run <= 200; run += 1) {
+    logs.fileFor("busy", runId(run));
+    writeRunLog(path, "busy", runId(run), 1, start + run);
+    await clock.advance(100);
+  }
+  // Allow for the runs since the last sweep.
+  const { length } = runsIn(path, "busy");
+  assert.ok(length <= 160, `${length} logs remain`);
+});
+
 test("close() stops pruning", async () => {
   const { path, clock, logs } = createRunLogs({ runs: 1 });
   for (const run of [1, 2]) writeRunLog(path, "t", runId(run), 1, start);
