@@ -2,7 +2,8 @@
  * Assigns paths to run logs and enforces their retention limits.
  *
  * The directories of timers that have run are swept incrementally, about `filesPerStep` files at a time, so the scheduler is never blocked.
- * As a result, limits can be exceeded for a few seconds. The first sweep covers every directory.
+ * A directory is queued when an attempt starts, so later output doesn't count toward the limits until the next sweep. The first sweep
+ * covers every directory, and is repeated about once an hour.
  */
 
 import { readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs";
@@ -94,11 +95,11 @@ export class RunLogs implements OutputFiles {
   #step(): void {
     this.#wakeMs = Number.POSITIVE_INFINITY;
     const nowMs = this.#trustedNowMs();
+    this.#queueExpired(nowMs);
     if (!this.#isListed && this.#sweepQueue.size === 0) {
       for (const directory of this.#index.list()) this.#sweepQueue.add(directory);
       this.#isListed = true;
     }
-    this.#queueExpired(nowMs);
     let files = 0;
     for (const directory of this.#sweepQueue) {
       if (files >= filesPerStep) break;
@@ -117,6 +118,8 @@ export class RunLogs implements OutputFiles {
     const monotonicMs = this.#clock.monotonicMs();
     if (monotonicMs < this.#nextExpiryCheckMs) return;
     this.#nextExpiryCheckMs = monotonicMs + expiryIntervalMs;
+    // The index is missing whatever was printed after a directory's last sweep.
+    this.#isListed = false;
     for (const directory of this.#index.findExpired(nowMs)) this.#sweepQueue.add(directory);
   }
 

@@ -165,6 +165,15 @@ test("enforces the size limit while sweeps use up every step", async () => {
   assert.ok(length <= 160, `${length} logs remain`);
 });
 
+test("expires the log of a job that first prints after its directory was swept", async () => {
+  const { path, clock, logs } = createRunLogs();
+  logs.fileFor("slow", runId(1));
+  await clock.advance("10s");
+  writeRunLog(path, "slow", runId(1), 10, clock.nowMs());
+  await clock.advance("8d");
+  assert.equal(runsIn(path, "slow"), []);
+});
+
 test("close() stops pruning", async () => {
   const { path, clock, logs } = createRunLogs({ runs: 1 });
   for (const run of [1, 2]) writeRunLog(path, "t", runId(run), 1, start);
