@@ -271,7 +271,7 @@ export class StoreNode {
 
   /**
    * Connects to the leader, and also returns what `dialSecure` needs to open another connection. The socket is destroyed when the leader
-   * loses its lease or is replaced. Rejects with `KRON_UNREACHABLE` or `KRON_STORE_FAILED`.
+   * loses its lease or is replaced. Rejects with `KRON_UNREACHABLE`, or like `LogTable.head`.
    */
   async dial(): Promise<LeaderRoute & { readonly socket: Socket }> {
     const reached = await this.#reach();

@@ -29,7 +29,7 @@ export interface StoreProblem {
 
 const minVersion = 12;
 
-/** Summarizes the store. Rejects with `KRON_STORE_FAILED`. */
+/** Summarizes the store. Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
 export async function readStoreSummary(database: Database, schema: string): Promise<StoreSummary> {
   const text = `select sum(pg_total_relation_size(c.oid))::text as bytes from pg_class c
     join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;

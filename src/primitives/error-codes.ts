@@ -367,7 +367,7 @@ export const ERROR_CODES = {
   KRON_SLOTS_EXHAUSTED: "long runs are holding slots that other runs are waiting for",
   /**
    * - **When**: At startup, or when a command reads the files. You also get it if damaged history hides a finished job, or the payload
-   *   that `retry` needs.
+   *   that `retry` needs, or if the backup that you're restoring is damaged.
    * - **What to do**: Run `kron doctor` to see which files are usable, then restore the latest backup with `kron restore`. Instead of
    *   `retry`, use `trigger` with the payload.
    */

@@ -36,7 +36,7 @@ const maxAttempts = 10;
 const retryDelayMs = 100;
 
 /**
- * Returns the 32-byte secret that the store's nodes authenticate with, or undefined if `schema` has no tables. Rejects with
+ * Returns the 32-byte secret that the store's nodes authenticate with, or undefined if the `store` table is missing or empty. Rejects with
  * `KRON_DATA_VERSION` if the tables are from a different version.
  */
 export async function readSecret(database: Database, schema: string): Promise<Uint8Array | undefined> {
