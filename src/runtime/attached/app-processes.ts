@@ -46,8 +46,11 @@ export function createProcessProbe(directory: string, allowsRemoteApps: boolean)
 
 function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
   const [namespace = "", pid, startTicks] = id.slice(appIdPrefix.length).split("/");
-  if (namespace !== currentProcessNamespace())
-    return allowsRemoteApps || namespace.startsWith(readBootId()) ? "unknown" : "gone";
+  if (namespace !== currentProcessNamespace()) {
+    // A boot ID is empty if it couldn't be read.
+    const [bootId = ""] = namespace.split(" ");
+    return allowsRemoteApps || bootId === "" || bootId.startsWith(readBootId()) ? "unknown" : "gone";
+  }
   if (!isAlive(Number(pid))) return "gone";
   let stat: string;
   try {

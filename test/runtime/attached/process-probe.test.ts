@@ -1,6 +1,7 @@
 /** Tests how the leader decides whether an app's process has exited. */
 
 import { is } from "uvu/assert";
+import { readBootId } from "../../../src/journal/fs/lock.ts";
 import { createAppId, createProcessProbe } from "../../../src/runtime/attached/app-processes.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -8,6 +9,11 @@ const test = suite("process probe");
 
 test("doesn't report a live app as gone if it couldn't read its own start time", () => {
   const id = createAppId().split("/").with(2, "0").join("/");
+  is.not(createProcessProbe("unused", false).conditionOf(id), "gone");
+});
+
+test("doesn't report a live app as gone if it couldn't read the boot ID", () => {
+  const id = createAppId().replace(readBootId(), "");
   is.not(createProcessProbe("unused", false).conditionOf(id), "gone");
 });
 
