@@ -48,7 +48,11 @@ function toSerializable(message: PoolMessage): PoolMessage {
 }
 
 function reportMemory(): void {
-  rssBytes = process.memoryUsage.rss();
+  try {
+    rssBytes = process.memoryUsage.rss();
+  } catch {
+    // On Linux this needs a file descriptor, and a module may have used them all. Report the previous value.
+  }
   sendSoon();
   clock.wakeAfter(reportIntervalMs, reportMemory, false);
 }

@@ -244,4 +244,25 @@ test("close() stops a host that's stuck in a loop", async () => {
   for (const item of pids) assert.throws(() => process.kill(item, 0), /ESRCH/);
 });
 
+test.skipRest(existsSync("/usr/bin/prlimit") ? undefined : "needs prlimit");
+
+test("a host survives running out of file descriptors", async () => {
+  const path = files.write(
+    "descriptors.mjs",
+    `import { execFileSync } from "node:child_process";
+     import { closeSync, openSync } from "node:fs";
+     export default async () => {
+       execFileSync("prlimit", ["--nofile=128", "--pid=" + process.pid]);
+       const opened = [];
+       try { for (;;) opened.push(openSync("/dev/null")); } catch {}
+       // Outlast the host's report interval.
+       await new Promise((resolve) => setTimeout(resolve, 1_500));
+       for (const file of opened) closeSync(file);
+       return "fine";
+     };`,
+  );
+  const { outcome } = startAttempt(createHosts(), files.spec(path, { isolate: "process" }));
+  assert.equal(await outcome, { kind: "succeeded", result: "fine" });
+});
+
 test.run();
