@@ -209,18 +209,13 @@ async function fetchFrom(
         cancel();
         reject(error ?? new KronError("KRON_DISCONNECTED", `Node ${to} closed the connection while sending ${name}`));
       });
+      // Throwing closes the link immediately, so a chunk that has already arrived can't be written in place of the failed one.
       link.onFrame(({ kind, body }) => {
         cancel();
         if (kind !== FRAME_KIND.chunk || body.length > Math.min(remainingBytes, chunkBytes)) {
-          reject(new KronError("KRON_FRAME_INVALID", `Received an invalid chunk of ${name}`));
-          return;
+          throw new KronError("KRON_FRAME_INVALID", `Received an invalid chunk of ${name}`);
         }
-        try {
-          onChunk(body);
-        } catch (error) {
-          reject(error);
-          return;
-        }
+        onChunk(body);
         remainingBytes -= body.length;
         if (remainingBytes === 0 || (body.length === 0 && !Number.isFinite(bytes))) resolve();
         else if (body.length === 0)

@@ -7,7 +7,7 @@ import { equal, is, ok } from "uvu/assert";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import { createMessage, type Message } from "../../../src/raft/core/message.ts";
 import { initialMembers, type Member, type Members } from "../../../src/raft/log/members.ts";
-import { fetchSnapshot, type SnapshotFile } from "../../../src/raft/transport/snapshot-transfer.ts";
+import { fetchFile, fetchSnapshot, type SnapshotFile } from "../../../src/raft/transport/snapshot-transfer.ts";
 import { Transport, type TransportOptions } from "../../../src/raft/transport/transport.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -326,6 +326,25 @@ test("survives a read error partway through serving a snapshot", async () => {
   await fetchSnapshot({ id: 1, address: transport.address }, { ...deps, credentials }, offer, disk, "/snapshot");
   ok(disk.contents("/snapshot").equals(bytes));
   await transport.close();
+});
+
+test("a failed write doesn't put the next chunk in its place", async () => {
+  const bytes = Buffer.from("aaaaabbbbbccccc");
+  const read: SnapshotFile["read"] = (into, position) => bytes.copy(into, 0, position, position + 5);
+  const open = (): SnapshotFile => ({ bytes: bytes.length, read, close: () => undefined });
+  const { transport } = await listen(1, () => initialMembers, { snapshots: { open } });
+  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey, tls: undefined };
+  const disk = new SimDisk();
+  const write = disk.write.bind(disk);
+  let writeCount = 0;
+  disk.write = (...args) => {
+    writeCount += 1;
+    if (writeCount === 2) throw new Error("EIO");
+    return write(...args);
+  };
+  await fetchFile({ id: 1, address: transport.address }, { ...deps, credentials }, "f", disk, "/file");
+  await transport.close();
+  ok(disk.contents("/file").equals(bytes));
 });
 
 test.run();
