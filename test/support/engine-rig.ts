@@ -125,7 +125,10 @@ export class EngineRig {
     progress: (_order, fraction) => this.emitted.push({ name: "progress", event: { fraction } }),
   };
   /** The attached apps that the test has created, by ID. */
-  readonly apps = new Map<string, { readonly condition: ProcessCondition; readonly spooled: readonly Message[] }>();
+  readonly apps = new Map<
+    string,
+    { readonly condition: ProcessCondition; readonly spooled: readonly Message[] | undefined }
+  >();
   /** Adopts the next engine's running attempts if that engine steps down. */
   successor: AppAttempts | undefined;
   /** The `notify` option for the next start. */
@@ -182,7 +185,7 @@ export class EngineRig {
       processProbe: {
         realClock: clock,
         conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",
-        spooledMessagesOf: (id) => this.apps.get(id)?.spooled ?? [],
+        spooledMessagesOf: (id) => (this.apps.has(id) ? this.apps.get(id)?.spooled : []),
       },
       adoptAttempts: successor && ((attempts) => successor.adopt(attempts)),
       runner: new RunnerSet(callbacks, { module: targets, command: targets, http: targets, hook: targets }, targetOf),

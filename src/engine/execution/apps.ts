@@ -67,8 +67,8 @@ export interface ProcessProbe {
   /** Real time, even if the engine has a virtual clock. */
   readonly realClock: Clock;
   conditionOf(id: string): ProcessCondition;
-  /** Returns the final messages that an app spooled because it had no engine to send them to. */
-  spooledMessagesOf(id: string): readonly Message[];
+  /** Returns the final messages that an app spooled because it had no engine to send them to, or undefined if they can't be read. */
+  spooledMessagesOf(id: string): readonly Message[] | undefined;
 }
 
 /** The dependencies of `Apps`. */
@@ -597,9 +597,10 @@ export class Apps {
     this.markLost(app, "left");
   }
 
-  /** Records the results that an app spooled. Returns whether it has left permanently. */
-  #drainSpool(app: App): boolean {
+  /** Records the results that an app spooled. Returns whether it has left permanently, or undefined if the spool can't be read. */
+  #drainSpool(app: App): boolean | undefined {
     const messages = app.runCount === 0 ? [] : this.#deps.spooledMessagesOf(app.id);
+    if (messages === undefined) return undefined;
     for (const message of messages) if (message[0] !== FromApp.LEAVE) this.#receiveResult(app, message);
     return messages.at(-1)?.[0] === FromApp.LEAVE;
   }
@@ -615,7 +616,10 @@ export class Apps {
   }
 
   #markLostIfExited(app: App, condition: ProcessCondition): boolean {
-    if (this.#drainSpool(app)) this.#onLeave(app);
+    const hasLeft = this.#drainSpool(app);
+    // The spool may hold results, so keep trying to read it until the lease expires.
+    if (hasLeft === undefined) return false;
+    if (hasLeft) this.#onLeave(app);
     else if (condition === "gone" || app.runCount === 0) this.markLost(app, "exited before the attempt finished");
     return this.#byId.get(app.id) !== app;
   }

@@ -15,6 +15,7 @@ import type { ProcessCondition, ProcessProbe } from "../../engine/execution/apps
 import { pidNamespaceId } from "../../ipc/pid-namespace.ts";
 import { ignoreErrors } from "../../journal/fs/files.ts";
 import { identifyProcess, isAlive, readBootId } from "../../journal/fs/lock.ts";
+import { codeOf } from "../../primitives/errors.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 
 const spoolFileName = "kron.results";
@@ -76,17 +77,22 @@ export function spoolResults(directory: string, id: string, messages: readonly M
   });
 }
 
-/** Reads an app's spooled messages, skipping any that a crash truncated. */
-function readSpooledResults(directory: string, id: string): Message[] {
+/** Reads an app's spooled messages, skipping any that a crash truncated. Returns undefined if the file can't be read. */
+function readSpooledResults(directory: string, id: string): Message[] | undefined {
+  const path = join(directory, spoolFileName);
+  let text: string;
+  try {
+    text = readFileSync(path, "latin1");
+  } catch (error) {
+    return codeOf(error) === "ENOENT" ? [] : undefined;
+  }
   const messages: Message[] = [];
-  ignoreErrors(() => {
-    for (const line of readFileSync(join(directory, spoolFileName), "latin1").split("\n")) {
-      ignoreErrors(() => {
-        const [from, message] = process.getBuiltinModule("node:v8").deserialize(Buffer.from(line, "base64"));
-        if (from === id) messages.push(message);
-      });
-    }
-  });
+  for (const line of text.split("\n")) {
+    ignoreErrors(() => {
+      const [from, message] = process.getBuiltinModule("node:v8").deserialize(Buffer.from(line, "base64"));
+      if (from === id) messages.push(message);
+    });
+  }
   return messages;
 }
 
