@@ -235,7 +235,7 @@ function hookUrl(template: string, optionName: string): URL {
   throw new KronError("KRON_OPTION_INVALID", `${optionName} must be an http:// or https:// URL`);
 }
 
-/** Resolves to the status of a 2xx response. Rejects with `KRON_HTTP_FAILED`, or with the signal's reason. */
+/** Resolves to the status of a 2xx response. Rejects with `KRON_HTTP_FAILED`, a proxy configuration error, or the signal's reason. */
 async function sendRequest(connections: OutboundHttp, request: OutboundRequest, signal: AbortSignal): Promise<number> {
   const headers = { "user-agent": "kron", ...request.headers };
   const { status, headers: responseHeaders } = await connections

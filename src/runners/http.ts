@@ -68,7 +68,7 @@ export class HttpRunner implements TargetRunner {
     }
   }
 
-  /** Sends the request and follows redirects. Rejects with the signal's reason. */
+  /** Sends the request and follows redirects. Rejects with a proxy configuration error or the signal's reason. */
   async #send(target: HttpTarget, request: HttpRequest, signal: AbortSignal, redirects = 0): Promise<AttemptResult> {
     const { method, url, headers, body } = request;
     const message = { url, method, headers, body, timeout: this.#idleMs };

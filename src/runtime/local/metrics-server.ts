@@ -81,7 +81,7 @@ export async function serveMetrics(
     const message = `Cannot listen on ${formatAddress(address)} for metrics: ${messageOf(cause)}`;
     throw new KronError("KRON_LISTEN_FAILED", message, { cause, hint: "Give each process its own port" });
   }
-  server.unref().on("error", (err) => logger.warn({ err }, "A metrics request failed"));
+  server.unref().on("error", (err) => logger.warn({ err }, "The metrics server failed to accept a connection"));
   const { port } = server.address() as { readonly port: number };
   logger.info({ url: `http://${formatAddress({ ...address, port })}/metrics` }, "Serving metrics");
   return () => server.close().closeAllConnections();
