@@ -252,7 +252,7 @@ export class LazyRunner implements TargetRunner {
       this.#runner = await this.#load();
       return this.#runner;
     } catch (error) {
-      // Let the next attempt try again. We may just have been short of memory or file descriptors.
+      // Let the next attempt try again, although Node.js caches an import that failed while reading a file.
       this.#loading = undefined;
       throw error;
     }
