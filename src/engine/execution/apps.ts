@@ -377,7 +377,12 @@ export class Apps {
 
   /** Records that the app has a timer's callback. The caller must notify the engine. */
   addCallback(app: App, timerIndex: number): void {
-    if (app.state !== "absent") this.#groups.add(timerIndex, app);
+    if (app.session === undefined) return;
+    this.#groups.add(timerIndex, app);
+    // `FREE` names timers by ID, so one that's still pending for a reused ID would release the new callback.
+    const { freedIds } = app.session;
+    const at = freedIds.indexOf(this.#state.timers.idOf(timerIndex) ?? "");
+    if (at !== -1) freedIds.splice(at, 1);
   }
 
   /** Releases a finished timer's callbacks. */
@@ -387,7 +392,8 @@ export class Apps {
     for (const { session } of this.#groups.free(timerIndex, reference)) {
       const id = timers.reference(timerIndex) === reference ? timers.idOf(timerIndex) : undefined;
       if (id === undefined || session === undefined || session.freedIds.push(id) < freeBatchSize) continue;
-      session.sender.send([ToApp.FREE, ...session.freedIds.splice(0)]);
+      // A queued message could arrive after the app has reused one of its IDs.
+      if (!session.sender.isCongested) session.sender.send([ToApp.FREE, ...session.freedIds.splice(0, freeBatchSize)]);
     }
   }
 

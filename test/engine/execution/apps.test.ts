@@ -563,4 +563,27 @@ test("a proposed run frees its slot if the engine's start record fails to commit
   equal([work.startedAt.length, rig.engine.runningCount], [1, 0]);
 });
 
+test("an app keeps the new callback of an ID that's reused while its old callback is waiting to be freed", async () => {
+  for (const isCongested of [false, true]) {
+    const rig = new EngineRig();
+    const app = await RigApp.start(rig);
+    const finishTimers = async (prefix: string, count: number): Promise<void> => {
+      const ids = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
+      await rig.settle(Promise.all(ids.map((id) => app.schedule(id, { after: "1d" }, hang))));
+      await rig.settle(Promise.all(ids.map((id) => rig.commands.cancel(id, false))));
+    };
+    await app.add("t", { after: 0 }, () => undefined);
+    if (isCongested) app.queuedBytes = 2 ** 30;
+    // The last 1,000 callbacks are retained, and older ones are freed in batches of 100.
+    await finishTimers("a", isCongested ? 1_110 : 1_010);
+    await app.add("t", { after: "1m" }, () => "new");
+    app.queuedBytes = 0;
+    await rig.clock.advance(10);
+    await finishTimers("b", 100);
+    await rig.clock.advance("1m");
+    equal([lastEvent(rig), rig.history("t").some(({ result }) => result === "new")], ["RUN_SUCCEEDED 1", true]);
+    is(app.callbacks.has("a0"), false);
+  }
+});
+
 test.run();
