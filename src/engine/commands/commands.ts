@@ -441,6 +441,9 @@ export class Commands {
   async #triggerRecurring(call: TriggerCall): Promise<TriggerResult> {
     const { id, payload, payloadBytes, requestId, by, traceparent } = call;
     for (let tries = 0; ; tries++) {
+      // The original may have committed while a resend was waiting, and the overlap policy must not be applied against it.
+      const originalRun = this.#originalResult(requestId)?.run;
+      if (originalRun !== undefined) return this.#triggerResult(id, originalRun);
       const timerIndex = this.#findTimerToTrigger(call);
       // It may have become a job while the last try was in flight.
       if (this.#engine.data.isJob(timerIndex)) return this.#withLock(id, () => this.#triggerJob(call));

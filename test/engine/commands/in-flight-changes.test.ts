@@ -164,4 +164,22 @@ test("a remove that's resent after a crash finishes the removal, but spares a la
   assert.is(rig.view("a").state, "scheduled");
 });
 
+test("a resent trigger that waits behind another change returns the original run, and leaves it running", async () => {
+  for (const overlap of ["replace", "skip"] as const) {
+    const rig = new EngineRig();
+    await rig.add("a", { every: "1d", overlap }, async ({ signal }) => {
+      await rig.sleep(1_000);
+      signal.throwIfAborted();
+    });
+    const trigger = () => rig.commands.trigger("a", undefined, 0, "request");
+    const [original, , resent] = await rig.settle(Promise.all([trigger(), rig.commands.pause("a"), trigger()]));
+    await rig.clock.advance("1m");
+    assert.is(resent.runId, original.runId);
+    assert.equal(
+      rig.history("a").map(({ outcome }) => outcome),
+      ["SUCCEEDED"],
+    );
+  }
+});
+
 test.run();
