@@ -163,7 +163,7 @@ export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report
     const { error, abortReason = null, kind, termination = null } = report;
     return [FromApp.FAILED, runNumber, fencingToken, durationUs, error, abortReason, kind === "lost", termination];
   }
-  const stored = toStoredResult(report.result);
+  const stored = report.note === undefined ? toStoredResult(report.result) : { note: report.note };
   if (stored === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs];
   const fields = "note" in stored ? [null, stored.note] : [stored.value];
   return [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs, ...fields];

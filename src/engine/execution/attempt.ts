@@ -166,11 +166,12 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     this.#adjustCounts(attempt, -1);
   }
 
-  /** Starts tracking an attempt that another instance has detached. If it was already aborted, its grace period starts over. */
+  /** Starts tracking an attempt that another instance has detached. A grace period or kill deadline starts over. */
   adopt(attempt: Attempt<Spec>): void {
     const { spec, phase, abortReason, startedMonotonicMs } = attempt;
     attempt.owner = this;
     this.#adjustCounts(attempt, 1);
+    if (phase === "terminating") this.#setDeadline(attempt, this.#clock.monotonicMs() + killTimeoutMs);
     if (phase !== "executing") return;
     if (abortReason !== undefined) this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
     else if (spec.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + spec.timeoutMs);
