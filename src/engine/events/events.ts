@@ -360,7 +360,7 @@ function timerIdOf({ timers }: State, outcome: Outcome): string {
   return (outcome.kind === "timer" && timers.idOf(outcome.timerIndex)) || "";
 }
 
-/** Records that emit no event. Clock corrections, which rewind timers, are reported separately. */
+/** Records that emit no event. */
 type WithoutEvent =
   | RecordsOf<"RUNTIME_" | "QUEUES_" | "TOKEN" | "SYNC_">
   | RecordOf<
