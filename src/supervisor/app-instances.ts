@@ -122,7 +122,9 @@ export class AppInstances {
 
   /** Resolves once no processes are left and none will be restarted. */
   async whenFinished(): Promise<void> {
-    await Promise.all(this.#drivers.map((driver) => driver.whenFinished()));
+    // A reload can restart a finished instance while we're waiting for the others.
+    do await Promise.all(this.#drivers.map((driver) => driver.whenFinished()));
+    while (this.#drivers.some(({ isFinished }) => !isFinished));
   }
 
   /**

@@ -53,6 +53,24 @@ test("a reload skips an instance that exited with code 0, and starts it last", a
   assert.equal(rig.counts(), [2, 2]);
 });
 
+test("isn't finished while an instance that a reload brought back is still running", async () => {
+  const rig = await Rig.ready(2, { restart: "never" });
+  let isFinished = false;
+  void rig.instances.whenFinished().then(() => {
+    isFinished = true;
+  });
+  await rig.exit(0);
+  const reloaded = rig.instances.reload();
+  await rig.ready(0);
+  await rig.ready(1);
+  await reloaded;
+  await rig.exitFirst(1);
+  await rig.exit(1);
+  assert.not.ok(isFinished);
+  await rig.exit(0);
+  assert.ok(isFinished);
+});
+
 test("reloads requested during a reload are coalesced into one more", async () => {
   const rig = await Rig.ready(1);
   const all = [rig.instances.reload(), rig.instances.reload(), rig.instances.reload()];
@@ -274,6 +292,12 @@ class Rig {
     this.#processes[instance]?.started.at(-1)?.listener.exited(exit);
     await this.settle();
     await this.clock.advance(0);
+  }
+
+  /** Exits the instance's first process, which a reload has replaced. */
+  async exitFirst(instance: number): Promise<void> {
+    this.#processes[instance]?.started[0]?.listener.exited({ code: 0, signal: undefined, isFailure: false });
+    await this.settle();
   }
 
   async settle(): Promise<void> {
