@@ -97,11 +97,25 @@ export class AppProcesses implements ChildProcesses {
     await Promise.all([...this.#processes.values()].map((process) => process.stopAll()));
   }
 
-  spawn(listener: ChildProcessListener): AppProcess {
+  spawn(listener: ChildProcessListener): ChildProcessHandle {
+    const pending = this.#options.prepareSpawn();
+    try {
+      return this.#spawn(listener, pending);
+    } catch (error) {
+      // Some failures, such as ENOMEM, are thrown rather than emitted.
+      pending.drop();
+      queueMicrotask(() =>
+        listener.exited({ code: undefined, signal: undefined, error: error as Error, isFailure: true }),
+      );
+      return { pid: undefined, signal: () => undefined };
+    }
+  }
+
+  #spawn(listener: ChildProcessListener, pending: PendingChild): AppProcess {
     const { app, random, gone } = this.#options;
     const { waitReady } = app.policy;
     const key = randomId(random);
-    const process = new AppProcess(this.#options, key, listener, {
+    const process = new AppProcess(this.#options, key, pending, listener, {
       rule: {
         whenListening: !waitReady,
         whenIdle: !waitReady && this.#signalsReadiness !== true,
@@ -176,13 +190,18 @@ export class AppProcess implements ChildProcessHandle {
   #descendantsGone: Promise<void> | undefined;
   #lastOutput: Buffer = Buffer.alloc(0);
 
-  constructor(options: AppProcessesOptions, key: string, listener: ChildProcessListener, instance: Instance) {
+  constructor(
+    options: AppProcessesOptions,
+    key: string,
+    pending: PendingChild,
+    listener: ChildProcessListener,
+    instance: Instance,
+  ) {
     this.key = key;
     this.startedAtMs = options.clock.nowMs();
     this.#options = options;
     this.#listener = listener;
     this.#instance = instance;
-    const pending = options.prepareSpawn();
     [, this.#mark] = pending.variable;
     const child = this.#start(pending);
     this.#child = child;
