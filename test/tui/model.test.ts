@@ -184,6 +184,13 @@ test("p toggles a timer's pause without confirmation", () => {
   equal(effectsOf(paused, "p"), [{ kind: "execute", action: { kind: "timer.resume", timerId: "reindex-search" } }]);
 });
 
+test("the pause timer command doesn't resume a timer that's already paused", () => {
+  const paused = after(timerListModel(), ...keys("down", "down", "down", "down", "down"));
+  equal(effectsOf(paused, ...":pause timer", "enter"), [
+    { kind: "execute", action: { kind: "timer.pause", timerId: "reindex-search" } },
+  ]);
+});
+
 test("cancel applies to the selected run, even after it moves", () => {
   let model = after(
     timerListModel(),

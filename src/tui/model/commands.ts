@@ -288,6 +288,9 @@ function handleTimersKey(model: Model, key: string, delta: number): UpdateResult
 
 function handleTimerActionKey(model: Model, pressedKey: string): UpdateResult {
   const [, action] = timerKeys.find(([key]) => key === pressedKey) ?? [];
+  const timer = selectedTimer(model);
+  if (action === "timer.pause" && timer?.state === "paused")
+    return runAction(model, { kind: "timer.resume", timerId: timer.id });
   return action === undefined ? withoutEffects(model) : actOnTimer(model, action);
 }
 
@@ -369,13 +372,11 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
   ["X", "timer.cancel", "cancel", "cancel timer"],
 ];
 
-/** Runs an action on the selected timer. `timer.pause` toggles the pause immediately, and the rest ask for confirmation. */
+/** Runs an action on the selected timer. `timer.pause` runs immediately, and the rest ask for confirmation. */
 function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   const timer = selectedTimer(model);
   if (timer === undefined) return showNotice(model, "Select a timer first (press 3 to list timers)", true);
-  const { id: timerId, state } = timer;
-  if (kind === "timer.pause" && state === "paused") return runAction(model, { kind: "timer.resume", timerId });
-  return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId });
+  return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId: timer.id });
 }
 
 /** Asks for confirmation to cancel the selected run. */
