@@ -1,0 +1,34 @@
+import { EventEmitter } from "node:events";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import * as assert from "uvu/assert";
+import { yieldToEventLoop } from "../../src/system/system.ts";
+import { handleNodeRequest } from "../../src/ui/adapters.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("dashboard adapters");
+
+test("finished requests leave nothing behind on the server's closing signal", async () => {
+  setFlagsFromString("--expose-gc");
+  const collectGarbage = runInNewContext("gc") as () => void;
+  const closing = new AbortController().signal;
+  const handler = { handle: async () => ({ status: 200, headers: {}, body: "" }) };
+  const methods = { writeHead: () => undefined, end: () => undefined };
+  const heapBytesAfter = async (requestCount: number): Promise<number> => {
+    for (let count = 0; count < requestCount; count++) {
+      const response = Object.assign(new EventEmitter(), methods) as unknown as ServerResponse;
+      await handleNodeRequest(handler, { native: null, request: {} as IncomingMessage, response, closing });
+    }
+    for (let pass = 0; pass < 3; pass++) {
+      await yieldToEventLoop();
+      collectGarbage();
+    }
+    return process.memoryUsage().heapUsed;
+  };
+  const beforeBytes = await heapBytesAfter(2_000);
+  const grownBytes = (await heapBytesAfter(20_000)) - beforeBytes;
+  assert.ok(grownBytes < 600_000, `the heap grew by ${grownBytes} bytes`);
+});
+
+test.run();
