@@ -296,8 +296,10 @@ const minPollMs = 50;
 
 /** Returns group `pgid` if it still has any processes, plus the groups of all processes with this mark. */
 export function liveGroups(pgid: number, mark: string): number[] {
-  if (process.platform !== "linux") return signalGroup(pgid, 0) ? [pgid] : [];
-  const members = liveProcesses().filter(({ pid, group }) => group === pgid || hasMark(pid, mark));
+  const processes = process.platform === "linux" ? liveProcesses() : [];
+  // If /proc were readable, it would list at least this process.
+  if (processes.length === 0) return signalGroup(pgid, 0) ? [pgid] : [];
+  const members = processes.filter(({ pid, group }) => group === pgid || hasMark(pid, mark));
   return [...new Set(members.map(({ group }) => group))];
 }
 
@@ -366,7 +368,7 @@ function liveProcesses(): LiveProcess[] {
   try {
     return readdirSync("/proc").flatMap((name) => (/^\d/.test(name) ? (readProcess(Number(name)) ?? []) : []));
   } catch {
-    // /proc isn't mounted.
+    // /proc isn't mounted, or we're out of file descriptors.
     return [];
   }
 }

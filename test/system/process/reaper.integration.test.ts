@@ -1,6 +1,6 @@
 /** Checks, with real processes, that no child outlives its parent. The tests kill the parent in each phase, and the reaper too. */
 
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
 import { Reaper } from "../../../src/system/process/reaper.ts";
@@ -64,6 +64,18 @@ async function assertBothExit(parent: Parent): Promise<void> {
 test.after(() => {
   // There's nothing to clean up unless a test failed.
   for (const pid of new Set(started)) if (isAlive(pid)) process.kill(pid, "SIGKILL");
+});
+
+test("liveGroups() still finds a group when this process is out of file descriptors", () => {
+  const child = spawn("sleep", ["300"], { detached: true, stdio: "ignore" });
+  const script = `import { openSync, writeSync } from "node:fs";
+    import { liveGroups } from "${new URL("../../../src/system/process/reaper.js", import.meta.url)}";
+    try { for (;;) openSync("/dev/null", "r"); } catch {}
+    writeSync(1, String(liveGroups(${child.pid}, "none")));`;
+  const command = 'ulimit -n 256; exec "$0" --input-type=module -e "$1"';
+  const { stdout } = spawnSync("/bin/sh", ["-c", command, process.execPath, script], { encoding: "utf8" });
+  child.kill();
+  assert.is(stdout, String(child.pid));
 });
 
 test("a child exits when its parent is killed", async () => {
