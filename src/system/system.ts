@@ -18,7 +18,7 @@ const sinceStartMs = performance.now.bind(performance);
 /** The longest delay `wakeAfter` accepts. Node fires longer timeouts immediately. */
 export const maxWaitMs = 2 ** 31 - 1;
 
-/** Requests up to this size are served from a pool. */
+/** Requests for up to this many random bytes are served from a pool. */
 const maxPooledBytes = 12;
 const poolBytes = 6_000;
 

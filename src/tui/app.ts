@@ -53,7 +53,7 @@ export class Tui {
 
   /**
    * Runs until the user quits, and restores the terminal before resolving. Pass `isLive: false` if `source` reads from disk; the UI then
-   * keeps trying to connect to a running scheduler.
+   * keeps trying to connect to a running scheduler, unless `isOffline` is set.
    */
   async run(source: Source, isLive = true): Promise<void> {
     const stopped = new Promise<void>((resolve) => {
@@ -133,7 +133,7 @@ export class Tui {
     else this.#onPaste(input.text);
   }
 
-  /** Only text inputs accept pasted text, and only its first line. In a view, each character would trigger a shortcut. */
+  /** Only filters, search, and the palette accept a paste (its first line). In a view, each character would trigger a shortcut. */
   #onPaste(text: string): void {
     for (const key of text.replace(/[\r\n].*/s, "")) {
       const { kind } = this.#model.overlay;
