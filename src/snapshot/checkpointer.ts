@@ -290,7 +290,7 @@ export class Checkpointer {
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
     this.#lastBytes = bytes;
-    if (!this.#mustReplaceOlderSnapshot) this.#resetBackoff();
+    if (!isCompacting && !this.#mustReplaceOlderSnapshot) this.#resetBackoff();
     for (const listener of this.#listeners) listener();
     const isCopyRequired = isCompacting || this.#mustReplaceOlderSnapshot || journal.isCompactionDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.

@@ -329,4 +329,22 @@ test("prunes history when it expires, even if nothing is written for weeks", asy
   assert.equal(prunedAt, [startMs, startMs + 20 * 86_400_000 + 1]);
 });
 
+test("reclaimSpace() backs off and reports once if there's room for the checkpoint but not its copy", async () => {
+  const fixture = new Fixture();
+  const advance = async (ms: number): Promise<void> => {
+    await fixture.clock.advance(ms);
+    await fixture.idle();
+  };
+  fixture.change(3);
+  fixture.store.failCopy = true;
+  fixture.checkpointer.reclaimSpace();
+  await fixture.idle();
+  await advance(5_000);
+  fixture.store.failCopy = false;
+  await advance(5_000);
+  assert.equal([fixture.dropped, fixture.notices.length], [[], 1]);
+  await advance(5_000);
+  assert.equal(fixture.dropped, [4]);
+});
+
 test.run();
