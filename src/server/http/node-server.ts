@@ -376,25 +376,27 @@ export function currentCredentials(files: CredentialFiles, { clock, logger }: Cr
   };
 }
 
-/** Returns a function that calls `renew` if the files have changed since its last call. */
+/** Returns a function that calls `renew` if the files have changed since they were last loaded. */
 function createChangeCheck(
   files: CredentialFiles,
   renew: (credentials: Credentials) => void,
   logger: Logger,
 ): () => void {
   let seen = fingerprintFiles(files);
+  let hasFailed = false;
   return () => {
     const stamp = fingerprintFiles(files);
-    // The certificate and key are replaced separately, so a mismatch now may be resolved by the next check.
-    if (stamp !== seen) {
-      try {
-        renew(readCredentials(files));
-        logger.info({ certificate: files.certPath }, "Reloaded the TLS certificate");
-      } catch (error) {
-        logger.error({ err: error }, "Cannot load the new TLS certificate; still using the old one");
-      }
-      seen = stamp;
+    if (stamp === seen && !hasFailed) return;
+    try {
+      renew(readCredentials(files));
+      hasFailed = false;
+      logger.info({ certificate: files.certPath }, "Reloaded the TLS certificate");
+    } catch (error) {
+      // The next check may succeed: a read error can be transient, and the certificate and key are replaced separately.
+      hasFailed = true;
+      if (stamp !== seen) logger.error({ err: error }, "Cannot load the new TLS certificate; still using the old one");
     }
+    seen = stamp;
   };
 }
 

@@ -154,4 +154,21 @@ test("rejects a key that doesn't match the certificate", () => {
   }
 });
 
+test("retries a failed reload even if the files don't change again", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "kron-tls-"));
+  const files = { ...filesOf("server"), certPath: join(directory, "cert.pem") };
+  const clock = new VirtualClock();
+  let attempts = 0;
+  const renew = (): void => {
+    attempts += 1;
+    if (attempts === 1) throw new Error("EMFILE");
+  };
+  const stop = watchCredentials(files, renew, { clock, logger: quiet });
+  copyFileSync(pathOf("server"), files.certPath);
+  await clock.advance(60_000);
+  stop();
+  rmSync(directory, { recursive: true });
+  assert.is(attempts, 2);
+});
+
 test.run();
