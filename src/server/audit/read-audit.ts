@@ -261,9 +261,11 @@ export function findExpired(disk: Disk, directory: string, maxBytes: number): Ex
   return last === undefined ? undefined : { paths, end: lastRecordOf(disk, last) };
 }
 
-/** Deletes the files. Any that can't be deleted are picked up by the next pruning. */
+/** Deletes the files, oldest first. Stops at an error, since a gap would look like tampering. The next pruning picks up the rest. */
 export function removeExpired(disk: Disk, { paths }: ExpiredFiles): void {
-  for (const path of paths) ignoreErrors(() => disk.remove(path));
+  ignoreErrors(() => {
+    for (const path of paths) disk.remove(path);
+  });
 }
 
 /** Formats the `reason` of a pruning record. `expiredEnd` parses it, so the wording is part of the file format. */

@@ -264,4 +264,26 @@ test("detects the file being truncated or moved while the server is running", as
   }
 });
 
+test("pruning leaves no gap in the chain if the oldest file can't be deleted", async () => {
+  const disk = new SimDisk();
+  const remove = disk.remove.bind(disk);
+  disk.remove = (path) => {
+    if (path.endsWith("0001.jsonl")) throw new Error("EBUSY");
+    remove(path);
+  };
+  const { log } = openLog(disk, { maxBytes: 8_000 });
+  const fill = async (): Promise<void> => {
+    for (let count = 0; count < 50; count += 1) {
+      log.record(eventOf(`${count}`));
+      await log.flushed();
+    }
+  };
+  await fill();
+  assert.is(readAll(disk).summary.firstSeq, 1);
+  disk.remove = remove;
+  await fill();
+  await log.close();
+  assert.ok(readAll(disk).summary.firstSeq > 50);
+});
+
 test.run();
