@@ -435,7 +435,7 @@ export class ThrottledAuditLog implements AuditLog {
 
   record(event: AuditEvent): void {
     // A request whose token was revoked while it was open still has a role, so it isn't rate limited.
-    if (event.outcome !== "unauthorized" || event.role !== "none" || this.#limiter.take("unauthenticated").ok) {
+    if (event.role !== "none" || this.#limiter.take("unauthenticated").ok) {
       this.#log.record(event);
       return;
     }

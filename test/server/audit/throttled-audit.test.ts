@@ -53,4 +53,14 @@ test("flushes pending counts on close and never throttles authenticated requests
   assert.is(reasons.at(-1), "50 more requests without a valid token");
 });
 
+test("throttles unknown tokens that a follower rejects because it has no leader", async () => {
+  const disk = new SimDisk();
+  const { log, clock } = openLog(disk);
+  const throttled = new ThrottledAuditLog(log, clock);
+  for (let count = 0; count < 150; count += 1)
+    throttled.record({ ...unauthorized, outcome: "error", status: 409, reason: "not_leader" });
+  await throttled.close();
+  assert.is(readAll(disk).records.length, 101);
+});
+
 test.run();
