@@ -24,7 +24,7 @@ import type { KronEvents } from "../../engine/events/events.ts";
 import type { InterruptedRun } from "../../engine/execution/attempt.ts";
 import { writePrivateFile } from "../../ipc/endpoint.ts";
 import type { IpcMethod } from "../../ipc/methods.ts";
-import { voteName } from "../../journal/fs/files.ts";
+import { ignoreErrors, voteName } from "../../journal/fs/files.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
@@ -236,7 +236,7 @@ export class ServerNode {
     this.#phase = "running";
     writePrivateFile(join(dataDir, httpFileName), Buffer.from(`${this.#address}\n`));
     // `kron server status` must not try to contact a server that has exited.
-    this.#closers.push(() => rmSync(join(dataDir, httpFileName), { force: true }));
+    this.#closers.push(() => ignoreErrors(() => rmSync(join(dataDir, httpFileName))));
     const cluster = { http_addr: this.#address, node_id: this.#name, raft_addr: formatAddress(node.raft) };
     writePrivateFile(join(dataDir, clusterFileName), Buffer.from(`${JSON.stringify(cluster, null, 2)}\n`));
   }
