@@ -5,7 +5,10 @@ import type { State } from "../../core/state/state.ts";
 import type { JournalStartContext, LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
 
-/** Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. */
+/**
+ * Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. Assumes that the
+ * previous runtime had the same `durability`.
+ */
 function mayHaveLostEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
   if (isRunning && durability.kind === "everysec") return true;
   return disk.list(directory).some((name) => Number(/^kron\.aof\.torn-(\d+)/.exec(name)?.[1]) > atMs);

@@ -81,9 +81,8 @@ export async function readDirectory(
 }
 
 /**
- * Reads `directory` from its previous snapshot, for when a writer keeps changing the latest one. LMDB updates the latest snapshot in place,
- * whereas the previous one is only ever replaced atomically, and the journal retains everything after it. With `preferFullReplay`, or if
- * there's no previous snapshot, starts from entry 1 if the journal still has it.
+ * Reads `directory` from its previous snapshot, so that more of the journal is replayed. With `preferFullReplay`, or if there's no previous
+ * snapshot, starts from entry 1 if the journal still has it.
  *
  * Resolves to undefined if the data we need has been dropped or is damaged. Rejects like `readDirectory`.
  */

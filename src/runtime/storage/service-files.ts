@@ -34,7 +34,7 @@ export function checkNotReserved(directory: string): void {
   try {
     command = readFileSync(path, "utf8").trim();
   } catch {
-    // Any error other than a missing file will surface when the directory is opened.
+    // A reservation that can't be read is ignored.
     return;
   }
   const lockPath = join(directory, lockName);

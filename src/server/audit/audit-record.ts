@@ -40,7 +40,7 @@ export interface AuditEvent {
 
 /** A node's audit log. */
 export interface AuditLog {
-  /** Queues an event for writing. Never throws. */
+  /** Queues an event for writing. Must not be called after `close`. */
   record(event: AuditEvent): void;
   /** Resolves once all earlier events are on disk, or the write has failed. Never rejects. */
   flushed(): Promise<void>;
