@@ -12,7 +12,7 @@ import { event } from "../api/contract/server-schemas.ts";
 import type { Claim, HeartbeatResponse, ProgressReport, Report, ReportResult } from "../api/contract/work-api.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
 import type { Clock, Random } from "../ports.ts";
-import { isKronError } from "../primitives/errors.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import { isJsonValue } from "../primitives/exact-json.ts";
 import { HttpConnections } from "../system/net/http-connections.ts";
 import { systemRandom } from "../system/system.ts";
@@ -238,7 +238,13 @@ export class HttpWorkerTransport implements WorkerTransport {
   }
 
   async report(workerId: string, reports: readonly Report[], requestId: string): Promise<readonly ReportResult[]> {
-    return (await this.#calls.call("run.complete", { workerId, requestId, runs: reports }, this.#timeouts)).runs;
+    try {
+      return (await this.#calls.call("run.complete", { workerId, requestId, runs: reports }, this.#timeouts)).runs;
+    } catch (error) {
+      if (!isKronError(error, "KRON_OPTION_INVALID") || error.details?.option !== "token") throw error;
+      // The worker drops reports that fail with that code, but a token file may only be empty while it's being rewritten.
+      throw new KronError("KRON_UNAUTHORIZED", error.message, { cause: error });
+    }
   }
 
   canSend(result: unknown): boolean {

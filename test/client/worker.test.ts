@@ -159,4 +159,12 @@ test("rejects invalid options and task definitions immediately", () => {
   for (const create of invalid) assert.throws(create, (error: unknown) => error instanceof KronError);
 });
 
+test("still reports a result if the token function briefly returns an empty string", async () => {
+  const { double, reported } = await serve([run]);
+  const nextTokens: string[] = [];
+  const worker = createWorker(double, { token: () => nextTokens.pop() ?? "secret", logger: false });
+  await worker.task("mail", () => void nextTokens.push("")).runOnce();
+  assert.is(reported.length, 1);
+});
+
 test.run();
