@@ -201,9 +201,9 @@ class RetryLoop {
 
   /** Returns the response, or undefined if the request needs to be retried. */
   async #send(to: ServerAddress): Promise<ApiResponse | undefined> {
-    const { connections, token } = this.#deps;
+    const { connections } = this.#deps;
     const { method, isStream = false, lastEventId } = this.#request;
-    const bearer = await token();
+    const bearer = await this.#token();
     const body = this.#body;
     const headers = {
       // Keeps the server from mistaking this client for Kron for Python, which sends no `User-Agent`.
@@ -239,6 +239,19 @@ class RetryLoop {
     } finally {
       attempt.end();
     }
+  }
+
+  /** A token function may hang, so the request's deadline and signal apply to it too. */
+  #token(): ReturnType<HttpLinkDeps["token"]> {
+    const signal = this.#signal;
+    signal.throwIfAborted();
+    const token = this.#deps.token();
+    if (typeof token !== "object") return token;
+    return new Promise((resolve, reject) => {
+      const abort = (): void => reject(signal.reason);
+      signal.addEventListener("abort", abort);
+      void token.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+    });
   }
 
   get #path(): string {

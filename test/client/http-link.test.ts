@@ -10,6 +10,7 @@ import type { Clock } from "../../src/ports.ts";
 import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { HttpConnections } from "../../src/system/net/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
@@ -366,6 +367,15 @@ test("a request fails at its deadline or when its signal aborts", async () => {
   controller.abort();
   assert.is((await pending).code, "KRON_CANCELLED");
   assert.is((await failureOf(link.request({ ...get, signal: controller.signal }))).code, "KRON_CANCELLED");
+});
+
+test("the deadline covers a token function that never resolves", async () => {
+  const deps = { addresses: parseAddresses("127.0.0.1:1"), connections: new HttpConnections(), random: systemRandom() };
+  const virtual = new VirtualClock();
+  const link = new HttpLink({ ...deps, clock: virtual, token: () => new Promise(() => undefined) });
+  const failure = failureOf(link.request(post));
+  await virtual.advance(deadlineMs);
+  assert.is((await Promise.race([failure, undefined]))?.code, "KRON_DEADLINE");
 });
 
 test.run();
