@@ -190,7 +190,7 @@ export class TaskWorker {
     this.#fillSlots();
   }
 
-  /** Claims one run, if one becomes due within `waitMs`. Resolves once the server has acknowledged its result. */
+  /** Claims one run, if one becomes due within `waitMs`. Resolves once the server has acknowledged its result, or `stop` gives up. */
   async workOnce(waitMs: number): Promise<boolean> {
     const { signal } = this.#stopped;
     try {
@@ -261,6 +261,7 @@ export class TaskWorker {
     const abandoned = [...this.#runs.values()];
     const unsent = this.#unacknowledgedCount;
     this.#stopped.abort();
+    this.#conditions.check();
     for (const cancel of [this.#cancelHeartbeat, this.#cancelLeaseWatch, ...abandoned.map((run) => run.cancelWait)])
       cancel?.();
     await transport.close();
@@ -273,7 +274,9 @@ export class TaskWorker {
   }
 
   #whenDone(): Promise<void> {
-    return this.#conditions.when(() => this.#runs.size === 0 && this.#unacknowledgedCount === 0);
+    return this.#conditions.when(
+      () => this.#stopped.signal.aborted || (this.#runs.size === 0 && this.#unacknowledgedCount === 0),
+    );
   }
 
   /**

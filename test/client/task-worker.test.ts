@@ -492,4 +492,15 @@ test("sends progress that was recorded during a heartbeat a second later", async
   await worker.stop(1_000);
 });
 
+test("workOnce() resolves when a shutdown abandons its run", async () => {
+  const { clock, server, worker } = rig();
+  server.offer("mail");
+  const working = worker.workOnce(1_000);
+  await clock.settle();
+  const stopping = worker.stop(0).catch(codeOf);
+  await clock.advance(10_000);
+  assert.is(await stopping, "KRON_SHUTDOWN_TIMEOUT");
+  assert.is(await Promise.race([working, "pending"]), true);
+});
+
 test.run();
