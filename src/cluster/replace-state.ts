@@ -332,6 +332,7 @@ export class SnapshotOffers implements SnapshotSource {
     this.#cancel?.();
     this.#offer = undefined;
     this.#index = Number.POSITIVE_INFINITY;
-    removeIfExists(disk, join(directory, offerName));
+    // This also runs from a timer, where an error would crash the process. The next offer overwrites a leftover copy.
+    ignoreErrors(() => removeIfExists(disk, join(directory, offerName)));
   }
 }

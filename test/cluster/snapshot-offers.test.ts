@@ -1,0 +1,27 @@
+import * as assert from "uvu/assert";
+import { SnapshotOffers } from "../../src/cluster/replace-state.ts";
+import { createFile } from "../../src/journal/fs/files.ts";
+import type { SnapshotBackend } from "../../src/ports.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { SimDisk } from "../support/sim-disk.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("snapshot offers");
+
+test("an offer expires without throwing if its copy can't be deleted", async () => {
+  const [clock, disk] = [new VirtualClock(), new SimDisk()];
+  disk.createDirectory("/data");
+  const copyTo = async (path: string): Promise<void> => createFile(disk, path, Buffer.from("snapshot"));
+  const backend = { kind: "file", copyTo } as SnapshotBackend;
+  const snapshots = { checkpoint: async () => undefined as never, snapshotIndex: 7 };
+  const offers = new SnapshotOffers({ directory: "/data", disk, clock, backend, snapshots });
+  await offers.offer(1);
+  assert.is(offers.firstNeededIndex, 8);
+  disk.remove = () => {
+    throw Object.assign(new Error("I/O error"), { code: "EIO" });
+  };
+  await clock.advance("1h");
+  assert.is(offers.firstNeededIndex, Number.POSITIVE_INFINITY);
+});
+
+test.run();
