@@ -69,8 +69,8 @@ export interface FinishedRun extends HistoryRow {
   readonly group?: string | undefined;
   readonly isOneShot: boolean;
   /**
-   * In its logged form, or undefined if there's none. If it comes from a recurring timer and is over about 250 bytes, it's only stored for
-   * dead runs.
+   * In its logged form, or undefined if there's none. If it comes from a recurring timer and isn't packed (see `payload-table.ts`), it's
+   * only stored for dead runs.
    */
   readonly payload: unknown;
   /** Whether the payload belongs to this run rather than to its timer. */
