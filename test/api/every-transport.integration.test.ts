@@ -262,7 +262,8 @@ test("the kron: ID prefix is reserved on every transport", async () => {
   using client = new Client(rig.address, { token: adminToken, tenant: "reserved" });
   for (const transport of [embedded, attached.tenant("reserved"), client] as Client[]) {
     // Generated IDs normally start with the task name, but these names would make an invalid ID.
-    for (const task of ["kron", "kron:x", "a␟b"]) match((await transport.enqueue(task)).timerId, /^job:/);
+    for (const task of ["kron", "kron:x"]) match((await transport.enqueue(task)).timerId, /^job:/);
+    is(await codeOf(() => transport.enqueue("a␟b")), "KRON_OPTION_INVALID");
     is(await codeOf(() => transport.enqueue("kron", null, { id })), "KRON_ID_INVALID");
     is(await codeOf(() => transport.enqueue([{ task: "other", id }])), "KRON_ID_INVALID");
     is(await codeOf(() => transport.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");

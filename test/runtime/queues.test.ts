@@ -143,6 +143,15 @@ test("a tenant counts and pauses only its own jobs, and can't change shared limi
   await kron.shutdown();
 });
 
+test("a task name can't refer to another tenant's queue", async () => {
+  const kron = createKron();
+  await kron.start();
+  const globex = kron.tenant("globex");
+  is(await codeOf(() => globex.enqueue("acme␟mail")), "KRON_OPTION_INVALID");
+  is(await codeOf(() => globex.enqueue("mail", null, { onDead: "acme␟mail" })), "KRON_OPTION_INVALID");
+  await kron.shutdown();
+});
+
 test("clear() cancels pending jobs with a history entry each, and leaves everything else alone", async () => {
   const kron = createKron();
   kron.task("doomed", { retry: false }, fail);

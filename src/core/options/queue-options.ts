@@ -1,7 +1,6 @@
 /** The public options of a queue, and the declarations that a process builds from its `queue()` and `task()` calls. */
 
 import { describe, quote } from "../../primitives/describe.ts";
-import { tenantSeparator } from "../model/ids.ts";
 import {
   mapLimits,
   maxQueueLimit,
@@ -41,9 +40,7 @@ const optionNames: ReadonlySet<string> = new Set([...queueLimitNames, "retry", "
 
 /** Validates a queue's name, which follows the same rules as a task's. Throws `KRON_OPTION_INVALID`. */
 export function parseQueueName(value: unknown, label = "the queue name"): string {
-  const name = parseTaskName(value, label);
-  if (!name.includes(tenantSeparator)) return name;
-  throw optionError(label, `Expected ${label} not to contain the tenant separator, got ${describe(name)}`);
+  return parseTaskName(value, label);
 }
 
 /** Parses the limits among `options`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
@@ -164,7 +161,7 @@ export class QueueDefinitions {
         const message = `Task ${quote(task)} is in queue ${quote(name)}, so it can't have its own concurrency or rate`;
         throw optionError("queue", message, "Set the limits on the queue");
       }
-      this.define(parseQueueName(name, "the name of a task with limits"), { limits, defaults: {} });
+      this.define(name, { limits, defaults: {} });
     }
     this.ensureRegistered(name);
     this.#byName.get(name)?.tasks.push(task);

@@ -11,6 +11,7 @@ import {
   isolations,
   type TargetSpec,
 } from "../model/definition.ts";
+import { tenantSeparator } from "../model/ids.ts";
 import { checkPayload, copyPayload } from "../model/payload.ts";
 import { isEnvReference } from "../views/redact.ts";
 import {
@@ -211,9 +212,12 @@ const parsers: Readonly<
   task: ({ task }, labelFor) => ({ kind: "task", task: parseTaskName(task, labelFor("task")) }),
 };
 
-/** Validates a task name: 1 to 200 characters, with no control characters. Throws `KRON_OPTION_INVALID`. */
+/** Validates a task name: 1 to 200 characters, with no control characters or `tenantSeparator`. Throws `KRON_OPTION_INVALID`. */
 export function parseTaskName(value: unknown, label: string): string {
   const name = parseArgument(parseNonEmptyString(value, label, maxTaskNameLength), label);
+  // A task's name is its default queue key, so the separator would make it refer to another tenant's queue.
+  if (name.includes(tenantSeparator))
+    throw optionError(label, `Expected ${label} not to contain the tenant separator, got ${describe(name)}`);
   if (unsafeCharacterAt(name) < 0) return name;
   throw optionError(label, `Expected ${label} to have no control characters, got ${describe(name)}`);
 }
