@@ -139,9 +139,10 @@ class HealthMonitor {
       if (isUnchanged && this.#issues.open.every(({ check }) => clearedByWrites.has(check)))
         this.#scheduleRecheck(weakContext);
       else {
-        this.check(context, undefined, new Deadline(0)).catch((err: unknown) =>
-          context.engine.logger.debug({ err }, "Failed to repeat the health checks"),
-        );
+        this.check(context, undefined, new Deadline(0)).catch((err: unknown) => {
+          context.engine.logger.debug({ err }, "Failed to repeat the health checks");
+          this.#scheduleRecheck(weakContext);
+        });
       }
     };
     this.#cancelRecheck = systemClock().wakeAfter(recheckIntervalMs, recheck, false);
