@@ -1,5 +1,5 @@
 /**
- * Response types for the dashboard's queries: `overview`, `timeline`, `timer.table`, `failure.list`, `run.explain` and `process.list`.
+ * Response types for the dashboard's queries, such as `overview`, `timeline` and `timer.table`.
  *
  * Responses contain only data, and the UI supplies the wording. IDs are relative to the tenant, unless a query covers all tenants. Times
  * are epoch milliseconds. Unless noted, a missing property means "unknown" or "none", and values aren't estimates.

@@ -215,7 +215,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
       yield chunk;
       chunk = [];
     }
-    // An ID appears twice if its timer was removed and recreated during the scan.
+    // An ID can appear twice if its timer was evicted, or removed and recreated, during the scan.
     if (id === undefined || id === last) continue;
     last = id;
     const timerIndex = timers.indexOf(id);

@@ -22,8 +22,8 @@ const pendingPhases: readonly Phase[] = ["waiting", "scheduled", "retrying", "pa
 const batchSize = 1_000;
 
 /**
- * Cancels a queue's pending and paused jobs, or removes its dead ones. Running jobs, recurring timers, and jobs enqueued since the call
- * are left alone.
+ * Cancels a queue's pending and paused jobs, or removes its dead ones. Running jobs, recurring timers, and jobs enqueued after the scan
+ * starts are left alone.
  */
 export async function clearQueue(context: QueryContext, input: InputOf<"queue.clear">): Promise<QueueClearResult> {
   const phases = input.state ?? pendingPhases;

@@ -1,5 +1,5 @@
 /**
- * Implements `runtime.metrics`: metrics for the engine, each recurring timer, and each task. Jobs only count toward their task, because a
+ * Implements `runtime.metrics`: metrics for the engine, each recurring timer, and each task. Jobs have no series of their own, because a
  * series per job ID would explode Prometheus's cardinality.
  */
 
