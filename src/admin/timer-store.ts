@@ -9,6 +9,7 @@ import { fromLoggedPayload } from "../core/model/payload.ts";
 import type { StoredTimer } from "../core/plan/sync-plan.ts";
 import type { State } from "../core/state/state.ts";
 import type { LoggedMark } from "../core/state/sync-marks.ts";
+import { stateOfTombstone } from "../core/state/tombstones.ts";
 import type { TimerRow } from "../core/views/views.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 
@@ -28,6 +29,8 @@ export interface OpenStore extends TimerStore {
   readonly caller: Caller;
   /** How many calls to make concurrently. */
   readonly concurrency: number;
+  /** Returns the IDs that are in use, including by finished jobs that have been evicted. A cancelled timer's ID is free. */
+  findExisting(ids: ReadonlySet<string>): Promise<ReadonlySet<string>>;
 }
 
 /** The limit over a connection to a running scheduler. */
@@ -87,7 +90,15 @@ export function runtimeTimerStore(client: Caller): OpenStore {
 /** Creates a store that reads `state` directly, so it can compare secrets. Without a `client`, it supports only dry runs. */
 export function offlineTimerStore(state: State, client: Caller = { call: rejectCall, stream: rejectCall }): OpenStore {
   const reads = { find: async (id: string) => findInState(state, id), marks: async () => state.syncMarks.all };
-  return createOpenStore(client, reads, maxConcurrentChanges);
+  const findExisting = async (ids: ReadonlySet<string>) => new Set([...ids].filter((id) => isInUse(state, id)));
+  return { ...createOpenStore(client, reads, maxConcurrentChanges), findExisting };
+}
+
+function isInUse({ timers, tombstones }: State, id: string): boolean {
+  const timerIndex = timers.indexOf(id);
+  if (timerIndex !== undefined) return timers.status.get(timerIndex) !== Status.CANCELLED;
+  const tombstone = tombstones.get(id);
+  return tombstone !== undefined && stateOfTombstone(tombstone) !== "cancelled";
 }
 
 function rejectCall(): never {
@@ -101,7 +112,8 @@ function createOpenStore(caller: Caller, reads: Pick<TimerCalls, "find" | "marks
     schedule: (id, options) => caller.call("timer.schedule", { id, options: { ...options }, isDeclared: true }),
     cancel: (id) => caller.call("timer.cancel", { id }),
   };
-  return { ...timerStore(calls, concurrency), caller, concurrency };
+  const store = timerStore(calls, concurrency);
+  return { ...store, caller, concurrency, findExisting: async (ids) => new Set((await store.getTimers(ids)).keys()) };
 }
 
 function createRemoteFinder(caller: Caller): TimerCalls["find"] {
@@ -117,7 +129,7 @@ export function toStoredTimer(row: TimerRow | null): StoredTimer | undefined {
   return { id, definition, anchorMs, payload: timer.payload, tags, group, isCancelled, hasRedactedSecrets: true };
 }
 
-/** Like `toStoredTimer`, but reads from `state`, so secrets are included. */
+/** Like `toStoredTimer`, but reads from `state`, so secrets are included and evicted jobs aren't found. */
 function findInState({ timers, definitions }: State, id: string): StoredTimer | undefined {
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined) return undefined;

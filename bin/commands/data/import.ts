@@ -57,7 +57,7 @@ function importInto(
   let existingIds: ReadonlySet<string> | undefined;
   const remaining = new Set(timers);
   return withTimerStore(context, isDryRun, async (store) => {
-    existingIds ??= new Set((await store.getTimers(new Set(timers.map(({ id }) => id)))).keys());
+    existingIds ??= await store.findExisting(new Set(timers.map(({ id }) => id)));
     const existing = existingIds;
     if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing]);
     // Queues go first, or a paused queue's jobs could start.

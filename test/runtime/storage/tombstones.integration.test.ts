@@ -1,5 +1,7 @@
 /** Tombstones on disk, with the default limits. */
 
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { equal, is } from "uvu/assert";
 import { VirtualClock } from "../../../src/testing.ts";
 import { kronJson } from "../../bin/command-line.ts";
@@ -27,6 +29,12 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   await kron.checkpoint();
   await kron.shutdown();
   is(kronJson(["doctor", "--data-dir", dataDir, "--now", "2026-01-01T01:00:00Z"]).problemCount, 0);
+  // An offline import sees the conflict too.
+  const file = join(dataDir, "export.jsonl");
+  const line = { kind: "timer", id: "mail:7", options: { after: "1h", task: "mail" } };
+  writeFileSync(file, `{"kind":"export","format":1}\n${JSON.stringify(line)}\n`);
+  const importArgs = ["import", file, "--data-dir", dataDir, "--on-conflict", "skip"];
+  equal([kronJson([...importArgs, "--dry-run"]).skipped, kronJson(importArgs).skipped], [1, 1]);
   await clock.advance("29d");
   kron = await open();
   const again = await kron.enqueue("mail", 7, { id: "mail:7" });
