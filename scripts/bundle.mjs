@@ -73,8 +73,8 @@ for (const name of publicEntries) {
 for (const path of commonJsFiles) copyFileSync(path, `lib/${basename(path)}`);
 
 // File tracers, such as the one behind Next.js's standalone output, only copy what they can find statically. Kron starts its threads and
-// processes by path and resolves lmdb and pg at run time, so we list them in a file that the main entry refers to but never loads. `require.resolve`
-// is the one form that both Turbopack and @vercel/nft follow into a file's own dependencies.
+// processes by path and resolves lmdb and pg at run time, so we list them in a file that the main entry refers to but never loads.
+// `require.resolve` is the one form that both Turbopack and @vercel/nft follow into a file's own dependencies.
 const tracedFiles = [...programEntries, ...commonJsFiles].map((path) => `./${basename(path)}`);
 // lmdb computes the name of its native binary. Only the package for the build machine's platform is installed, so only that one is copied.
 const { optionalDependencies } = JSON.parse(readFileSync("../node_modules/lmdb/package.json", "utf8"));
