@@ -160,8 +160,12 @@ function resolveSettings(
     runuser: runuser ?? "runuser",
     localUsers,
     homeOf: createHomeLookup(localUsers),
-    isDirectory: (path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true,
+    isDirectory,
   };
+}
+
+function isDirectory(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
 }
 
 /** Reads each user's home directory from /etc/passwd. */
@@ -302,14 +306,15 @@ function readCrontabSources(
       ];
     }
     const path = resolve(file);
-    if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return [readCrontabFile(path, isSystem)];
-    // Like cron, skip names with a dot, which are backups or package manager leftovers.
-    const present = readdirSync(path).filter((name) => /^[\w-]+$/.test(name));
+    if (!isDirectory(path)) return [readCrontabFile(path, isSystem)];
+    const present = readdirSync(path);
+    // Like cron, skip subdirectories, and names with a dot, which are backups or package manager leftovers.
+    const crontabs = present.filter((name) => /^[\w-]+$/.test(name) && !isDirectory(join(path, name)));
     const deleted = importedSources.filter(
       (name) => dirname(name) === `crontab ${path}` && !present.includes(basename(name)),
     );
     return [
-      ...present.sort().map((name) => readCrontabFile(join(path, name), isSystem)),
+      ...crontabs.sort().map((name) => readCrontabFile(join(path, name), isSystem)),
       ...deleted.map((name) => ({ text: "", name, isSystem, hasStableName: true })),
     ];
   });

@@ -1,4 +1,4 @@
-import { chmodSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
@@ -154,6 +154,23 @@ test("treats each file in a directory as a separate crontab", () => {
   );
   rmSync(join(directory, "a"));
   assert.match(kron(importArgs(fixture, directory)).stdout, /done: 1 unchanged(.|\n)*prune\s+cron:sync\.sh$/m);
+});
+
+test("importing a directory keeps the timers from a file that it skips", () => {
+  const fixture = createFixture("");
+  const directory = scratchDirectory();
+  const file = join(directory, "app.cron");
+  writeFileSync(file, "@daily sync.sh\n");
+  for (const path of [file, directory]) assert.is(kron(importArgs(fixture, path)).exitCode, 0);
+  const { timers } = kronJson(["timer", "list", "--state", "scheduled", "--data-dir", fixture.dataDir]);
+  assert.is((timers as unknown[]).length, 1);
+});
+
+test("importing a directory skips its subdirectories", () => {
+  const directory = scratchDirectory();
+  mkdirSync(join(directory, "disabled"));
+  writeFileSync(join(directory, "a"), "@daily sync.sh\n");
+  assert.match(kron(importArgs(createFixture(""), directory)).stdout, /done: 1 created/);
 });
 
 test("--as-config prints an equivalent config", () => {
