@@ -7,6 +7,7 @@ import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync } from "
 import { homedir } from "node:os";
 import { join, sep } from "node:path";
 import { hasEndpoint } from "../../src/admin/presence.ts";
+import type { Config } from "../../src/config/read-config.ts";
 import { currentUid, dataDirectory } from "../../src/journal/fs/ownership.ts";
 import { shellQuote } from "../../src/text/shell.ts";
 import type { CommandContext } from "../context.ts";
@@ -28,6 +29,12 @@ export interface InstalledService {
 export function unitDirectory(isUser: boolean): string {
   if (!isUser) return "/etc/systemd/system";
   return join(process.env.XDG_CONFIG_HOME || join(homedir(), ".config"), "systemd", "user");
+}
+
+/** Switches `context` to the configuration's data directory. If none is configured, an installed service's may be used instead. */
+export function withConfiguredDirectory(context: CommandContext, { dataDir, layers }: Config): CommandContext {
+  const configured = { ...context, dataDir };
+  return layers.has("dataDir") || context.store !== undefined ? configured : withServiceDirectory(configured);
 }
 
 /** Switches `context` from the default data directory to a service's, if `chooseService` finds one. Prints which directory is in use. */

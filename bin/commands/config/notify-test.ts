@@ -4,6 +4,7 @@ import { sendTestNotifications, waitForDeliveries } from "../../../src/admin/tes
 import { callOperation } from "../../../src/api/contract/call-operation.ts";
 import { loadCommandConfig } from "../../connect/command-config.ts";
 import { tryRuntime, withStorage } from "../../connect/connect.ts";
+import { withConfiguredDirectory } from "../../connect/installed-services.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
@@ -12,7 +13,7 @@ import { printable } from "../../format/printable.ts";
 /** Sends the alerts through the runtime, or from this process if none is running. Exits with 1 if any alert isn't delivered. */
 export async function notifyTest(context: CommandContext, options: Options<"config">): Promise<ExitCodeValue> {
   const config = await loadCommandConfig(context, options);
-  const configuredContext = { ...context, dataDir: config.dataDir };
+  const configuredContext = withConfiguredDirectory(context, config);
   const runtimeResult = await tryRuntime(configuredContext, async ({ client }) => {
     const waitFor = (id: string) => callOperation(client, "run.wait", { id }, { deadlineMs: 0 });
     return await waitForDeliveries(await client.call("notify.test", {}), waitFor);

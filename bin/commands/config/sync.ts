@@ -6,7 +6,7 @@ import { redactValue } from "../../../src/core/views/redact.ts";
 import { truncateText } from "../../../src/primitives/describe.ts";
 import type { Tone } from "../../../src/text/palette.ts";
 import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
-import { withServiceDirectory } from "../../connect/installed-services.ts";
+import { withConfiguredDirectory } from "../../connect/installed-services.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { formatJson } from "../../format/output.ts";
@@ -62,10 +62,7 @@ export async function sync(
     const message = `${config.file} declares no timers, so --prune would cancel all of its existing ones`;
     throw new CommandError(ExitCode.USAGE, message, "If that's what you want, add --allow-empty");
   }
-  const configured = { ...baseContext, dataDir: config.dataDir };
-  const context =
-    config.layers.has("dataDir") || baseContext.store !== undefined ? configured : withServiceDirectory(configured);
-  return await syncConfig(context, config, options);
+  return await syncConfig(withConfiguredDirectory(baseContext, config), config, options);
 }
 
 /** Syncs the timers with a configuration and prints the steps. `extraFields` are added to the JSON output. */

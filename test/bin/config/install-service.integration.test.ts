@@ -199,6 +199,9 @@ test("commands default to the installed service's data directory and print a not
   await run(directory, "sync");
   const { timers } = kronJson(["timer", "list", "--data-dir", dataDir]) as { timers: { id: string }[] };
   assert.equal([timers.map(({ id }) => id), existsSync(join(elsewhere, ".kron"))], [["a", "backup"], false]);
+  const notifyTest = new KronProcess(["notify", "test"], { cwd: elsewhere, env });
+  await notifyTest.exited();
+  assert.match(notifyTest.stderr, `note: using ${dataDir},`);
   mkdirSync(join(elsewhere, ".kron"), { mode: 0o700 });
   assert.match(await run(elsewhere, ...add), /^note: using \S+\.kron; add --data-dir .* for the kron service$/m);
 });
