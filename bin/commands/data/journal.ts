@@ -79,12 +79,13 @@ export async function journalDump(
   let next = parseCountOption(options.from, "--from", 1, 1, unlimited);
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, location) => {
-    if (index > to || count >= limit) return false;
+    if (next > to || count >= limit) return false;
     // A gap means that entries were compacted away, possibly during this dump. A leading gap only matters with `--from`.
     if (index > next && (options.from !== undefined || next > 1)) {
       const dropped = `entries ${next} to ${index - 1} are no longer in the journal`;
       output.message(`kron: ${dropped}; they were compacted into a snapshot`);
     }
+    if (index > to) return false;
     next = index + 1;
     count += 1;
     output.jsonLine(entryJson(index, term, entry, location));

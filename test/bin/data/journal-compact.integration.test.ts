@@ -133,6 +133,8 @@ test("journal dump starts at the oldest remaining entry and reports requested en
     const early = kron(["journal", "dump", "--from", "1", "--limit", "1", "--data-dir", directory]);
     assert.is(early.exitCode, 0);
     assert.ok(early.stderr.startsWith(`kron: entries 1 to ${first - 1} are no longer in the journal`), early.stderr);
+    const gone = kron(["journal", "dump", "--from", "1", "--to", "1", "--data-dir", directory]);
+    assert.equal([gone.stdout, gone.stderr], ["", early.stderr]);
     const last = all.at(-1) ?? 0;
     const { stdout, stderr } = kron(["journal", "dump", "--from", String(last), "--data-dir", directory]);
     assert.equal([stdout.split("\n").length, stderr], [2, ""]);
