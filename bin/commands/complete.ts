@@ -330,9 +330,8 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
  * Completion scripts, keyed by shell. Each one calls `kron __complete`, whose first line of output is a directive: `files` and
  * `directories` tell the shell to list paths itself, and `more` suppresses the trailing space.
  */
-
 const scripts: Readonly<Record<string, string>> = {
-  // Requires bash 3.2. Bash splits words at `:` and `=` and keeps their quotes, so we pass it the whole line and return quoted candidates.
+  // Requires bash 3.2. Bash splits words at `:` and `=` and keeps their quotes, so Kron parses the whole line and quotes the candidates.
   bash: `# bash completion for kron. To enable it, run: source <(kron completion bash)
 _kron() {
   local kind typed line found=-f
