@@ -32,7 +32,8 @@ export const ERROR_CODES = {
    */
   KRON_BACKLOG_FULL: "too many changes are waiting to be written to disk",
   /**
-   * - **When**: `kron backup` or `kron restore` fails. The message gives the reason, and nothing is left at the destination.
+   * - **When**: For example, `kron backup` or `kron restore` can't verify what it wrote. The message gives the reason, and nothing is
+   *   left at the destination.
    * - **What to do**: Follow the hint, or run `kron doctor` on the source.
    */
   KRON_BACKUP_FAILED: "a backup couldn't be written or restored",
@@ -71,7 +72,8 @@ export const ERROR_CODES = {
   /**
    * - **When**: A change kept losing to concurrent changes to the same timer, or `Client.schedule()` with `ifAbsent` found an existing
    *   timer. It's also a handler's abort reason when its run is cancelled or replaced, and the error from overlapping `advance()` calls on
-   *   a virtual clock. In a cluster, you also get it if a node can't be removed or leadership can't be transferred.
+   *   a virtual clock. You also get it if a token's name is taken, if you run a cluster command outside a cluster, or if a node can't be
+   *   removed or leadership can't be transferred.
    * - **What to do**: Check `status(id)` and try again. In tests, await each `advance()`.
    */
   KRON_CONFLICT: "a concurrent change got in the way",
