@@ -160,10 +160,11 @@ export class EngineHost {
     let opened: EngineComponents;
     const isReplica = (): boolean => (opened.journal.cluster?.()?.view().nodes.length ?? 1) > 1;
     const hasOwnFiles = deps.isTemporary !== true && settings.disk === undefined;
-    const origin = hasOwnFiles ? directoryOrigin(directory, isReplica) : undefined;
+    let origin: DataOrigin | undefined;
     try {
       // 1. Lock the log, which is either in the directory or in a database.
       const log = await opener.lock(deps.lockJournal ?? lockLocalJournal);
+      if (hasOwnFiles) origin = directoryOrigin(directory, isReplica);
       // 2. Load the state from the snapshot.
       const snapshot = await opener.loadSnapshot(log);
       // 3. Create the engine and its runners.

@@ -7,6 +7,7 @@ import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DataOrigin } from "../../engine/maintenance/inherited-hooks.ts";
 import { ignoreErrors } from "../../journal/fs/files.ts";
+import { KronError, messageOf } from "../../primitives/errors.ts";
 
 const originName = "kron.origin";
 
@@ -15,16 +16,25 @@ export function markAsCopy(directory: string): void {
   writeFileSync(join(directory, originName), "restored\n", { mode: 0o600, flush: true });
 }
 
-/** `isReplica` returns whether other nodes share the log. If so, the cluster is the original, even if this node's files were moved. */
+/**
+ * `isReplica` returns whether other nodes share the log. If so, the cluster is the original, even if this node's files were moved.
+ * Throws `KRON_DIR_UNUSABLE` if `kron.origin` exists but can't be read.
+ */
 export function directoryOrigin(directory: string, isReplica: () => boolean): DataOrigin {
   const path = join(directory, originName);
   const inode = (): string => `${statSync(path, { bigint: true }).ino}\n`;
   let state: "unmarked" | "copy" | "original" = "unmarked";
-  ignoreErrors(() => {
+  try {
     const content = readFileSync(path, "utf8");
     // A crash while claiming leaves the file empty.
     if (content !== "") state = content === inode() ? "original" : "copy";
-  });
+  } catch (cause) {
+    // Guessing would either call the original's hooks from a copy, or remove them from the original.
+    if ((cause as NodeJS.ErrnoException).code !== "ENOENT") {
+      const hint = "Check the disk and the file's permissions. If this directory isn't a copy, you can delete the file";
+      throw new KronError("KRON_DIR_UNUSABLE", `Cannot read ${path}: ${messageOf(cause)}`, { cause, hint });
+    }
+  }
   return {
     isCopy: () => state === "copy" && !isReplica(),
     claim() {

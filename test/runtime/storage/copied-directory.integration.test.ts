@@ -1,6 +1,6 @@
 /** A copy of the data doesn't contact the original's webhooks and heartbeats. */
 
-import { cpSync, renameSync, rmSync } from "node:fs";
+import { cpSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is } from "uvu/assert";
 import type { KronOptions } from "../../../src/index.ts";
@@ -88,6 +88,19 @@ test("a renamed directory, or a copy without kron.origin, keeps everything", asy
   rmSync(join(copy, "kron.origin"));
   renameSync(original, join(root, "renamed"));
   for (const dataDir of [copy, join(root, "renamed")]) equal(await hooksAfterFailure(createApp({ dataDir })), retained);
+});
+
+test("a copy doesn't start as the original while kron.origin is unreadable", async () => {
+  const { original, copy } = await createOriginal();
+  cpSync(original, copy, { recursive: true });
+  const path = join(copy, "kron.origin");
+  rmSync(path);
+  mkdirSync(path);
+  await using kron = createApp({ dataDir: copy });
+  is(await kron.start().catch(({ code }) => code), "KRON_DIR_UNUSABLE");
+  rmSync(path, { recursive: true });
+  cpSync(join(original, "kron.origin"), path);
+  equal(await hooksAfterFailure(createApp({ dataDir: copy })), removed);
 });
 
 test("a copy doesn't retry a delivery that was failing", async () => {
