@@ -180,9 +180,10 @@ for (const hasLeader of [true, false]) {
     if (leader !== undefined) await stop(leader);
   });
 
-  test(`import crontab --prune drops a timer from an earlier import, ${mode}`, async () => {
+  test(`import crontab drops a timer from an earlier import only with --prune, ${mode}`, async () => {
     const { store, leader } = await open("crontab");
     run(store, "import", "crontab", writeFile("pruned", "0 0 1 1 * echo one\n0 0 2 1 * echo two\n"));
+    run(store, "import", "crontab", writeFile("pruned", "0 0 1 1 * echo one\n"));
     is(activeIds(store).length, 2);
     run(store, "import", "crontab", writeFile("pruned", "0 0 1 1 * echo one\n"), "--prune");
     is(activeIds(store).length, 1);

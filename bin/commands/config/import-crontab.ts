@@ -38,7 +38,7 @@ import { readMarks, withTimerStore } from "./timer-store.ts";
 /** If the directory service takes longer than this, the user is treated as unknown. */
 const getentTimeoutMs = 30_000;
 
-/** If neither `--prune` nor `--no-prune` is given, we prune, except for a crontab from standard input or on a cluster node. */
+/** If neither `--prune` nor `--no-prune` is given, we prune, except with standard input, a PostgreSQL store, or a cluster. */
 type ImportCrontabOptions = SyncOptions &
   Options<"home" | "prefix", "user" | "system" | "skipInvalid" | "asConfig"> & { readonly users?: OtherUsersPolicy };
 
@@ -78,8 +78,9 @@ export async function importCrontab(
   for (const conversion of conversions) {
     const { source, timers, problems, differences } = conversion;
     const config = { ...parseConfigTimers(toConfigTimers(timers), undefined, recurrences), source: source.name };
-    // In a cluster, the same name may refer to a different crontab on each node.
-    const isSameCrontab = source.hasStableName && !existsSync(join(context.dataDir, voteName));
+    // When machines share their timers, the same name may refer to a different crontab on each one.
+    const isShared = context.store !== undefined || existsSync(join(context.dataDir, voteName));
+    const isSameCrontab = source.hasStableName && !isShared;
     // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
     const prune = (options.prune ?? isSameCrontab) && problems.length === 0;
     const fields = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };

@@ -110,7 +110,7 @@ function addImportCommands(program: KronCommand): void {
     .option("--prefix <text>", "Prefix for timer IDs (default: cron:)")
     .option(
       "--no-prune",
-      "Keep timers whose entries were removed (the default for standard input and on cluster nodes)",
+      "Keep timers whose entries were removed (the default with standard input, --store, or a cluster)",
     )
     .option("--skip-invalid", "Skip invalid lines instead of failing")
     .option("--as-config", "Print a kron.config.json instead of importing")
