@@ -8,7 +8,7 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
@@ -477,8 +477,11 @@ export class Preload {
     if (existsSync(this.#original)) return this.#original;
     try {
       if (this.#copy !== undefined && existsSync(this.#copy)) return this.#copy;
+      this.close();
       this.#copy = join(mkdtempSync(join(tmpdir(), "kron-")), "app-preload.cjs");
-      writeFileSync(this.#copy, this.#text);
+      // A failed write must not leave a partial file for the next call to find.
+      writeFileSync(`${this.#copy}.new`, this.#text);
+      renameSync(`${this.#copy}.new`, this.#copy);
       return this.#copy;
     } catch {
       // The app will then fail to start with an error that names the missing file.
