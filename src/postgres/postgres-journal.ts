@@ -61,6 +61,8 @@ export class PostgresJournal implements RuntimeJournal {
   #log: PostgresLog | undefined;
   /** The last entry covered by the latest snapshot. */
   #snapshotSeq: number;
+  /** The latest snapshot, until everything it supersedes has been deleted. */
+  #pendingCleanup: StoredSnapshot | undefined;
   #uploadCount = 0;
   /** Its `kind` can change as the state grows. */
   #backend: SnapshotBackend | undefined;
@@ -246,11 +248,12 @@ export class PostgresJournal implements RuntimeJournal {
     const { table, options } = this.#opened;
     const kind = this.#backend?.kind;
     const seq = index - 1;
-    if (kind === undefined || this.lease.lost !== undefined || seq === this.#snapshotSeq) return;
+    if (kind === undefined || this.lease.lost !== undefined) return;
+    if (seq === this.#snapshotSeq) return this.#cleanUp();
     this.#uploadCount += 1;
     const manifest = { epoch: this.lease.epoch, number: this.#uploadCount, seq, kind };
     const shouldContinue = (): boolean => this.lease.lost === undefined;
-    const storedSnapshot = await uploadSnapshot(
+    this.#pendingCleanup = await uploadSnapshot(
       table,
       manifest,
       options.disk,
@@ -260,8 +263,15 @@ export class PostgresJournal implements RuntimeJournal {
     this.#snapshotSeq = seq;
     this.#bytesAtSnapshot = writtenBytes;
     this.#isQuiet = false;
-    await deleteBefore(table, storedSnapshot);
+    await this.#cleanUp();
+  }
+
+  async #cleanUp(): Promise<void> {
+    if (this.#pendingCleanup === undefined) return;
+    const { table } = this.#opened;
+    await deleteBefore(table, this.#pendingCleanup);
     await requestStandby(table, this.lease.epoch, false);
+    this.#pendingCleanup = undefined;
     this.#hasRequestedStandby = false;
     // The next snapshot may already be due, and there may be no further entry to trigger the check.
     this.isCompactionDue();

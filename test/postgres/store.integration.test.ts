@@ -348,6 +348,23 @@ test("rejects a database with synchronous_commit off, unless the durability opti
   await stores.pool.query("alter role postgres reset synchronous_commit");
 });
 
+test("retries a failed cleanup after a snapshot, without uploading the snapshot again", async () => {
+  const kron = stores.createFactory()();
+  await kron.start();
+  await fill(kron, 1);
+  const { pool, schema } = stores;
+  // Fail the first deletion with a deadlock. Sequences aren't rolled back.
+  await pool.query(`create sequence ${schema}.deletions;
+    create function ${schema}.fail() returns trigger language plpgsql as
+      $$begin if nextval('${schema}.deletions') = 1 then raise deadlock_detected; end if; return null; end$$;
+    create trigger fail before delete on ${schema}.log execute function ${schema}.fail()`);
+  await kron.checkpoint();
+  const { rows } = await pool.query(`select from ${schema}.log where frames is not null`);
+  const wasUploadedAgain = await hasRow("snapshot where number > 1");
+  await kron.shutdown();
+  equal([rows.length, wasUploadedAgain], [1, false]);
+});
+
 test("timers survive a restart", async () => {
   const make = stores.createFactory();
   const first = make();
