@@ -95,6 +95,7 @@ export interface Disk {
   remove(path: string): void;
   /** Returns the names in a directory, unsorted. */
   list(path: string): string[];
+  /** Whether `path` exists. Throws if that can't be determined, for example after an I/O error. */
   exists(path: string): boolean;
   /** Creates a directory (mode 0700) and any missing parents. Does nothing if it exists. */
   createDirectory(path: string): void;

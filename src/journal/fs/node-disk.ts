@@ -18,6 +18,7 @@ import {
   readdirSync,
   readSync,
   renameSync,
+  statSync,
   unlinkSync,
   writeSync,
 } from "node:fs";
@@ -46,7 +47,7 @@ export const nodeDisk: Disk = {
   rename: (from, to) => retryWhileInUse(() => renameSync(from, to)),
   remove: (path) => retryWhileInUse(() => unlinkSync(path)),
   list: (path) => readdirSync(path),
-  exists: (path) => existsSync(path),
+  exists,
   createDirectory,
   stat,
 };
@@ -82,6 +83,16 @@ export function retryWhileInUse<Result>(
 
 function sleepSync(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** `existsSync` would report an I/O error as a missing file. */
+function exists(path: string): boolean {
+  try {
+    return retryWhileInUse(() => statSync(path, { throwIfNoEntry: false })) !== undefined;
+  } catch (error) {
+    if (codeOf(error) === "ENOTDIR") return false;
+    throw error;
+  }
 }
 
 /** Creates parent directories too. Node's `recursive` option hangs where directories can't be created, such as under `/proc`. */

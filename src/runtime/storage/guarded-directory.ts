@@ -13,7 +13,17 @@
  * A directory whose files aren't held open can't be recreated, so its journal fails in all of these cases.
  */
 
-import { closeSync, type FSWatcher, fstatSync, lstatSync, mkdtempSync, openSync, type Stats, watch } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  type FSWatcher,
+  fstatSync,
+  lstatSync,
+  mkdtempSync,
+  openSync,
+  type Stats,
+  watch,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { historyPath } from "../../history/history-files.ts";
@@ -182,7 +192,8 @@ export class GuardedDirectory {
     if (this.#locked === undefined || this.#lostError !== undefined || this.#hasLock(this.#locked))
       return this.#lostError;
     if (this.#recreation === undefined) this.#lostError = lostError(this.#directory);
-    else if (nodeDisk.exists(this.#lockPath) && !this.#hasLock(this.#locked)) this.#markLost();
+    // Timers and watchers call this, so it must not throw. `#recreate` checks again before it writes anything.
+    else if (existsSync(this.#lockPath) && !this.#hasLock(this.#locked)) this.#markLost();
     else this.#markAbsent();
     return this.#lostError;
   }
