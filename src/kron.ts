@@ -80,6 +80,7 @@ import { type Task, Tasks } from "./runtime/tasks.ts";
 import { FailureLog, ScheduleWarnings } from "./runtime/warnings.ts";
 import { runInRootContext } from "./system/async-context.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
+import { withLinkedSignal } from "./system/link-signals.ts";
 import { lazily } from "./system/process/package-files.ts";
 import { toDate } from "./system/system.ts";
 import { systemZones } from "./system/zone-source.ts";
@@ -667,10 +668,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     // A shutdown doesn't wait for this call, because the run might not start until after a restart.
-    const result = await this.#lifecycle.call(
-      (runtime) => lendSlotUntil(id, runtime.finished(parseId(id), parseFinishedOptions(options))),
-      null,
-    );
+    const result = await this.#lifecycle.call((runtime) => {
+      const timerId = parseId(id);
+      const { runId, signal } = parseFinishedOptions(options);
+      const wait = (linked?: AbortSignal) => runtime.finished(timerId, { runId, signal: linked });
+      // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
+      return lendSlotUntil(id, signal === undefined ? wait() : withLinkedSignal([signal], wait));
+    }, null);
     return result as RunResult<Result>;
   }
 

@@ -59,6 +59,7 @@ import { withActiveTrace } from "../engine/execution/tracing.ts";
 import type { ToDate } from "../ports.ts";
 import { checkJsonPayload } from "../primitives/exact-json.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
+import { withLinkedSignal } from "../system/link-signals.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
 import { type ConnectionOptions, type ConnectionSettings, parseConnectionOptions } from "./connection-options.ts";
@@ -306,6 +307,11 @@ export class Client implements Disposable {
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     const { runId, signal } = parseFinishedOptions(options);
+    // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
+    return withLinkedSignal([signal], (linked) => this.#waitForResult<Result>(id, { runId, signal: linked }));
+  }
+
+  async #waitForResult<Result>(id: string, { runId, signal }: FinishedOptions): Promise<RunResult<Result>> {
     const clock = this.#clock;
     const deadlineMs = this.#deadlineMs;
     const input = { id: validateId(id), runId, waitMs };

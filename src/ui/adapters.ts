@@ -1,10 +1,11 @@
 /** Adapts the dashboard handler to the two request styles that frameworks use: `node:http` and the Fetch API. */
 
-import { once, setMaxListeners } from "node:events";
+import { once } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { optionError } from "../core/options/option-parser.ts";
 import { messageOf } from "../primitives/errors.ts";
 import { checkIntegers } from "../primitives/exact-json.ts";
+import { linkSignals } from "../system/link-signals.ts";
 import { yieldToEventLoop } from "../system/system.ts";
 import type { DashboardRequest, DashboardResponse } from "./handler.ts";
 
@@ -30,18 +31,10 @@ export async function handleNodeRequest<Native>(
   exchange: NodeExchange<Native>,
 ): Promise<void> {
   const { native, request, response, parsed, closing } = exchange;
-  const controller = new AbortController();
-  const { signal } = controller;
-  const abort = (): void => controller.abort();
-  let isDisconnected = response.destroyed;
-  response.once("close", () => {
-    isDisconnected = true;
-    abort();
-  });
-  if (isDisconnected || closing?.aborted) abort();
-  // On Node 20, `AbortSignal.any` would leak a little memory per request for as long as `closing` lives.
-  if (closing !== undefined) setMaxListeners(0, closing);
-  closing?.addEventListener("abort", abort);
+  const disconnected = new AbortController();
+  response.once("close", () => disconnected.abort());
+  if (response.destroyed) disconnected.abort();
+  const { signal, unlink } = linkSignals([disconnected.signal, closing]);
   const { status, headers, body } = await handler.handle({
     native,
     signal,
@@ -70,12 +63,12 @@ export async function handleNodeRequest<Native>(
     }
     // Skip `end()` after a disconnect. Session middleware saves on `end()`, and saving this stream's stale copy of the session could undo a
     // logout.
-    if (!isDisconnected) response.end();
+    if (!disconnected.signal.aborted) response.end();
   } catch {
     // The browser disconnected, or the framework has already responded.
     response.destroy();
   } finally {
-    closing?.removeEventListener("abort", abort);
+    unlink();
   }
 }
 

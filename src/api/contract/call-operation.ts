@@ -4,6 +4,7 @@ import type { HistoryGaps } from "../../core/model/history.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { CallOptions, IpcClient } from "../../ipc/client.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { linkSignals } from "../../system/link-signals.ts";
 import { systemClock } from "../../system/system.ts";
 import {
   type Caller,
@@ -41,15 +42,15 @@ export async function fetchList<Name extends ListName>(
   options: CallOptions = {},
 ): Promise<Page<OutputOf<Name>>> {
   const timeout = new AbortController();
-  const signal = options.signal === undefined ? timeout.signal : AbortSignal.any([options.signal, timeout.signal]);
+  const { signal, unlink } = linkSignals([options.signal, timeout.signal]);
   const onTimeout = (): void =>
     timeout.abort(new KronError("KRON_DEADLINE", `Kron sent no response for ${pageTimeoutMs} ms`));
   const clock = systemClock();
-  const pages = (caller as Pick<IpcClient, "stream">).stream(name, input, { window: prefetchedPages, signal });
   const items: OutputOf<Name>[] = [];
   let last: Page<unknown> | undefined;
   let cancel = clock.wakeAfter(pageTimeoutMs, onTimeout);
   try {
+    const pages = (caller as Pick<IpcClient, "stream">).stream(name, input, { window: prefetchedPages, signal });
     for await (const page of pages as AsyncIterable<Page<OutputOf<Name>>>) {
       cancel();
       cancel = clock.wakeAfter(pageTimeoutMs, onTimeout);
@@ -58,6 +59,7 @@ export async function fetchList<Name extends ListName>(
     }
   } finally {
     cancel();
+    unlink();
   }
   return { ...last, items, next: last?.next };
 }

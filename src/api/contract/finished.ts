@@ -53,11 +53,7 @@ export function parseFinishedOptions(options: unknown): FinishedOptions {
     const hint = "Write { signal: AbortSignal.timeout(5_000) }";
     throw optionError("signal", `Expected signal to be an AbortSignal, got ${describe(signal)}`, hint);
   }
-  return {
-    runId: runId === undefined ? undefined : validateRunId(runId),
-    // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
-    signal: signal === undefined ? undefined : AbortSignal.any([signal]),
-  };
+  return { runId: runId === undefined ? undefined : validateRunId(runId), signal };
 }
 
 type WaitForResult = (id: string, options: FinishedOptions) => Promise<RunResult>;

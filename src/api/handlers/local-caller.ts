@@ -3,6 +3,7 @@
 import type { IpcClient } from "../../ipc/client.ts";
 import type { IpcMethod, IpcPeer, IpcStream } from "../../ipc/methods.ts";
 import type { KronError } from "../../primitives/errors.ts";
+import { linkSignals } from "../../system/link-signals.ts";
 import type { Caller } from "../contract/operations.ts";
 
 const peer: IpcPeer = { id: 0, pid: undefined, close: () => undefined };
@@ -15,7 +16,7 @@ export function createLocalCaller(find: (name: string, params: unknown) => IpcMe
       const method = find(name, params);
       return method.kind === "unary" ? await method.call(params, { peer, signal }) : undefined;
     },
-    stream(name, params = null, { signal = neverAborted } = {}) {
+    stream(name, params = null, { signal } = {}) {
       const method = find(name, params);
       const items = new LocalStream(signal);
       if (method.kind === "stream") void items.fill(() => method.open(params, items));
@@ -33,8 +34,8 @@ class LocalStream implements IpcStream {
   #error: KronError | undefined;
   #wake: () => void = () => undefined;
 
-  constructor(signal: AbortSignal) {
-    this.signal = AbortSignal.any([signal, this.#ended.signal]);
+  constructor(signal: AbortSignal | undefined) {
+    this.signal = linkSignals([signal, this.#ended.signal]).signal;
     this.signal.addEventListener("abort", () => this.#wake(), { once: true });
   }
 

@@ -19,6 +19,7 @@ import type { Logger, Random } from "../../ports.ts";
 import type { StoreNode } from "../../postgres/store-node.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
+import { withLinkedSignal } from "../../system/link-signals.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
 import type { SuccessorState } from "../attached/remote-runtime.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
@@ -164,8 +165,9 @@ export class LocalRuntime implements Runtime {
 
   async finished(timerId: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
     const closed = this.#closed.signal;
-    const waitSignal = signal === undefined ? closed : AbortSignal.any([signal, closed]);
-    return toRunResult(await executeOperation(this.#context, "run.wait", { id: timerId, runId }, waitSignal));
+    const wait = async (until: AbortSignal) =>
+      toRunResult(await executeOperation(this.#context, "run.wait", { id: timerId, runId }, until));
+    return signal === undefined ? wait(closed) : withLinkedSignal([signal, closed], wait);
   }
 
   async drain(): Promise<void> {

@@ -16,6 +16,7 @@ import { lookupId, scopedId, type Tenant, withoutTenant } from "../../core/model
 import { scheduleChoices } from "../../core/options/options.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { Clock } from "../../ports.ts";
+import { linkSignals } from "../../system/link-signals.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, invalidScheduleError, tenantMismatchError } from "./call.ts";
 import { fromPython, historyEvents, pythonFields } from "./kron-python.ts";
@@ -138,7 +139,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     async "run.wait"({ tenant, input: { id, runId, waitMs = 0 }, caller }) {
       const timeout = new AbortController();
       const cancel = clock.wakeAfter(waitMs, () => timeout.abort());
-      const signal = AbortSignal.any([caller.signal, timeout.signal]);
+      const { signal, unlink } = linkSignals([caller.signal, timeout.signal]);
       try {
         return await api.call("run.wait", { id: qualifyId(tenant, id), runId }, signal);
       } catch (error) {
@@ -146,6 +147,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         throw error;
       } finally {
         cancel();
+        unlink();
       }
     },
   };
