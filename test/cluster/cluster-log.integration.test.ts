@@ -148,7 +148,7 @@ test("with TLS, a node can only connect under an ID that its certificate allows"
   for (const node of [unauthorized, joined, first]) await node.remove();
 });
 
-test("rejects connections with the wrong key or invalid frames", async () => {
+test("rejects connections with the wrong key or the wrong protocol", async () => {
   const first = await TcpNode.start();
   await until(() => first.isLeading, "the first node is the leader");
   const key = new Uint8Array(32).fill(1);

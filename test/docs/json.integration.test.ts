@@ -56,17 +56,17 @@ test("documents every command that has JSON output", () => {
   );
 });
 
-test("offline commands print the documented JSON", async () => {
+test("offline commands print JSON", async () => {
   await printFromFiles(outputs, await exampleDirectory(), scratchDirectory());
 });
 
-test("commands that query a running scheduler print the documented JSON", async () => {
+test("commands that query a running scheduler print JSON", async () => {
   await printWithRuntime(outputs, scratchDirectory());
   await printWithServer(outputs, scratchDirectory());
 });
 
-if (postgresMissing !== undefined) test.skip("store commands print the documented JSON", postgresMissing);
-else test("store commands print the documented JSON", () => printFromStore(outputs));
+if (postgresMissing !== undefined) test.skip("store commands print JSON", postgresMissing);
+else test("store commands print JSON", () => printFromStore(outputs));
 
 test("every documented type is exercised, and every output matches its type", () => {
   const isSkipped = (type: string): boolean => postgresMissing !== undefined && type.includes("store ");

@@ -16,7 +16,7 @@ const volatile: readonly (readonly [RegExp, string])[] = [
 
 /**
  * Whether `actual` matches the documented output `expected`, line by line. Ignores extra whitespace and differences in times, run IDs, PIDs,
- * sizes, and durations. `…` matches anything within a line or, on a line of its own, any number of lines.
+ * sizes, and measured durations. `…` matches anything within a line or, on a line of its own, any number of lines.
  */
 export function matchesDocumentedOutput(expected: string, actual: string): boolean {
   const pattern = linesOf(expected)

@@ -1,5 +1,6 @@
 /**
- * Runs the commands and snippets in README.md and docs/, except those in excluded.ts. See test/README.md for how to write a testable page.
+ * Runs the commands and snippets in README.md and docs/, except for docs/reference, the frameworks guide, and those in excluded.ts.
+ * See test/README.md for how to write a testable page.
  * To run only the pages with `guide` in their path, use `node dist/test/docs/pages.integration.test.js guide`.
  */
 

@@ -1,4 +1,4 @@
-/** The failure scenarios described in the operations docs. Each command block gets a fresh one. */
+/** The scenarios described in the operations docs. Each command block gets a fresh one. */
 
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -103,7 +103,7 @@ test("reports no problems for a healthy log, and tallies its records", () => {
   assert.equal([startCount, crashCount], [2, 1]);
 });
 
-test("reports skipped and off-schedule occurrences", () => {
+test("reports missing and off-schedule occurrences", () => {
   const skipped = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 3 * minuteMs, 0, 0]);
   assert.equal(skipped.codes(), ["occurrence-missing"]);
   assert.equal(skipped.verifier.findings.problems[0], {
@@ -166,7 +166,7 @@ test("reports a change that drops a due occurrence, unless the same entry accoun
   assert.equal(twice.create("a", everyMinute, minuteMs).codes(), []);
 });
 
-test("measures a fixed delay from the end of the run, even across an update", () => {
+test("takes a fixed delay's next due time from the run's result, even across an update", () => {
   const lab = new Lab().create("a", fixedDelay, 1_000);
   lab.atMs = 1_000;
   lab.entry([Kind.RUN_DUE, 0, 1_000, 0, 0, 1]).entry([Kind.RUN_SUCCEEDED, 2, 2, 5, 2_500, null, null]);
@@ -201,7 +201,7 @@ test("notes a backward clock step", () => {
   assert.equal(lab.entry([Kind.CLOCK_STEPPED, 0]).codes(), ["(clock-went-back)"]);
 });
 
-test("notes differing time zone rules once per timer, and still reports skipped occurrences", () => {
+test("notes differing time zone rules once per timer, and still reports missing occurrences", () => {
   // Riga was at UTC+3 in 1970. This log comes from a machine whose rules said UTC+2, so its times are an hour later.
   const first = 7 * hourMs;
   const lab = new Lab().create("a", zoned("0 9 * * *"), first);

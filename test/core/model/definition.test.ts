@@ -44,7 +44,7 @@ const cron: ScheduleSpec = {
   dayMatch: "or",
 };
 
-/** Biased toward small values, so that equal definitions are sometimes generated. */
+/** Biased toward 0, 1, and 2. */
 const ms = fc.oneof(fc.nat(2), fc.nat(3_155_760_000_000));
 const choice = <T>(choices: readonly T[]): fc.Arbitrary<T> => fc.constantFrom(...choices);
 /** Avoids null prototypes, which `assert.equal` doesn't consider equal to plain objects. */
@@ -235,7 +235,7 @@ test("round-trips a history policy with any combination of fields", () => {
     );
 });
 
-test("round-trips maxInterruptions for any target", () => {
+test("round-trips maxInterruptions alongside a task or a history policy", () => {
   const retry = { ...defaultRetry, maxInterruptions: 0 };
   for (const overrides of [{}, { target: { kind: "task", task: "mail" } as const }, { history: { count: 5 } }]) {
     const definition: TimerDefinition = { ...plain, ...overrides, retry };

@@ -83,7 +83,7 @@ test("add() adds to the current value", () => {
   assert.is(column.get(200), 2);
 });
 
-test("each column type holds its maximum value", () => {
+test("each integer column type holds its maximum value", () => {
   for (const [column, max] of [
     [wordColumn(), 2 ** 32 - 1],
     [byteColumn(), 255],

@@ -8,7 +8,7 @@ import { fc } from "../../support/fast-check.ts";
 import { roundsOf } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-// UTC has no DST policy to disagree about, so all three implementations must produce the same times.
+// croner and cron-parser are compared in UTC, where there's no DST policy to disagree about.
 
 const test = suite("cron compared with other libraries");
 const zone = systemZones().get("UTC");
@@ -140,7 +140,7 @@ test("next() agrees with cron-parser on n#k, nL, and leap days", () => {
   fc.assert(property, { numRuns: roundsOf(60) });
 });
 
-test("next() agrees with the cron package, except for the two cases in docs/migrate/cron.md", () => {
+test("next() agrees with the cron package, except for two cases in docs/migrate/cron.md", () => {
   const newYork = systemZones().get("America/New_York");
   const both = (expression: string, from: string): [ours: string[], theirs: string[]] => {
     const cron = compileCron(expression, { zone: newYork });

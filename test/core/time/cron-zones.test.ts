@@ -70,8 +70,8 @@ test("wildcard schedules keep their interval through every transition in every z
       const shiftMs = zone.offsetMs(at) - span.offset * 1000;
       if (shiftMs === 0) continue;
       changes += 1;
-      // A transition of less than an hour changes one hourly interval by at most its own length.
       checkDueTimes(everyFiveMinutes, zone, at - 3 * hourMs, at + 3 * hourMs, 5 * 60_000);
+      // A transition of less than an hour changes one hourly interval by at most its own length.
       const hours = checkDueTimes(
         hourly,
         zone,
