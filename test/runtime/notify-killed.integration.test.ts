@@ -17,7 +17,7 @@ const test = suite("notifications after a crash");
 const stores = new Stores(test);
 const failingJob = { command: [process.execPath, "-e", "process.exit(3)"], after: 0, retry: false } as const;
 
-/** Starts a process that batches notifications for an hour, so it never sends one. */
+/** Starts a process that batches notifications for an hour, so it sends one only when it's triggered. */
 async function start(args: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
   writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: "1h" }] }));
   const first = new KronProcess(args, { cwd });

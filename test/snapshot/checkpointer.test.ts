@@ -130,7 +130,7 @@ test("reclaimSpace() compacts regardless of size, and retries after a failure", 
   assert.is(fixture.dropped.length, 1);
 });
 
-test("checkpoints an interval after the first change, and never when idle", async () => {
+test("checkpoints once the interval has passed since the first change, and not again without another", async () => {
   const fixture = new Fixture();
   fixture.change(1);
   await fixture.clock.advance(59_999);
@@ -195,7 +195,7 @@ test("a failed checkpoint is reported once, rejects its callers, and is retried 
   assert.is(fixture.notices.length, 2);
 });
 
-test("the interval timer retries a failed checkpoint after the backoff", async () => {
+test("after a failed checkpoint, the next change restarts the interval", async () => {
   const fixture = new Fixture();
   fixture.store.failCommit = true;
   fixture.change(1);

@@ -1,6 +1,6 @@
 /**
  * Injects power loss and disk errors at every point while checkpointing, copying snapshots, and dropping segments. Recovery must produce
- * the same state as applying the acknowledged entries. Uses the file backend on a simulated disk.
+ * the same state as applying the acknowledged entries. Uses the file backend on a simulated disk. Points are sampled without `--all`.
  */
 
 import * as assert from "uvu/assert";
@@ -149,7 +149,7 @@ for (const code of ["EIO", "ENOSPC"]) {
   });
 }
 
-test("a full disk blocks checkpoints but loses no changes", async () => {
+test("ENOSPC on every snapshot write drops no segments and loses no changes", async () => {
   const disk = new SimDisk();
   const expectedLog: ExpectedLog = { acknowledged: 0, committed: new Map() };
   const machine = await open(disk);

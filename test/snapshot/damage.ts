@@ -26,7 +26,7 @@ export function valueFor(key: string, round: number): Buffer {
 /** Maps each key in a file to the round that last wrote it. */
 export type Content = Map<string, number>;
 
-/** Creates an LMDB file at `path` through enough writes to produce every kind of page, and returns its contents. */
+/** Creates an LMDB file at `path` with `rounds` random writes, and returns its contents. */
 export async function createFile(path: string, seed: number, rounds: number): Promise<Content> {
   const roll = seededRoll(seed);
   const content: Content = new Map();
@@ -51,7 +51,7 @@ export async function createFile(path: string, seed: number, rounds: number): Pr
 
 const pageBytes = 4096;
 
-/** Returns a copy of `bytes` with random bits, bytes, words, sectors, or pages changed, favoring structural data. */
+/** Returns a copy of `bytes` with random bits, bytes, words, sectors, or pages changed, favoring structural data. May truncate it. */
 export function damage(bytes: Buffer, roll: (below: number) => number): Buffer {
   const damaged = Buffer.from(bytes);
   const pages = bytes.length / pageBytes;

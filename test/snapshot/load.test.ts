@@ -153,7 +153,7 @@ test("an empty backend has no snapshot", () => {
   assert.is(readMeta(new MemorySnapshots()), undefined);
 });
 
-test("detects any missing value", async () => {
+test("detects any missing value other than the metadata", async () => {
   const intact = await storeOf(createBusyLab().state);
   for (const key of intact.values.keys()) {
     if (key === "01") continue;

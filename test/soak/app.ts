@@ -42,7 +42,7 @@ const methods = {
     try {
       return /^kron_leader 1$/m.test(await kron.metrics({ maxTimers: 0 }));
     } catch (error) {
-      // After a slow failover, a follower may still be waiting for its next try.
+      // After a slow failover, a follower may still be waiting to reconnect.
       if (isKronError(error, "KRON_UNREACHABLE")) return false;
       throw error;
     }

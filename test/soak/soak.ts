@@ -1,6 +1,7 @@
 /**
  * `npm run soak -- [--store] [--minutes N] [--seed N]`: runs three apps under a light load for an hour, with deploys and kills, on a shared
- * data directory or on PostgreSQL. Nothing may be lost or repeated, and memory, disk use, and latency must stay flat.
+ * data directory or on PostgreSQL. Nothing may be lost, only a killed process's finished work may be repeated, and memory, disk use, and
+ * latency must stay flat.
  *
  * A restart would hide a leak, so after the first third, the leader and one follower are spared until the end. The last line is the verdict.
  */

@@ -19,7 +19,7 @@ test.after(() => rmSync(directory, { recursive: true }));
 const ignore = (): void => undefined;
 const logger: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 
-/** A data directory that may have a token file, and the tokens in its log. */
+/** A data directory that may have a token file, and the tokens in its journal. */
 class TokenFileRig {
   readonly dataDir = mkdtempSync(join(directory, "api-"));
   readonly path = join(this.dataDir, "kron.tokens.json");
@@ -96,7 +96,7 @@ test("without a token file, only the cluster token is accepted, as an admin", ()
   assert.equal(new TokenFileRig().open().authenticate("Bearer cluster"), { failure: "unknown token" });
 });
 
-test("once the log has tokens, only those are accepted, even after the last one is revoked", () => {
+test("once the journal has tokens, only those are accepted, even after the last one is revoked", () => {
   for (const hasFile of [false, true]) {
     const rig = new TokenFileRig();
     if (hasFile) rig.write([hashed("file", "file")]);

@@ -1,4 +1,4 @@
-/** Generates values that match a JSON Schema. Supports only the keywords that our schemas use. */
+/** Generates values from a JSON Schema. Some constraints, such as string lengths, aren't enforced, so a value may be invalid. */
 
 import { fc } from "../../support/fast-check.ts";
 
@@ -18,7 +18,7 @@ interface Schema {
 /** Strings that are valid for at least some options. */
 const words = ["a", "b", "run_1", "1h", "30s", "*/5 * * * *", "2027-01-01T00:00:00Z", "UTC", "send", ""] as const;
 
-/** Returns a generator of small values that match `schema`. */
+/** Returns a generator of small values for `schema`. */
 export function valuesOf(schema: Schema): fc.Arbitrary<unknown> {
   const { type, anyOf } = schema;
   if (schema.enum !== undefined) return fc.constantFrom(...schema.enum);

@@ -148,7 +148,7 @@ test("enqueue is scoped to the caller's tenant and is atomic", async () => {
   );
 });
 
-test("workers can claim and complete only their own tenant's runs", async () => {
+test("a tenant's workers can claim and complete only that tenant's runs", async () => {
   for (const tenant of ["@acme", "@globex", ""])
     await create(`operator${tenant}`, "due", "send", { every: undefined, after: "0s" });
   const [acme, ...more] = await poll("worker@acme");

@@ -1,6 +1,6 @@
 /**
  * Damages each byte of a data directory in turn, with snapshots at various indexes. Startup, reading, and repair may lose only a damaged
- * entry that no snapshot covers, plus the entries after it. Runs of identical bytes are sampled.
+ * entry that no snapshot covers, plus the entries after it. Runs of identical bytes are sampled, as are the rest without `--all`.
  */
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";

@@ -78,7 +78,7 @@ test("a failure in any disk call leaves the write atomic, and the next write suc
       disk.failAt = undefined;
       if (error === undefined) deepEqual(contentOf(store), newer, `call ${call}`);
       else {
-        // A write also reads the old file, and a read error counts as corruption.
+        // A write also reads the old file, and EIO from a read counts as corruption.
         const expected =
           code === "EIO"
             ? ["KRON_SNAPSHOT_FAILED", "KRON_SNAPSHOT_CORRUPT"]

@@ -64,7 +64,7 @@ test("auto uses a plain file for a small snapshot and switches to LMDB as it gro
     await store.close();
   }));
 
-test("auto picks LMDB but creates nothing until the first write", () =>
+test("with maxPlainBytes: 0, auto picks LMDB but creates nothing until the first write", () =>
   inDirectory(async (directory) => {
     const store = await open(directory);
     deepEqual([store.kind, store.bytes, pairsOf(store), store.get(bytesOf("a"))], ["lmdb", 0, [], undefined]);
