@@ -44,7 +44,7 @@ test("timer list, status, history, and next read the snapshot without modifying 
     assert.is((status.lastError as { message: string }).message, "boom");
     const rows = (id: string): number =>
       (kronJson(argsFor(directory, "timer", "history", id, "--limit", "100000")).entries as unknown[]).length;
-    // `busy` exceeds the default retention, thanks to a runtime option that isn't on disk. `own` has its own limit.
+    // `own` ran ten times, but its `history` option retains only five.
     assert.equal([rows("busy"), rows("own"), rows("flaky")], [busyRuns, 5, 10]);
     assert.is(kron(argsFor(directory, "timer", "next", "busy")).exitCode, 0);
     assert.equal(fingerprint(directory), before);

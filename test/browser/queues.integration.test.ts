@@ -421,7 +421,7 @@ test("files", "jobs can be found, selected, and retried with the keyboard alone"
   assert.equal(await app.drain(queue), [id, id]);
 });
 
-test("files", "read-only users get no checkboxes or actions, and old links lead to the job", async (app, queue) => {
+test("files", "readers get no checkboxes or actions, and #/timer redirects to #/job", async (app, queue) => {
   const id = await app.addJob(queue, "dead");
   await app.kron.queue(queue).pause();
   const { access } = app;

@@ -127,7 +127,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
       ],
     },
   };
-  // Stub the response, because a real cluster would take longer to start than the rest of this suite.
+  // Stub the response, because a real cluster is slow to start.
   await page.route(/call=process\.list/, (route) => route.fulfill({ json }));
   await open("processes");
   for (const text of [
@@ -476,7 +476,7 @@ test("kron ui requires its login link, and shows data from disk while Kron isn't
   await ui.exited();
 });
 
-test("a server prompts for a token, then opens the shared view", async () => {
+test("a server prompts for a token, then opens the requested screen", async () => {
   const rig = new ServerRig();
   try {
     await rig.start();

@@ -1,4 +1,4 @@
-/** Takes the dashboard's screenshots for the docs, from a real Kron. Run `node dist/test/browser/screenshots.js`. */
+/** Takes the Overview and Timeline screenshots for the docs, from a real Kron. Run `node dist/test/browser/screenshots.js`. */
 
 import { removeDirectories } from "../support/runtimes.ts";
 import { repositoryPath } from "../tooling/source-files.ts";

@@ -477,7 +477,7 @@ test("a new run gets a fresh lease while a run that lost its lease is still exec
   await worker.stop(1_000);
 });
 
-test("sends progress that was recorded during a heartbeat a second later", async () => {
+test("progress recorded during a heartbeat is sent a second later", async () => {
   const { clock, server, started, worker } = rig();
   const { heartbeat } = server;
   server.heartbeat = (...args) => {

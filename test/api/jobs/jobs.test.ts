@@ -153,7 +153,7 @@ test("lists each state in order, with totals that agree with counts(), whether o
   is(await codeOf(() => shop.list("dead", { queue: "nope" })), "KRON_QUEUE_NOT_FOUND");
 });
 
-test("job.get returns every start condition and the handler's idempotency key", async () => {
+test("job.get returns the conditions that block a job, and the handler's idempotency key", async () => {
   const shop = await busyShop();
   await shop.call("queue.pause", { queue: "mail" });
   const { conditions, idempotencyKey } = await shop.call("job.get", { id: "second" });

@@ -14,7 +14,7 @@ async function history(service: ServiceRig, params: unknown) {
   return pages.map(({ items }) => items);
 }
 
-test("timer.history returns the same entries as kron.history(), in pages", async () => {
+test("timer.history returns entries in pages, and filters them by time", async () => {
   const service = new ServiceRig();
   await service.rig.add("quick", { every: "1s", retry: false }, ({ attempt }) => {
     if (service.rig.clock.nowMs() % 3_000 === 0) throw new Error("boom");

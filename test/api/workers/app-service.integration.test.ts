@@ -110,7 +110,7 @@ test("app.register accepts active timers and returns the IDs it doesn't recogniz
   }
 });
 
-test("a disconnecting app loses its active run and takes no new ones after draining", async () => {
+test("a draining app takes no new runs, and loses its active run when it disconnects", async () => {
   const client = await attach();
   await client.call("app.schedule", packRegistration(parse("away", { every: "1h", overlap: "allow" }), 0));
   await client.call("app.ready", { concurrency: 2 });

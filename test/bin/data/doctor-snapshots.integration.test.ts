@@ -186,7 +186,7 @@ test("reports leftover files, quarantined files, and a second backend's snapshot
   assert.is((report.replay as { snapshotMatches: boolean }).snapshotMatches, true);
 });
 
-test("reports a journal that ends before the snapshot, and needs the sync marker to start", () => {
+test("reports a journal that ends before the snapshot, and that Kron can't start if the sync marker is gone too", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, "kron.aof"));

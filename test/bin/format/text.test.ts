@@ -76,7 +76,7 @@ test("computes relative times from when the response arrives, not when the comma
   const context = createContext({});
   const realNow = Date.now;
   try {
-    // Simulate a slow board that takes 8 s to load the command and get a response.
+    // Simulate a slow machine that takes 8 s to load the command and get a response.
     Date.now = () => realNow() + 8_000;
     assert.is(formatRelativeTime(realNow() + 6_000, context.nowMs()), "2s ago");
   } finally {

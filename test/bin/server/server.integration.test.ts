@@ -112,7 +112,7 @@ test("the event stream resumes from Last-Event-ID after the server is killed", a
   assert.is((await next.exited()).exitCode, 0);
 });
 
-test("serves TLS when given a certificate", async () => {
+test("prints an https:// address when given a certificate", async () => {
   const pem = (name: string): string => repositoryPath(`test/data/tls/${name}.pem`);
   const { run } = await serve("--tls-cert", pem("server"), "--tls-key", pem("server.key"));
   assert.match(run.stdout, /listening on https:/);

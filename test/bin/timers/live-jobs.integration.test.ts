@@ -321,7 +321,7 @@ test("add reports a schedule that's entirely in the past, online or offline", ()
   }
 });
 
-test("add accounts for --misfire skip when the due time has just passed", () => {
+test("add accounts for --misfire skip when the due time was only an hour ago", () => {
   const hourAgo = new Date(Date.now() - 3_600_000).toISOString();
   const { stdout } = kron([
     "timer",
