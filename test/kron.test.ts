@@ -50,7 +50,7 @@ test("a timer runs and survives a restart", async () => {
   await second.shutdown();
 });
 
-test("each method works or rejects appropriately before start() and after shutdown()", async () => {
+test("before start(), timers can be changed but not run, and after shutdown(), timer calls reject", async () => {
   const kron = createKron();
   for (const call of [() => kron.trigger("t"), () => kron.retry("t"), () => kron.cancelRun("run_0000000001")]) {
     assert.is(await codeOf(call), "KRON_NOT_STARTED");

@@ -202,7 +202,7 @@ test("flag aliases exist only for Kron for Python and crontab compatibility", as
   assert.is(crontab?.getOptionValue("tz"), "UTC");
 });
 
-test("every options object rejects unknown options", async () => {
+test("every parser listed here rejects unknown options", async () => {
   for (const [kind, parse] of Object.entries(parsers)) {
     const { code, message } = await errorOf(() => parse({ colour: "red" } as never));
     assert.match(
@@ -256,7 +256,7 @@ test("suggests the correct name for common alternative spellings", async () => {
   }
 });
 
-test("numeric output fields use Ms or Bytes as their unit suffix", () => {
+test("no exported field is named for seconds, minutes, KB, MB or GB, and only a Date ends in At", () => {
   const members = [...exportsOf("index"), ...exportsOf("client")].flatMap(({ members: all }) => [...all]);
   const violations = members.filter(
     ([name, type]) => /(Seconds|Minutes|[KMG]b)$/.test(name) || (/At$/.test(name) && type !== "Date"),

@@ -6,7 +6,7 @@ const test = suite("hard-state");
 
 const read = (bytes: Uint8Array) => unpackHardState(bytes, 0, bytes.length);
 
-test("unpackHardState() accepts only an array of three non-negative integers", () => {
+test("unpackHardState() requires an array that starts with three non-negative integers", () => {
   equal(read(packCopy([1, 2, 3])), [1, 2, 3]);
   for (const invalid of [7, [1, 2], [-1, 2, 3], [1, "2", 3], [1, 2, 0.5]]) {
     is(read(packCopy(invalid)), undefined, JSON.stringify(invalid));

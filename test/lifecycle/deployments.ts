@@ -29,9 +29,9 @@ export interface Deployment {
   settle?(): Promise<void>;
   /** Restarts the process that runs the handlers. */
   restart(): Promise<Interruption>;
-  /** Restarts the leader without letting it write anything more. */
+  /** Restarts the leader without letting it write anything more. On PostgreSQL, drops every connection instead. */
   crash(): Promise<Interruption>;
-  /** Replaces the leader gracefully. */
+  /** Replaces the leader gracefully. On PostgreSQL, restarts the replica without the handler, which may not be the leader. */
   failover(): Promise<Interruption>;
   stop(): Promise<void>;
   /** Returns the problems that `kron doctor` finds after `stop`. */

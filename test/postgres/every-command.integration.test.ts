@@ -143,7 +143,7 @@ test("this file covers every command", () => {
   );
 });
 
-test("commands that need a data directory reject --store", () => {
+test("commands that don't support --store reject it", () => {
   for (const line of unsupported) {
     const { exitCode, stderr } = kron(["--store", server.url, ...line.split(" ")], env);
     equal([line, exitCode, stderr.includes("--store")], [line, USAGE, true], stderr);
@@ -215,7 +215,7 @@ test("run logs streams a run's output from the leader", async () => {
   match(run(store, "run", "logs", "probe"), "leader");
 });
 
-test("doctor, history and backup see rows from both before and after the latest snapshot", async () => {
+test("doctor, search and backup see rows from both before and after the latest snapshot", async () => {
   const store = createStore("snapshot");
   const app = createKron({ dataDir: undefined, store });
   app.task("water", () => undefined);

@@ -114,7 +114,7 @@ test("a process that can't reach its database exits on SIGTERM, however long its
   relay.close();
 });
 
-test("shutdown() aborts a start() that's waiting for another process's lease", async () => {
+test("shutdown() aborts start() while another process holds the lease", async () => {
   const options = { dataDir: undefined, store: { url: server.url, schema: "held", lease: "1h" } };
   const first = createKron(options);
   await first.start();

@@ -4,7 +4,7 @@ import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import type { Suite } from "../support/suite.ts";
 
-/** Starts a database server for a suite, and provides a fresh store for each test. */
+/** Starts a database server for a suite, and creates fresh stores on it. */
 export class Stores {
   #server: PostgresServer | undefined;
   #pool: Database | undefined;

@@ -38,7 +38,7 @@ test("utf8Length() returns -1 for lone surrogates", () => {
     assert.is(utf8Length(text), -1);
 });
 
-test("utf8Length() agrees with Buffer on any string", () => {
+test("utf8Length() agrees with Buffer on any well-formed string", () => {
   const units = fc.array(fc.oneof(fc.nat(0xffff), fc.integer({ min: 0xd7fe, max: 0xe001 })), { maxLength: 8 });
   fc.assert(
     fc.property(units, (codes) => {

@@ -169,7 +169,7 @@ test("bug 5: ignores responses to an earlier pre-vote", () => {
   assert.is(node.status().state, "candidate");
 });
 
-test("bug 7: a single node elects itself under any settings", () => {
+test("bug 7: a single node elects itself with or without preVote and checkQuorum", () => {
   for (const preVote of [true, false]) {
     for (const checkQuorum of [true, false]) {
       const cluster = new Cluster({ voters: [1] }, { preVote, checkQuorum });

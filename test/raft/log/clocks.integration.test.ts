@@ -1,4 +1,4 @@
-/** A node with a skewed clock must not act as leader. */
+/** A node with a skewed clock must not act as leader, unless it's the only voter. */
 
 import { equal, is, ok } from "uvu/assert";
 import { Seeded } from "../../support/seeded.ts";

@@ -4,7 +4,7 @@ import { MemoryStorage } from "../memory-storage.ts";
 import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
-/** The highest node ID that a cluster may use. */
+/** The highest node ID that these faults use. */
 const maxId = 6;
 
 /** Injects one random fault. */

@@ -18,7 +18,7 @@ import type { Timeline } from "./timeline.ts";
 export interface SimEnvironment {
   readonly timeline: Timeline;
   readonly checker: InvariantChecker;
-  /** Samples the latency of a write, a sync, or applying a batch. */
+  /** Samples the latency of a sync, or of applying a batch. */
   latencyMs(): number;
   send(message: Message): void;
   /** Called when a node applies an entry. */
