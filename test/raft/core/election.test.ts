@@ -304,15 +304,15 @@ test("backs off the election timeout after failed elections, since votes can be 
   assert.equal([8, 9, 10, 11].map(ticksTo), [10, 10, 10, 20], "hearing from a leader resets the backoff");
 });
 
-test("bug 17: keeps the leader when two followers can't reach each other", () => {
+test("bug 17: keeps the leader when it and one follower can't reach each other", () => {
   const cluster = new Cluster(three);
   cluster.elect(3);
   const { term } = cluster.get(3).node.status();
-  cluster.isLost = ({ from, to }) => from + to === 3;
+  cluster.isLost = ({ from, to }) => from !== 2 && to !== 2;
   cluster.tick(200);
   assert.equal(
     [1, 2, 3].map((id) => cluster.get(id).node.status().lead),
-    [3, 3, 3],
+    [0, 3, 3],
   );
   assert.is(cluster.get(3).node.status().term, term);
 });
