@@ -73,7 +73,7 @@ const echoServer = createServer((request, response) => {
 }).listen(0, "127.0.0.1");
 await once(echoServer, "listening");
 
-/** The methods that `Kron` and `Client` have in common. */
+/** The methods that the fuzzer calls. Both `Kron` and `Client` have them. */
 type Api = Pick<
   Kron,
   "enqueue" | "cancel" | "schedule" | "update" | "trigger" | "pauseAll" | "resumeAll" | "finished" | "list" | "search"

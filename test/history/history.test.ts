@@ -43,7 +43,7 @@ test("a row retains an evicted job's payload and definition", async () => {
   assert.equal(rows[0]?.detail?.failures?.[0]?.error, boom);
 });
 
-test("the byte prefilter skips blocks that contain neither the ID nor the payload", async () => {
+test("the byte prefilter sees IDs and payloads, and skips blocks without a match", async () => {
   const [lab, history] = start();
   lab.job("one", { payload: "needle" });
   const find = (text: string) => newestRun(history, { mayContain: (bytes) => Buffer.from(bytes).includes(text) });

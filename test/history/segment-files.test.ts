@@ -162,7 +162,7 @@ test("queries match a brute-force filter, paged or not, across memory and open a
   }
 });
 
-test("a query by ID reads only a fraction of the segments", async () => {
+test("a query by ID reads only a fraction of the stored bytes", async () => {
   const lab = new FilesLab();
   await lab.fill(30);
   let readBytes = 0;

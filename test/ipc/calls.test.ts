@@ -72,7 +72,7 @@ test("a call returns its method's sync or async result, or its error with all fi
   await rig.stop();
 });
 
-test("a stream delivers items in order, at the consumer's pace", async () => {
+test("a stream that's longer than its window delivers every item in order", async () => {
   const rig = await serve({ count });
   const client = await rig.connect();
   const items: unknown[] = [];

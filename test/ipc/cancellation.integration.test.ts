@@ -284,7 +284,7 @@ test("a link closes on both sides after a close, a listener error, a failed open
   await rig.stop();
 });
 
-test("buffers messages up to a limit until a listener is added", async () => {
+test("a link without a listener closes when its message buffer overflows", async () => {
   const rig = await serve({ open: { kind: "link", open: () => null } }, { limits: { maxBufferedBytes: 10_000 } });
   const client = await rig.connect();
   const { link } = await client.link("open");

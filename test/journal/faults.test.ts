@@ -1,6 +1,6 @@
 /**
- * Fails each disk call in turn. Acknowledged entries must survive, rejected entries must not reappear, nothing may be acknowledged after a
- * failed sync, and every file must be closed.
+ * Fails each disk call in turn. Acknowledged entries must survive (`everysec` may lose the newest), rejected entries must not reappear,
+ * nothing may be acknowledged after a failed sync, and every file must be closed.
  */
 
 import { equal, is, ok, throws } from "uvu/assert";
@@ -92,7 +92,7 @@ for (const [kind, maxTransferBytes] of [
   ["everysec", Number.POSITIVE_INFINITY],
 ] as const) {
   for (const code of ["EIO", "ENOSPC"]) {
-    test(`loses nothing when any disk call fails with ${code} (durability ${kind}, ${maxTransferBytes} bytes per call)`, async () => {
+    test(`recovers when any disk call fails with ${code} (durability ${kind}, ${maxTransferBytes} bytes per call)`, async () => {
       const baseline = new SimDisk();
       baseline.maxTransferBytes = maxTransferBytes;
       const good = await runWorkload(baseline, { kind });

@@ -318,7 +318,7 @@ for (const isRemote of [false, true]) {
     );
   });
 
-  test(`a process on ${where} machine that stays CPU-bound past a timeout loses its runs`, async () => {
+  test(`a process on ${where} machine that stays CPU-bound past a timeout is reported as blocked`, async () => {
     const { rig, app } = await startBusyApp(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
     app.halt("cpu-bound");
     for (let second = 0; second < 10; second += 2) {

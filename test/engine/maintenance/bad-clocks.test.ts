@@ -53,7 +53,7 @@ class Machine {
     return this.rig.add(id, { task: "work", retry, ...options });
   }
 
-  /** Lets a long time pass without waking the engine every 30 seconds. The clock must be right. */
+  /** Lets a long time pass without waking the engine every 30 seconds, by rebooting with the true time. */
   async skip(ms: number): Promise<void> {
     await this.reboot(ms);
     await this.rig.clock.advance("2m");

@@ -53,7 +53,7 @@ class Shop {
     }
   }
 
-  /** Evicts the jobs that have expired a year from now. The history still has their rows. */
+  /** Evicts the jobs that will have expired a year from now. The history still has their rows. */
   async expireJobs(): Promise<void> {
     this.rig.runHistory.prunedAtMs = this.rig.clock.nowMs() + 365 * 86_400_000;
     await this.rig.settle(this.rig.engine.finishedTimers.catchUpWithHistory());

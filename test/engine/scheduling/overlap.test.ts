@@ -135,7 +135,7 @@ for (const [overlap, outcome] of [
   });
 }
 
-test("rejects a second waiting trigger unless overlap is allowed", async () => {
+test("rejects a second waiting trigger by default", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" }, () => rig.sleep(1_000));
   for (const expected of ["none", "none", "KRON_QUEUE_FULL"]) {
