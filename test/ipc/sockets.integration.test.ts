@@ -129,8 +129,9 @@ test("falls back to a loopback port when the path is too long for a Unix socket"
   writeFileSync(path, "{}");
   chmodSync(path, 0o600);
   is(await codeOf(dial(directory)), "KRON_IPC_ENDPOINT");
-  await rig.stop();
+  await rig.server.close();
   ok(!existsSync(path));
+  await rig.stop();
   rmSync(parent, { recursive: true });
 });
 
