@@ -184,13 +184,10 @@ const reservedHeaders =
 /** Parses the target options into a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
 export function parseTarget(raw: RawOptions, labelFor = identityLabel): TargetSpec {
   const provided = targetChoices.filter((name) => raw[name] !== undefined);
-  if (provided.length > 1) {
-    throw optionError(
-      "module",
-      `Expected at most one of module, command, http, or task, got ${provided.join(" and ")}`,
-    );
-  }
   const [kind] = provided;
+  if (kind !== undefined && provided.length > 1) {
+    throw optionError(kind, `Expected at most one of module, command, http, or task, got ${provided.join(" and ")}`);
+  }
   for (const [name, required] of dependentOptions) {
     if (raw[name] !== undefined && required !== kind) {
       const got = kind === undefined ? "" : `, and can't be used with ${labelFor(kind)}`;

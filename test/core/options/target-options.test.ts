@@ -36,7 +36,7 @@ test("rejects multiple targets, and options that belong to another target", () =
 
 test("task: requires a printable name", () => {
   assert.equal(parseTarget({ task: " send-mail " }), { kind: "task", task: "send-mail" });
-  assertRejects({ task: "mail", http: "http://a" }, "module", /at most one of .* got http and task/);
+  assertRejects({ task: "mail", http: "http://a" }, "http", /at most one of .* got http and task/);
   assertRejects({ task: "" }, "task", /got an empty string/);
   assertRejects({ task: 5 }, "task", /a string, got 5/);
   assertRejects({ task: "x".repeat(201) }, "task", /at most 200 characters, got 201/);
