@@ -42,7 +42,7 @@ test("reloads instances one at a time, and stops at the first failure", async ()
   assert.not.ok(rig.instances.hasFailed, "the old process is still running");
 });
 
-test("a reload skips an instance that exited with code 0, and starts it last", async () => {
+test("a reload replaces the running instances first, then starts one that exited with code 0", async () => {
   const rig = await Rig.ready(2);
   await rig.exit(0, { code: 0, signal: undefined, isFailure: false });
   const reloaded = rig.instances.reload();

@@ -7,7 +7,7 @@ import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("supervised app crashes");
 
-test("killed between runs, the app resumes running its timer after the restart", async () => {
+test("a killed app resumes running its timer after each restart", async () => {
   const supervised = await Supervised.ready("due");
   await supervised.line(/due run_\w+ attempt 1/);
   for (let kill = 0; kill < 2; kill++) {

@@ -1,5 +1,5 @@
 /**
- * The app for the supervisor tests: `node app.js <mode> [file]`. It prints a line for everything it does. `job` behaves as its payload
+ * The app for the supervisor tests: `node app.js <mode> [file]`. It prints its progress to stdout. `job` behaves as its payload
  * specifies, and appends a line to `file` for each attempt, so tests can count what actually ran.
  */
 

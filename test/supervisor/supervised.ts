@@ -34,7 +34,7 @@ export class Supervised {
   readonly lines: string[] = [];
   readonly child: ChildProcess;
   readonly exited: Promise<Exit>;
-  /** The PIDs of all app processes started so far. */
+  /** The PIDs of the processes that have printed `app <pid> generation`, as the default app does at startup. */
   readonly appPids: number[] = [];
   #kron: Kron | undefined;
 

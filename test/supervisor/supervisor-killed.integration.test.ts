@@ -13,7 +13,7 @@ const test = suite("supervisor crashes", 90_000);
 const killDeadlineMs = 5_000 + 10_000;
 
 for (const { phase, mode, what } of [
-  { phase: "between two runs", mode: "plain", what: undefined },
+  { phase: "while idle", mode: "plain", what: undefined },
   { phase: "during a run", mode: "plain", what: "wait" },
   { phase: "during a run that never returns", mode: "plain", what: "loop" },
   { phase: "during a run of an app that ignores SIGTERM", mode: "stubborn", what: "ignore" },

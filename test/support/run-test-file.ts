@@ -31,7 +31,7 @@ const compiledPath = fileURLToPath(new URL("../../compiled", import.meta.url));
 const maxOutputBytes = 16 * 1024 * 1024;
 const groups = new Set<number>();
 
-/** Kills every running test process and its descendants. */
+/** Kills the process group of every running test file. */
 export function killTestProcesses(): void {
   for (const pid of groups) killGroup(pid);
 }

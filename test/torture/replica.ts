@@ -30,7 +30,7 @@ const random = new Seeded(seed);
 const database = url === undefined ? undefined : Database.open(url);
 const noop = (): void => undefined;
 const logger = { debug: noop, info: noop, warn: noop, error: noop };
-/** Half of the replicas get a disk that's briefly full. */
+/** With a data directory, half of the replicas get a disk that's briefly full. */
 const full =
   shouldDrain || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
 const diskPlan = { maxSyncDelayMs: 0, full, failsAtSync: undefined, diesAtOperation: undefined };

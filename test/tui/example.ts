@@ -1,4 +1,4 @@
-/** Sample data for the terminal UI, shared by every test and golden screen. */
+/** Sample data for the terminal UI's tests and golden screens. */
 
 import type { RuntimeStats } from "../../src/api/contract/results.ts";
 import type { RunOutcome } from "../../src/core/model/outcome.ts";

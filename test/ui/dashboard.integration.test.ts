@@ -233,7 +233,7 @@ test("a tenant can access only its own timers", async () => {
   await acme.call("all.resume");
 });
 
-test("redacts secrets in every response and returns markup as plain data", async () => {
+test("redacts secrets in responses and returns markup as plain data", async () => {
   for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
   const reader = as("reader");
   const timerQueries = ["timer.get", "job.get", "timer.history", "run.explain"];
