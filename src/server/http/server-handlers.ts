@@ -19,7 +19,7 @@ import {
 } from "../../api/telemetry/metrics.ts";
 import { type ApiStatus, Buckets } from "../../api/telemetry/server-stats.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import { clusterHealthOf } from "../../core/views/cluster-view.ts";
+import { clusterHealthOf, type NodeView } from "../../core/views/cluster-view.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Handlers, HttpError, type OpenSession } from "./call.ts";
@@ -107,10 +107,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
       });
     },
     async "cluster.leave"({ input: { nodeId } }) {
-      // Parse strictly, since a misread ID would permanently remove the wrong node.
-      const id = /^\D*\d+$/.test(nodeId) ? numericNodeId(nodeId) : null;
-      if (id === null) throw new KronError("KRON_OPTION_INVALID", `Expected a numeric node ID, got ${nodeId}`);
-      await removeNode(id);
+      await removeNode(findNodeId(api.status().cluster?.nodes ?? [], nodeId));
       return { left: true };
     },
     "runtime.shutdown"() {
@@ -118,6 +115,17 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
       return { shutdown: "requested" };
     },
   };
+}
+
+/** Resolves a node's name or number. It's strict, because a misread ID would permanently remove the wrong node. */
+function findNodeId(nodes: readonly NodeView[], text: string): number {
+  const named = nodes.find(({ name }) => name === text);
+  if (named !== undefined) return named.id;
+  const id = /^\D*\d+$/.test(text) ? numericNodeId(text) : null;
+  // "n3" means node 3 only if that node has no name of its own.
+  const hasOtherName = nodes.some((node) => node.id === id && node.name !== undefined);
+  if (id !== null && (text === String(id) || !hasOtherName)) return id;
+  throw new KronError("KRON_OPTION_INVALID", `Expected a node's name or number, got ${text}`);
 }
 
 /** Derives a numeric node ID the way Kron for Python does, from the digits in the node's name. */

@@ -47,6 +47,29 @@ test("a follower responds with the leader's address", async () => {
   });
 });
 
+test("removes the node with the given name, whatever its number", async () => {
+  const node = {
+    address: "",
+    http: "",
+    role: "voter",
+    isUp: true,
+    health: "ok",
+    term: 1,
+    match: 1,
+    lag: 0,
+    clockOffsetMs: 0,
+  } as const;
+  const nodes = ["east", "n3", "n2"].map((name, at) => ({ ...node, id: at + 1, name }));
+  const cluster = { nodeId: 1, leaderId: 1, term: 1, commitIndex: 1, appliedIndex: 1, nodes };
+  const rig = await startRig({ api: { ...inner.api, status: () => ({ ...inner.api.status(), cluster }) } });
+  await withRig(rig, async () => {
+    const leave = (name: string) => rig.send("POST", "/v1/cluster/leave", { token: "admin", body: { node_id: name } });
+    for (const name of ["n3", "east", "3"]) await leave(name);
+    assert.equal(rig.removed, [2, 1, 3]);
+    assert.is((await leave("n1")).status, 400, "node 1 has another name");
+  });
+});
+
 test("removes a node by its ID, and directs joins to kron server join", async () => {
   const rig = await startRig({ api: inner.api });
   await withRig(rig, async () => {
