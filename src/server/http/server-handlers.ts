@@ -53,7 +53,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
     "server.readiness"() {
       const { state, reason = null, cluster } = api.status();
       if (state === "ready") return { state, reason, ...(cluster && { cluster: clusterHealthOf(cluster).status }) };
-      throw new HttpError(503, { error: `the server is ${state}`, state, reason }, { "retry-after": "1" });
+      throw new HttpError(503, { error: "the server is not ready", state, reason }, { "retry-after": "1" });
     },
     "server.metrics": ({ tenant, input }) => serverMetrics(api, stats(), tenant, input.maxTimers),
     "server.openapi": () => openApiDocument(version),
