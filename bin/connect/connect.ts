@@ -129,10 +129,21 @@ export function query<T extends object>(
   context: CommandContext,
   read: (client: Caller) => Promise<T>,
 ): Promise<QueryResult<T>> {
-  return withConnection(context, "read", async (connection) => {
+  return withProvenance(context, "read", read);
+}
+
+/** Like `query`, but with any access. Use it for a change that may be a dry run, which can read from a damaged journal. */
+export function withProvenance<T extends object>(
+  context: CommandContext,
+  access: Access,
+  work: (client: Connection["client"]) => Promise<T>,
+  options?: { readonly isIdempotent: boolean },
+): Promise<QueryResult<T>> {
+  const run = async (connection: Connection): Promise<QueryResult<T>> => {
     const report = connection.via === "files" ? connection.report : () => ExitCode.OK;
-    return { provenance: { runtime: describeSource(connection), report }, ...(await read(connection.client)) };
-  });
+    return { provenance: { runtime: describeSource(connection), report }, ...(await work(connection.client)) };
+  };
+  return withConnection(context, access, run, options);
 }
 
 /** Connects to the runtime. Resolves to undefined if it isn't running or doesn't respond. */

@@ -7,9 +7,9 @@ import { formatPause } from "../../../src/core/state/pauses.ts";
 import { parseDuration } from "../../../src/core/time/duration.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
 import { pluralize } from "../../../src/text/format.ts";
-import { withConnection } from "../../connect/connect.ts";
+import { type QueryResult, withProvenance } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
-import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import { type Column, type LabeledValue, printLabeled, printTable } from "../../format/table.ts";
@@ -22,12 +22,18 @@ export async function pauseAll(
   context: CommandContext,
   timers: readonly string[],
   options: ResumeOptions & Options<"for" | "until" | "reason">,
-): Promise<void> {
+): Promise<ExitCodeValue> {
   requireAll("pause", timers, options);
   const { tenant, reason, dryRun = false } = options;
   const durationMs = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
   const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
-  const result = await changePause(context, "all.pause", { tenant, reason, dryRun, for: durationMs, until });
+  const { provenance, ...result } = await changePause(context, "all.pause", {
+    tenant,
+    reason,
+    dryRun,
+    for: durationMs,
+    until,
+  });
   printResult(context, { isDryRun: dryRun, ...result }, () => {
     const { pause, timerCount, runningCount } = result;
     const text =
@@ -42,6 +48,7 @@ export async function pauseAll(
       ],
     ]);
   });
+  return provenance.report();
 }
 
 /** Lifts the pause. Works whether or not a runtime is running. */
@@ -49,10 +56,10 @@ export async function resumeAll(
   context: CommandContext,
   timers: readonly string[],
   options: ResumeOptions,
-): Promise<void> {
+): Promise<ExitCodeValue> {
   requireAll("resume", timers, options);
   const { tenant, dryRun = false } = options;
-  const result = await changePause(context, "all.resume", { tenant, dryRun });
+  const { provenance, ...result } = await changePause(context, "all.resume", { tenant, dryRun });
   printResult(context, { isDryRun: dryRun, ...result }, () => {
     const { output } = context;
     const { changed, pause, waitingCount, pausedCount } = result;
@@ -68,6 +75,7 @@ export async function resumeAll(
       ["paused:", `${pluralize(pausedCount, "timer")} still paused by \`kron timer pause\``],
     ]);
   });
+  return provenance.report();
 }
 
 function requireAll(verb: string, timers: readonly string[], { all }: ResumeOptions): void {
@@ -85,8 +93,8 @@ async function changePause(
   context: CommandContext,
   name: "all.pause" | "all.resume",
   input: InputOf<"all.pause">,
-): Promise<PauseResult> {
-  return withConnection(context, input.dryRun === true ? "read" : "write", ({ client }) => client.call(name, input));
+): Promise<QueryResult<PauseResult>> {
+  return withProvenance(context, input.dryRun === true ? "read" : "write", (client) => client.call(name, input));
 }
 
 function timeFormatter(context: CommandContext): (ms: number) => string {

@@ -13,7 +13,7 @@ import { parseInstant } from "../../../src/core/time/instant.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { pluralize } from "../../../src/text/format.ts";
-import { query, withConnection } from "../../connect/connect.ts";
+import { query, withConnection, withProvenance } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
 import { printList, printResult } from "../../format/print-result.ts";
@@ -93,9 +93,9 @@ export async function queueClear(
     state,
     dryRun = false,
   }: Options<"tenant", "dryRun"> & { readonly state?: (typeof clearableStates)[number][] },
-): Promise<void> {
+): Promise<ExitCodeValue> {
   const input = { queue, tenant, dryRun, state };
-  const result = await withConnection(context, dryRun ? "read" : "write", ({ client }) =>
+  const { provenance, ...result } = await withProvenance(context, dryRun ? "read" : "write", (client) =>
     client.call("queue.clear", input, { deadlineMs: 0 }),
   );
   printResult(context, result, () => {
@@ -103,6 +103,7 @@ export async function queueClear(
     const jobs = `${pluralize(result.changedCount, "job")} in queue ${quote(queue)}`;
     context.output.line(dryRun ? `would ${verb} ${jobs} (dry run)` : `${past} ${jobs}`);
   });
+  return provenance.report();
 }
 
 /** Dead jobs are removed, and all others are cancelled. */

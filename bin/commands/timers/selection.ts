@@ -7,7 +7,7 @@ import { toNumberIfNumeric } from "../../../src/core/options/option-parser.ts";
 import type { TimerState } from "../../../src/core/views/views.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { shellQuote } from "../../../src/text/shell.ts";
-import { withConnection } from "../../connect/connect.ts";
+import { type QueryResult, withProvenance } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
@@ -48,7 +48,7 @@ export async function changeTimers(
   }
   const limit = toNumberIfNumeric(options.limit) as number | undefined;
   const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
-  const result = await changeSelection(context, input);
+  const { provenance, ...result } = await changeSelection(context, input);
   printResult(context, result, () => {
     for (const { timerId, changed, runId, reason } of result.timers) {
       const outcome = changed ? [formatAction(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
@@ -60,7 +60,8 @@ export async function changeTimers(
         printable(`note: more timers match; to continue, add --cursor ${shellQuote(result.next)}`),
       );
   });
-  return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
+  const isRejected = id !== undefined && result.timers.some(({ code }) => code !== undefined);
+  return provenance.report() || (isRejected ? ExitCode.FAILURE : ExitCode.OK);
 }
 
 async function changeSingleTimer(context: CommandContext, action: BulkCommand, id: string, options: SelectionFlags) {
@@ -70,13 +71,16 @@ async function changeSingleTimer(context: CommandContext, action: BulkCommand, i
 }
 
 /** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */
-async function changeSelection(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
+async function changeSelection(
+  context: CommandContext,
+  input: InputOf<"selection.change">,
+): Promise<QueryResult<SelectionResult>> {
   const startsRuns = input.action === "trigger" || input.action === "retry";
   const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
-  return withConnection(
+  return withProvenance(
     context,
     access,
-    ({ client }) => client.call("selection.change", { ...input, by: userName() }, { deadlineMs }),
+    (client) => client.call("selection.change", { ...input, by: userName() }, { deadlineMs }),
     { isIdempotent: input.limit === undefined },
   );
 }

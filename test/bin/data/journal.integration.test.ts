@@ -136,6 +136,21 @@ test("commands show the entries before the damage and exit with 6", () => {
   assert.equal(fingerprint(directory), before);
 });
 
+for (const command of ["timer pause --all", "queue clear mail", "pause --all", "resume --all"]) {
+  test(`${command} --dry-run reports journal damage and exits with 6`, async () => {
+    const directory = join(scratchDirectory(), "data");
+    const app = new Kron({ dataDir: directory, logger: quiet });
+    await app.start();
+    for (let count = 0; count < 10; count += 1) await app.enqueue("mail");
+    await app.shutdown();
+    for (const name of readdirSync(directory)) if (name.startsWith("kron.snapshot")) rmSync(join(directory, name));
+    const { index, last } = damage(directory);
+    const { exitCode, stderr } = kron([...command.split(" "), "--dry-run", "--data-dir", directory]);
+    assert.is(exitCode, 6, stderr);
+    assert.match(stderr, `entries ${index} to ${last}`);
+  });
+}
+
 test("repair requires --accept-loss, then moves the damaged bytes to a separate file", () => {
   const directory = copyExample();
   rmSync(join(directory, "kron.snapshot.pages"));
