@@ -1,6 +1,7 @@
 /** CLI commands behave the same on any cluster node as they do on the leader. */
 
 import { equal, is, match, ok } from "uvu/assert";
+import type { RuntimeStatus } from "../../src/api/contract/results.ts";
 import type { ProcessList, Pulse, TimerTable } from "../../src/api/dashboard/responses.ts";
 import { Client } from "../../src/client.ts";
 import { kronAsync } from "../bin/kron-process.ts";
@@ -236,6 +237,8 @@ test("the last node reports that the quorum is lost", async () => {
   await otherFollower.kill();
   await until(async () => (await get(`${follower.url}/readyz`)).status === 503, "the node isn't ready");
   equal(await healthAt(follower), [503, ["0", "2"], ["no-quorum", "node-unreachable", "node-unreachable"]]);
+  const { runtime } = (await follower.command("runtime", "status")) as { runtime: RuntimeStatus };
+  equal([runtime.state, runtime.cluster?.leaderId], ["running", null]);
 });
 
 test("a node's dashboard reports that there is no leader", async () => {
