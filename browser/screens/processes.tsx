@@ -34,8 +34,7 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
         : "all healthy";
   const description = sentences(
     processCount === 0 ? emptyText : `${pluralize(processCount, "process", "processes")}, ${health}.`,
-    cluster !== undefined &&
-      `${cluster.nodes.length}-node cluster ${cluster.leaderId === null ? "with no leader" : `led by node ${nodeLabel(cluster, cluster.leaderId)}`}.`,
+    cluster !== undefined && describeCluster(cluster),
     unhealthyCount > 0 && `${pluralize(unhealthyCount, "node isn't", "nodes aren't")} ready.`,
     processCount > processes.length && `Showing the first ${processes.length}.`,
   );
@@ -111,6 +110,11 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
   );
 }
 
+function describeCluster(cluster: ClusterView): string {
+  const leader = cluster.leaderId === null ? "with no leader" : `led by node ${nodeLabel(cluster, cluster.leaderId)}`;
+  return `${cluster.nodes.length}-node cluster ${leader}.`;
+}
+
 function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
   return (
     <Section name="Nodes" note={`as seen by node ${nodeLabel(cluster, cluster.nodeId)}`}>
@@ -134,7 +138,7 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
                 <td>
                   <div class="named">
                     <Icon name={state === "ready" ? "none" : "waiting"} />
-                    <b>Node {nodeLabel(cluster, id)}</b>
+                    <b class="truncate">{node.name ?? `Node ${id}`}</b>
                   </div>
                 </td>
                 <td class="soft">{role}</td>

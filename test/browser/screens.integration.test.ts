@@ -122,7 +122,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
       commitIndex: 9,
       appliedIndex: 9,
       nodes: [
-        { ...node, id: 1, role: "leader", health: "ok" },
+        { ...node, id: 1, name: "east", role: "leader", health: "ok" },
         { ...node, id: 2, role: "voter", health: "behind", lag: 1_000_000, clockOffsetMs: -40 },
       ],
     },
@@ -131,7 +131,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
   await page.route(/call=process\.list/, (route) => route.fulfill({ json }));
   await open("processes");
   for (const text of [
-    "1 process, 1 unresponsive. 2-node cluster led by node 1. 1 node isn't ready.",
+    "1 process, 1 unresponsive. 2-node cluster led by node east. 1 node isn't ready.",
     "unresponsive for 23 min",
     "40 ms behind",
     "1,000,000",

@@ -108,14 +108,22 @@ test("a new cluster waits for every node, and rejects one with the wrong secret 
   await waitForVoters("n1,n2,n3");
 });
 
+test("server nodes names the nodes that couldn't run a timer", async () => {
+  await nodes.n1.schedule("absent", { after: "1h", command: ["/no/such/program"] });
+  const { stdout } = await kronAsync(["server", "nodes", "--data-dir", directories.n1]);
+  await nodes.n1.cancel("absent");
+  assert.match(stdout, /^Node n\d /m);
+});
+
 test("any node shows the attached apps and a command's output, whichever node ran it", async () => {
   await nodes.n1.schedule("echo", { after: 0, command: ["echo", "soil is dry"] });
   await nodes.n1.finished("echo");
   const ranOn = await leaderId();
   const run = async (id: Id, ...args: string[]) => (await kronAsync([...args, "--data-dir", directories[id]])).stdout;
-  await run(ranOn, "server", "transfer");
+  const transferred = await run(ranOn, "server", "transfer");
   const leader = await leaderId((["n1", "n2", "n3"] as const).filter((id) => id !== ranOn));
   const other = (["n1", "n2", "n3"] as const).find((id) => id !== ranOn && id !== leader) as Id;
+  assert.match(transferred, /^node n\d /);
   assert.match(await run(other, "run", "logs", "echo"), /soil is dry/);
   const client = await IpcClient.connect(directories[other], { clock: systemClock() });
   const explanation = await (client as RuntimeClient).call("run.explain", { id: "echo" }).finally(() => client.close());

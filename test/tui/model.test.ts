@@ -300,6 +300,17 @@ test("one click selects a row and a second opens it", () => {
   is(after(clicked, { kind: "hit", hit: { kind: "view", view: "apps" } }).view, "apps");
 });
 
+test("the cluster view shows nodes by name", () => {
+  const stats = clusteredStats();
+  const { cluster } = stats.status;
+  ok(cluster);
+  const nodes = cluster.nodes.map((node) => ({ ...node, name: `board-${5 - node.id}` }));
+  const status = { ...stats.status, cluster: { ...cluster, nodes } };
+  const model = after(modelOf(80, 24, ...connected), { kind: "stats", stats: { ...stats, status } }, ...keys("8"));
+  const text = layout(model, 80, 24).map(rowText).join("\n");
+  for (const pattern of [/node board-4/, /board-4 \(here\) leader/, /board-1 +learner/]) ok(pattern.test(text), text);
+});
+
 test("shows the cluster tab only for a cluster", () => {
   const standalone = modelOf(80, 24, ...connected);
   is(after(standalone, ...keys("8")).view, "overview");

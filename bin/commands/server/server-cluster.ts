@@ -1,6 +1,6 @@
 /** `kron server status`, `nodes`, `transfer` and `leave`. They use the local socket, so they don't need a token. */
 
-import type { ClusterView, NodeView } from "../../../src/core/views/cluster-view.ts";
+import { type ClusterView, type NodeView, nodeLabel } from "../../../src/core/views/cluster-view.ts";
 import type { NodeStatus } from "../../../src/runtime/modes/server-node.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { withConnection } from "../../connect/connect.ts";
@@ -54,7 +54,9 @@ export function serverNodes(context: CommandContext): Promise<void> {
       for (const { nodeId, count, timers } of missing) {
         if (count === 0) continue;
         output.line();
-        output.line(`Node ${nodeId} wouldn't be able to run ${pluralize(count, "timer")}:`);
+        output.line(
+          `Node ${printable(nodeLabel(cluster, nodeId))} wouldn't be able to run ${pluralize(count, "timer")}:`,
+        );
         for (const { timerId, missing } of timers) output.line(`  ${printable(timerId)}: ${printable(missing)}`);
         if (count > timers.length) output.line(`  … and ${count - timers.length} more`);
       }
@@ -87,10 +89,11 @@ function printNodes(output: CommandContext["output"], { nodeId, nodes }: Cluster
 /** Transfers leadership to the given node, or to the most up-to-date one. */
 export function serverTransfer(context: CommandContext, node?: string): Promise<void> {
   return withConnection(context, "runtime", async ({ client }) => {
-    const request = node === undefined ? {} : { node: findNodeId(await client.call("cluster.status"), node) };
+    const cluster = await client.call("cluster.status");
+    const request = node === undefined ? {} : { node: findNodeId(cluster, node) };
     const { leaderId: nodeId } = await client.call("cluster.transfer", request);
     printResult(context, { nodeId }, () =>
-      context.output.line(`node ${printable(node ?? String(nodeId))} is now the leader`),
+      context.output.line(`node ${printable(nodeLabel(cluster, nodeId))} is now the leader`),
     );
   });
 }
@@ -101,7 +104,8 @@ export function serverLeave(context: CommandContext, node?: string): Promise<voi
     const cluster = await client.call("cluster.status");
     const nodeId = node === undefined ? cluster.nodeId : findNodeId(cluster, node);
     await client.call("cluster.remove", { node: nodeId });
-    const text = `node ${printable(node ?? String(nodeId))} has left the cluster; it can only rejoin as a new node, with an empty data directory`;
+    const label = printable(nodeLabel(cluster, nodeId));
+    const text = `node ${label} has left the cluster; it can only rejoin as a new node, with an empty data directory`;
     printResult(context, { nodeId }, () => context.output.line(text));
   });
 }

@@ -62,8 +62,8 @@ export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth
   };
 }
 
-/** Returns a node's name, or its ID if it has none. IDs are assigned in join order, so the node named `n3` may have ID 2. */
-export function nodeLabel({ nodes }: Pick<ClusterView, "nodes">, nodeId: number): string {
+/** Returns a node's name for display, or its number if it has none. Numbers follow the join order, so node 2 may be named n3. */
+export function nodeLabel({ nodes }: ClusterView, nodeId: number): string {
   return nodes.find(({ id }) => id === nodeId)?.name ?? String(nodeId);
 }
 

@@ -55,8 +55,7 @@ export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJou
     const vote = readVote(options.directory, options.disk);
     const node = vote ?? options.bootstrapNode;
     if (node === undefined) throw notANodeError(options.directory);
-    if (vote !== undefined && opening.info.uuid === undefined)
-      throw missingJournalError(options.directory, vote.identity.id);
+    if (vote !== undefined && opening.info.uuid === undefined) throw missingJournalError(options.directory);
     return {
       info: opening.info,
       recover: (base, replay) => recoverReplica(opening, options, node, base, replay),
@@ -104,8 +103,8 @@ function notANodeError(directory: string): KronError {
 }
 
 /** Every node has a journal. Starting without it would silently lose entries that the node had acknowledged. */
-function missingJournalError(directory: string, id: number): KronError {
-  return new KronError("KRON_JOURNAL_CORRUPT", `The journal for node ${id} is missing from ${directory}`, {
+function missingJournalError(directory: string): KronError {
+  return new KronError("KRON_JOURNAL_CORRUPT", `This node's journal is missing from ${directory}`, {
     hint: "Put the journal files back, or remove the node from the cluster and rejoin with an empty data directory",
   });
 }

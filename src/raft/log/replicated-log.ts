@@ -204,7 +204,9 @@ export class ReplicatedLog implements Log, NodeListener {
 export function notLeaderError({ members, leader: id }: ClusterNode): KronError {
   const leader = members.nodes.get(id);
   const message =
-    leader === undefined ? "The cluster has no known leader" : `This node isn't the leader (node ${leader.id} is)`;
+    leader === undefined
+      ? "The cluster has no known leader"
+      : `This node isn't the leader (node ${leader.name ?? leader.id} is)`;
   return new KronError("KRON_NOT_LEADER", message, {
     hint:
       leader === undefined

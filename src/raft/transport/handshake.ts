@@ -149,7 +149,7 @@ export function sendRejection(link: FrameSocket, { code, message }: KronError): 
 
 /** Creates the error for a node that was removed, or that has a new disk and so has lost entries it acknowledged. */
 export function replacedError(id: number, reason: string): KronError {
-  return new KronError("KRON_NODE_REPLACED", `Node ${id} ${reason}`, { hint: rejoinHint, details: { id } });
+  return new KronError("KRON_NODE_REPLACED", `The node ${reason}`, { hint: rejoinHint, details: { id } });
 }
 
 const rejoinHint = "Rejoin the cluster as a new node, with an empty data directory";

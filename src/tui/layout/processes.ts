@@ -131,9 +131,9 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
   const { nodeId, leaderId, term, commitIndex, appliedIndex, nodes } = cluster;
   const leader: Span =
     leaderId === null ? ["no leader", "bad"] : [`led by node ${nodeLabel(cluster, leaderId)}`, "good"];
-  const labelOf = ({ id }: NodeInfo): string => `${nodeLabel(cluster, id)}${id === nodeId ? " (here)" : ""}`;
-  const labelWidth = Math.max(8, ...nodes.map((node) => labelOf(node).length));
-  const headers = [cell("NODE", labelWidth), ...nodeColumns.map(([head, width]) => cell(head, width))];
+  const labelOf = (id: number): string => `${nodeLabel(cluster, id)}${id === nodeId ? " (here)" : ""}`;
+  const labelWidth = Math.min(Math.max(8, ...nodes.map(({ id }) => labelOf(id).length)), Math.floor(columns / 4));
+  const headings = nodeColumns.map(([head, width]) => cell(head, width)).join(" ");
   const hint = "  Node health and replication lag are reported by the leader.";
   return [
     heading("Cluster", columns, `${formatCount(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
@@ -148,8 +148,8 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
       formatCount(appliedIndex),
     ),
     row(),
-    row([`  ${headers.join(" ")} ADDRESS`, "dim"]),
-    ...nodes.map((node) => nodeRow(node, cell(labelOf(node), labelWidth), columns)),
+    row([`  ${cell("NODE", labelWidth)} ${headings} ADDRESS`, "dim"]),
+    ...nodes.map((node) => nodeRow(node, cell(labelOf(node.id), labelWidth), columns)),
     ...(nodeId === leaderId ? [] : [row(), row([hint, "dim"])]),
   ];
 }
