@@ -160,7 +160,7 @@ async function executeCommand(
   if (isExcluded(page, command)) return;
   const where = `${page.path}:${line}: ${command}`;
   await entryFor(page.setup.before, command)?.(scratch);
-  const background = /^(.*) &$/.exec(command)?.[1];
+  const background = /^(.*) &$/s.exec(command)?.[1];
   const ready = entryFor(page.setup.longRunning, command);
   if (ready !== undefined || background !== undefined) {
     await scratch.start(background ?? command, ready);
