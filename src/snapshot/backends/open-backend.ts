@@ -15,6 +15,7 @@ import { KronError } from "../../primitives/errors.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { maxKeyBytes } from "../codec/keys.ts";
+import { writeError } from "../errors.ts";
 import type { FileBackendOptions } from "./file-backend.ts";
 import type { LmdbBackendOptions } from "./lmdb-backend.ts";
 import { backendKinds, removeLeftovers, snapshotPath, WriteGuard } from "./snapshot-files.ts";
@@ -186,7 +187,10 @@ class SwitchingBackend implements SnapshotBackend {
     kind: "lmdb" | "file",
     fill: (batch: SnapshotBatch) => Promise<void>,
   ): Promise<void> {
-    const target = await openBackend(snapshotPath(this.#directory, kind), kind, this.#options);
+    const path = snapshotPath(this.#directory, kind);
+    const target = await openBackend(path, kind, this.#options).catch((error: unknown) => {
+      throw writeError(path, error);
+    });
     this.#target = target;
     try {
       await target.write(async (batch) => {
