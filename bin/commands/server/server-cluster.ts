@@ -110,10 +110,14 @@ export function serverLeave(context: CommandContext, node?: string): Promise<voi
   });
 }
 
-/** Returns the Raft ID for `text`, which is a node's name or number. */
+/** Returns the Raft ID for `text`, which is a node's name, or its number if it has no name. */
 function findNodeId({ nodes }: ClusterView, text: string): number {
-  const node = nodes.find(({ name }) => name === text)?.id ?? Number(text);
-  if (Number.isSafeInteger(node) && node > 0) return node;
-  const message = `Expected a node's name or number, got ${printable(text)}`;
+  const named = nodes.find(({ name }) => name === text);
+  if (named !== undefined) return named.id;
+  const id = Number(text);
+  // Numbers follow the join order, so someone who types 3 for n3 could otherwise remove a different node.
+  const hasName = nodes.some((node) => node.id === id && node.name !== undefined);
+  if (Number.isSafeInteger(id) && id > 0 && !hasName) return id;
+  const message = `The cluster has no node named ${printable(text)}`;
   throw new CommandError(ExitCode.USAGE, message, "Run `kron server nodes` to list the nodes");
 }
