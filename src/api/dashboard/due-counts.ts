@@ -135,9 +135,13 @@ export class DueCounts {
     }
     this.#crons.clear();
     let rate = 0;
+    let total = 0;
     this.counts = Array.from(this.#sums, (sum, step) => {
       rate += this.#rates[step] as number;
-      return Math.round(sum + rate);
+      // Round the running total, because rounding each bucket would repeat the same error in all of them.
+      const before = Math.round(total);
+      total += sum + rate;
+      return Math.round(total) - before;
     });
   }
 

@@ -180,6 +180,14 @@ test("timeline counts the runs due in each step", async () => {
   is(timeline.rows[0]?.waitingCount, 0);
 });
 
+test("timeline's counts add up when an interval doesn't divide the step", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("pace", { every: "40s", overlap: "skip" });
+  const { all } = (await service.call("timeline", { since: "0s", span: "1h", steps: 60 })) as TimelineView;
+  const total = all.due?.reduce((sum, count) => sum + count);
+  is(total, Math.floor((61 * 60) / 40));
+});
+
 test("timeline lists the busiest seconds", async () => {
   const service = new ServiceRig();
   for (let at = 0; at < 30; at++) await service.rig.add(`s${at}`, { cron: "0 * * * *" });
