@@ -159,4 +159,10 @@ test("pauses and resumes a queue, and replaces its overrides", () => {
   equal(actionsOf(overridden, "e", "backspace", "enter", "y"), update({}));
 });
 
+test("the footer has no ellipsis when its hints only just fit", () => {
+  const model = listOf("scheduled");
+  for (let columns = 80; columns <= 120; columns++)
+    match(layout(model, columns, 24).map(rowText).at(-1) ?? "", /q quit *$/);
+});
+
 test.run();

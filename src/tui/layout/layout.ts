@@ -194,7 +194,7 @@ function footer(model: Model, columns: number): Row {
   for (const [key, label] of keys) {
     const width = displayWidth(key) + 1 + displayWidth(label);
     hits.push([at, at + width, { kind: "key", key: keyNames.get(key) ?? key }]);
-    spans.push([key, "accent"], [` ${label}  `, "dim"]);
+    spans.push([key, "accent"], [` ${label}${hits.length === keys.length ? "" : "  "}`, "dim"]);
     at += width + 2;
   }
   return { spans, hits };
