@@ -93,5 +93,6 @@ export function searchTerm(name: string, value: string): string {
 }
 
 function encode(text: string): string {
-  return encodeURIComponent(text).replaceAll("%3A", ":");
+  // Truncated text can end in a lone surrogate, which would make `encodeURIComponent()` throw.
+  return encodeURIComponent(text.replace(/\p{Cs}/gu, "")).replaceAll("%3A", ":");
 }

@@ -157,6 +157,20 @@ test("counts errors from before the last 24 hours separately", async () => {
   assert.match(text, "(1 distinct error). It's unresolved. 2 earlier errors are still unresolved.");
 });
 
+test("links to a failure group whose message is truncated in the middle of an emoji", async () => {
+  const atMs = shop.clock.nowMs();
+  const group = {
+    ...{ key: "1", parts: [`${"x".repeat(79)}🔥`], errorName: "Error", count: 1, firstAtMs: atMs, lastAtMs: atMs },
+    ...{ counts: [1], timerGroups: [], timerGroupCount: 0, openCount: 1, openIds: [] },
+  };
+  const json: FailureList = { atMs, fromMs: atMs - 1, isComplete: true, count: 1, groupCount: 1, groups: [group] };
+  await page.route(/call=failure\.list/, (route) => route.fulfill({ json }));
+  await open("failures?zone=UTC");
+  const url = await page.getByRole("link", { name: "🔥" }).getAttribute("href");
+  await page.unrouteAll();
+  assert.match(url ?? "", /error:x{79}%20/);
+});
+
 test("keeps jobs out of Timers, and elides the middle of a long ID", async () => {
   const id = `order/${"0123456789".repeat(10)}/last`;
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
