@@ -1,7 +1,7 @@
 /** The run detail screen: attempts, errors, related events, and actions. */
 
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import type { RunExplanation } from "../../src/api/dashboard/responses.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
@@ -218,12 +218,12 @@ function EditPayloadDialog({
 }: DialogProps & { readonly details: RunExplanation; readonly triggered: TriggeredRun }): VNode {
   const [text, setText] = useState(formatJson(details.payload ?? {}));
   const isJob = (details.timer?.options.after ?? details.timer?.options.at) !== undefined;
+  // Resubmitting the same payload after a lost response must not start a second run.
+  const requestId = useMemo(newRequestId, [text]);
   const submit = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
     pinRunInUrl(details);
-    triggered.track(
-      (await callApi("timer.trigger", { id: details.timerId, payload, requestId: newRequestId() })).runId,
-    );
+    triggered.track((await callApi("timer.trigger", { id: details.timerId, payload, requestId })).runId);
   };
   return (
     <ConfirmDialog

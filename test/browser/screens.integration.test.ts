@@ -332,6 +332,23 @@ test("retries a failure group", async () => {
   await group.getByText("Nothing left to retry.").waitFor();
 });
 
+test("resubmitting a payload after a lost response reuses the request ID", async () => {
+  const requestIds: string[] = [];
+  await page.route(/call=timer\.trigger/, (route) => {
+    requestIds.push(route.request().postDataJSON().requestId);
+    return route.abort();
+  });
+  await open("run/stock-import");
+  await button("Edit payload and run…").click();
+  for (const [index, payload] of ["1", "1", "2"].entries()) {
+    await page.getByLabel("Payload (JSON)").fill(payload);
+    await button("Run").click();
+    await until(() => requestIds.length > index, "the request");
+  }
+  await page.unrouteAll();
+  assert.equal([requestIds[1] === requestIds[0], requestIds[2] === requestIds[0]], [true, false]);
+});
+
 test("reruns with a different payload, and rejects invalid JSON in the dialog", async () => {
   await open("search?q=4711");
   await page.locator("main li a").click();
