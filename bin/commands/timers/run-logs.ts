@@ -164,15 +164,14 @@ async function printRunLog(
 
 /** Returns the latest run with output. With `-f`, it also considers unfinished runs, and waits for a run if there is none. */
 async function findLatestRun(context: CommandContext, id: string, isFollowing: boolean): Promise<string | undefined> {
-  const loggedRunIds = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
-    (entry ?? run)?.log ? runId : [],
-  );
-  const latestRunId = [...(await runsWithOutput(context, id)), ...loggedRunIds].sort().at(-1);
-  if (!isFollowing) return latestRunId;
   for (let hasNotified = false; ; hasNotified = true) {
-    const unfinished = await unfinishedRunIds(context, id, latestRunId !== undefined);
-    const newest = [...(await runsWithOutput(context, id)), ...loggedRunIds, ...unfinished].sort().at(-1);
-    if (newest !== undefined) return newest;
+    const loggedRunIds = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
+      (entry ?? run)?.log ? runId : [],
+    );
+    const runIds = [...(await runsWithOutput(context, id)), ...loggedRunIds];
+    if (isFollowing) runIds.push(...(await unfinishedRunIds(context, id, runIds.length > 0)));
+    const newest = runIds.sort().at(-1);
+    if (newest !== undefined || !isFollowing) return newest;
     if (!hasNotified) context.output.message("kron: waiting for a run");
     await sleep(systemClock(), waitMs);
   }

@@ -13,6 +13,7 @@ import { until } from "../../support/deadline.ts";
 import { createKron, freshDirectory, nextRun, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { exampleDirectory, kron, programPath } from "../command-line.ts";
+import { KronProcess } from "../kron-process.ts";
 import { plainOutput } from "../plain-output.ts";
 
 const test = suite("kron run logs");
@@ -131,6 +132,23 @@ test("-f follows every attempt until the run finishes", async () => {
   assert.is(printed.replace(/\n+/g, "\n"), "started 1\nover\nstarted 2\nover\n");
   assert.match(messages, /attempt 2,/);
   await runtime.shutdown();
+});
+
+test("-f finds a run that logs and finishes between two polls", async () => {
+  const dataDir = freshDirectory();
+  const runtime = createKron({ dataDir });
+  await runtime.start();
+  await runtime.schedule("t", { every: "1h" }, ({ log }) => log.info("quick"));
+  const follower = new KronProcess(["run", "logs", "t", "-f", "--data-dir", dataDir]);
+  try {
+    await follower.waitForStderr(/waiting for a run/);
+    await runtime.trigger("t");
+    await until(() => follower.stdout.includes("quick"), "the line is shown");
+    assert.is((await follower.exited()).exitCode, 0);
+  } finally {
+    follower.child.kill();
+    await runtime.shutdown();
+  }
 });
 
 test("terminal output keeps colors and escapes all other control sequences", () => {
