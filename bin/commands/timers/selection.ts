@@ -12,6 +12,7 @@ import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
+import { displayZone } from "../../format/times.ts";
 import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
 
 type SelectionFlags = Options<
@@ -48,7 +49,8 @@ export async function changeTimers(
   }
   const limit = toNumberIfNumeric(options.limit) as number | undefined;
   const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
-  const { provenance, ...result } = await changeSelection(context, input);
+  const timezone = query === undefined ? undefined : displayZone(context).name;
+  const { provenance, ...result } = await changeSelection(context, { ...input, timezone });
   printResult(context, result, () => {
     for (const { timerId, changed, runId, reason } of result.timers) {
       const outcome = changed ? [formatAction(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;

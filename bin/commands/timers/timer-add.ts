@@ -161,7 +161,7 @@ function parseTimerFlags(
   if (commandWords.length > 0 || shell === true) {
     scheduleOptions.command = shell === true ? commandWords.join(" ") : commandWords;
     scheduleOptions.cwd = resolve(cwd ?? ".");
-  }
+  } else if (cwd !== undefined) scheduleOptions.cwd = resolve(cwd);
   if (scheduleOptions.http !== undefined)
     scheduleOptions.http = { ...scheduleOptions.http, ...parseHttpFlags(options) };
   return scheduleOptions;
