@@ -98,7 +98,7 @@ export function Title({
   );
 }
 
-/** Breadcrumbs. The last item is the current page and has no link. */
+/** Breadcrumbs. A step without an `href` is plain text. */
 export function Breadcrumbs({ steps }: { readonly steps: readonly (readonly [name: string, href?: string])[] }): VNode {
   return (
     <nav class="crumbs" aria-label="Breadcrumb">

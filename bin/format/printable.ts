@@ -40,7 +40,7 @@ const colorPattern = new RegExp(`(${colorStart}m)`, "u");
 const unfinishedPattern = new RegExp(`(${colorStart}|\u001b|\r)$`, "u");
 const colorReset = "\u001b[0m";
 
-/** Sanitizes a program's output for a terminal, chunk by chunk. Colors can be kept, and all other control characters are escaped. */
+/** Sanitizes a program's output for a terminal, chunk by chunk. Newlines, tabs, and optionally colors pass through. */
 export class TerminalSanitizer {
   readonly #keepsColors: boolean;
   readonly #decoder = new StringDecoder("utf8");

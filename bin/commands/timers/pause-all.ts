@@ -65,7 +65,9 @@ export async function resumeAll(
     const { changed, pause, waitingCount, pausedCount } = result;
     const scope =
       tenant === undefined ? "all timers and jobs" : `all timers and jobs for tenant "${printable(tenant)}"`;
-    if (!changed) output.line(`nothing to resume: no pause covers ${scope}`);
+    const noPause =
+      tenant === undefined ? "there's no global pause" : `tenant "${printable(tenant)}" has no pause of its own`;
+    if (!changed) output.line(`nothing to resume: ${noPause}`);
     else output.line(dryRun ? `would resume ${scope} (dry run)` : `resumed ${scope}`);
     if (pause !== undefined) output.message(`note: ${printable(formatPause(pause, timeFormatter(context)))}`);
     if (!changed || pause !== undefined) return;
