@@ -7,7 +7,7 @@ import type { Seeded } from "../support/seeded.ts";
 export interface DirectoryPlan {
   /** Whether to use the fault-injecting `Disk`. */
   readonly hasFaultyDisk: boolean;
-  /** The number of history rows retained per timer. */
+  /** The most rows that a timer's history shows (`history.count`). */
   readonly historyRows: number;
   /** Whether to occasionally create thousands of timers. */
   readonly hasBulkLoad: boolean;

@@ -30,7 +30,7 @@ export function waitReasonOf(code: number): WaitReason | undefined {
   return waitNames[code - 1];
 }
 
-/** The length limit for a process, host, or user name. */
+/** The length limit for a process or host name. */
 export const maxNameChars = 100;
 
 /** Formats a process for the log as `name@host:pid`. */
