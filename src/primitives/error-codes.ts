@@ -186,8 +186,7 @@ export const ERROR_CODES = {
   KRON_INTERNAL: "the other process failed with an unexpected error",
   /**
    * - **When**: At startup. A supervisor, server, or cluster node fails to start. Otherwise it's a `warning`, and the CLI can't connect.
-   * - **What to do**: Check `kron.sock` in the data directory, and find the process that's using it. If the directory's path is very long,
-   *   use a shorter one.
+   * - **What to do**: Check `kron.sock` in the data directory, and find the process that's using it.
    */
   KRON_IPC_ENDPOINT: "the socket can't be created because another file or process is using its path",
   /**

@@ -126,6 +126,7 @@ test("permission errors get a hint", () => {
 test("maps each error to its exit code", () => {
   assert.is(exitCodeOf(new KronError("KRON_DIR_LOCKED", "x")), ExitCode.LOCKED);
   assert.is(exitCodeOf(new KronError("KRON_JOURNAL_CORRUPT", "x")), ExitCode.PROBLEMS);
+  assert.is(exitCodeOf(new KronError("KRON_SHUTDOWN_TIMEOUT", "x")), ExitCode.INCOMPLETE);
   assert.is(exitCodeOf(new KronError("KRON_DATA_VERSION", "x")), ExitCode.FAILURE);
   assert.is(exitCodeOf(new CommandError(ExitCode.UNREACHABLE, "x")), ExitCode.UNREACHABLE);
   assert.is(exitCodeOf(new TypeError("x")), ExitCode.FAILURE);

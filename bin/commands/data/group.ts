@@ -75,7 +75,7 @@ function addJournalCommands(program: KronCommand): void {
     .command("repair")
     .withoutStore()
     .description("Truncate a corrupt journal (Kron must be stopped)")
-    .option("--accept-loss", "Discard acknowledged entries that can't be read")
+    .option("--accept-loss", "Discard the damaged entry and everything after it")
     .example("kron journal repair", "See what's damaged without changing anything")
     .example("kron journal repair --accept-loss", "Truncate the journal, if you have no backup to restore")
     .handler(loadJournal, "journalRepair");
