@@ -313,7 +313,11 @@ export function omitUndefined(fields: Readonly<Record<string, unknown>>): object
 
 function formatField(value: unknown, zone: DisplayZone): string {
   if (typeof value === "string" && instantPattern.test(value)) {
-    return `"${formatLocalTime(parseInstant(value, "a field"), zone, true)}"`;
+    try {
+      return `"${formatLocalTime(parseInstant(value, "a field"), zone, true)}"`;
+    } catch {
+      // It only looks like a time, as a timer ID might.
+    }
   }
   const text = value instanceof Error ? value.message : typeof value === "string" ? value : formatJson(value);
   const sanitized = printable(text).slice(0, maxFieldLength);
