@@ -1,4 +1,4 @@
-/** Captures all timers and their history at one moment, using only the public API. */
+/** A survey captures all timers and their history at one moment, using only the public API. */
 
 import type { JitterOptions } from "../../src/core/options/options.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
