@@ -118,7 +118,7 @@ export function CancelRunDialog(props: DialogProps & { readonly runId: string; r
   return (
     <ConfirmDialog
       title="Cancel this run?"
-      description={isRunning ? "Kron signals it to stop and won't retry it." : "It won't run."}
+      description={isRunning ? "Kron signals it to stop and won't retry it." : "Its next attempt won't start."}
       confirmLabel="Cancel run"
       close={close}
       onConfirm={() => callApi("run.cancel", { runId })}

@@ -27,7 +27,7 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
   const recentCount = Math.min(count, groupCount - earlierCount);
   const openCount = groups.filter((group) => group.openCount > 0).length;
   const openText =
-    recentCount === 1 ? "It's unresolved." : `${pluralize(openCount - earlierCount, "is", "are")} unresolved.`;
+    recentCount === 1 ? "The error is unresolved." : `${pluralize(openCount - earlierCount, "is", "are")} unresolved.`;
   const description = sentences(
     count === 0
       ? isComplete && "No runs failed in the last 24 hours."

@@ -75,7 +75,8 @@ function Search({
       : `${countLabel} ${isSingular ? "matches" : "match"}`;
   const count = (predicate: (item: SearchItem) => boolean): number => items.filter(predicate).length;
   const failedCount = count(({ outcome }) => outcome === "DEAD");
-  const waitingCount = count(({ state }) => state === "waiting" || state === "retrying");
+  const waitingCount = count(({ state }) => state === "waiting");
+  const retryingCount = count(({ state }) => state === "retrying");
   const coverage =
     next === undefined
       ? "all retained history"
@@ -83,10 +84,11 @@ function Search({
         ? "unfinished runs and jobs"
         : `back to ${times.when(searchedToMs)}`;
   const description = sentences(
-    (isPartial || isLaterPage) && failedCount + waitingCount > 0 && "On this page:",
+    (isPartial || isLaterPage) && failedCount + waitingCount + retryingCount > 0 && "On this page:",
     sentence(
       failedCount > 0 && `${formatCount(failedCount)} failed`,
       waitingCount > 0 && `${formatCount(waitingCount)} waiting`,
+      retryingCount > 0 && `${formatCount(retryingCount)} retrying`,
     ),
     `Searched ${coverage}${texts.length > 0 ? " (IDs, tasks, tags, payloads, errors, and logs)" : ""}.`,
     prunedUntilMs !== undefined && `History before ${times.when(prunedUntilMs)} may have been pruned.`,

@@ -154,7 +154,7 @@ test("counts errors from before the last 24 hours separately", async () => {
   await pageRig.waitForText("1 run failed");
   const text = (await page.locator("main").textContent()) ?? "";
   await page.unrouteAll();
-  assert.match(text, "(1 distinct error). It's unresolved. 2 earlier errors are still unresolved.");
+  assert.match(text, "(1 distinct error). The error is unresolved. 2 earlier errors are still unresolved.");
 });
 
 test("links to a failure group whose message is truncated in the middle of an emoji", async () => {

@@ -23,7 +23,7 @@ const stores = new Stores(test);
 const screens = [
   ["timeline?", "1 run failed."],
   ["timers?", "1 failed."],
-  ["failures?", "It's unresolved."],
+  ["failures?", "The error is unresolved."],
   ["timer/digest?", "Failed, triggered manually: no route"],
   ["run/digest?", "after 1 attempt."],
   ["search?q=route&", "1 job mentions route"],
