@@ -34,7 +34,7 @@ export async function handleNodeRequest<Native>(
   const disconnected = new AbortController();
   response.once("close", () => disconnected.abort());
   if (response.destroyed) disconnected.abort();
-  const { signal, unlink } = linkSignals([disconnected.signal, closing]);
+  const { signal } = linkSignals([disconnected.signal, closing]);
   const { status, headers, body } = await handler.handle({
     native,
     signal,
@@ -68,7 +68,8 @@ export async function handleNodeRequest<Native>(
     // The browser disconnected, or the framework has already responded.
     response.destroy();
   } finally {
-    unlink();
+    // Stops a query that outlived its deadline, and unlinks `signal` from `closing`.
+    disconnected.abort();
   }
 }
 

@@ -32,7 +32,7 @@ export interface DashboardRequest<Native> {
   header(name: string): string | undefined;
   /** Reads the body as JSON. Rejects with `KRON_OPTION_INVALID` if it's malformed or too large. */
   json(maxBytes: number): Promise<unknown>;
-  /** Aborted when the browser disconnects. */
+  /** Aborted when the browser disconnects and, over `node:http`, once the response has been written. */
   readonly signal: AbortSignal;
 }
 

@@ -5,6 +5,7 @@ import { runInNewContext } from "node:vm";
 import * as assert from "uvu/assert";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { handleNodeRequest } from "../../src/ui/adapters.ts";
+import type { DashboardRequest } from "../../src/ui/handler.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("dashboard adapters");
@@ -26,9 +27,26 @@ test("finished requests leave nothing behind on the server's closing signal", as
     }
     return process.memoryUsage().heapUsed;
   };
+  // Each request creates an abort reason, and capturing their stacks would take most of the time.
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 0;
   const beforeBytes = await heapBytesAfter(2_000);
   const grownBytes = (await heapBytesAfter(20_000)) - beforeBytes;
+  Error.stackTraceLimit = stackTraceLimit;
   assert.ok(grownBytes < 600_000, `the heap grew by ${grownBytes} bytes`);
+});
+
+test("aborts work that outlives its response, such as a query that timed out", async () => {
+  const signals: AbortSignal[] = [];
+  const handle = async ({ signal }: DashboardRequest<null>) => {
+    signals.push(signal);
+    return { status: 503, headers: {}, body: "" };
+  };
+  const methods = { writeHead: () => undefined, end: () => undefined };
+  const response = Object.assign(new EventEmitter(), methods) as unknown as ServerResponse;
+  await handleNodeRequest({ handle }, { native: null, request: {} as IncomingMessage, response });
+  response.emit("close");
+  assert.is(signals[0]?.aborted, true);
 });
 
 test.run();
