@@ -150,7 +150,13 @@ export class ActiveSegment {
     const activePath = join(this.#directory, activeName);
     const name = sealedName(firstIndex, this.#sealed.newest);
     const sealedPath = join(this.#directory, name);
-    assert(!this.#disk.exists(sealedPath), "sealed segment names are unique");
+    let isNameTaken: boolean;
+    try {
+      isNameTaken = this.#disk.exists(sealedPath);
+    } catch (cause) {
+      return cause;
+    }
+    assert(!isNameTaken, "sealed segment names are unique");
     let ready: ReadySegment;
     try {
       ready = allocator.take();

@@ -168,19 +168,24 @@ test("reports a failed write only after committing the previous batch", async ()
   equal(events, ["committed 1", "rejected 1"]);
 });
 
-test("rejects the batch when a rotation's first rename fails, and accepts later batches", async () => {
-  const disk = new SimDisk();
-  const opened = open(disk);
-  await commit(opened, entryOf(1, 2000));
-  disk.failIf = (call) => (call === "rename" ? "ENOSPC" : undefined);
-  opened.journal.propose(entryOf(2, 2000));
-  await turns();
-  equal(numbersOf(opened.sink.rejectedEntries), [2]);
-  disk.failIf = undefined;
-  opened.clock.advance(100);
-  await commit(opened, entryOf(3, 2000));
-  equal(numbersOf(open(disk.copy()).replayed), [1, 3]);
-});
+for (const [failing, code] of [
+  ["exists", "EIO"],
+  ["rename", "ENOSPC"],
+] as const) {
+  test(`rejects the batch when a rotation's first ${failing}() fails, and accepts later batches`, async () => {
+    const disk = new SimDisk();
+    const opened = open(disk);
+    await commit(opened, entryOf(1, 2000));
+    disk.failIf = (call) => (call === failing ? code : undefined);
+    opened.journal.propose(entryOf(2, 2000));
+    await turns();
+    equal(numbersOf(opened.sink.rejectedEntries), [2]);
+    disk.failIf = undefined;
+    opened.clock.advance(100);
+    await commit(opened, entryOf(3, 2000));
+    equal(numbersOf(open(disk.copy()).replayed), [1, 3]);
+  });
+}
 
 test("discards an unused prepared segment when its background sync fails", async () => {
   const disk = new SimDisk();
