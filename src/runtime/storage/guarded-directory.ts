@@ -143,10 +143,16 @@ export class GuardedDirectory {
     });
   }
 
-  /** Acquires the lock and starts monitoring. Throws like `acquireLock`. */
+  /** Acquires the lock and starts monitoring. Throws like `acquireLock`, or a disk error. */
   acquireLock(): DirectoryLock {
     this.#lock();
-    this.#recreation?.files.retainAll();
+    try {
+      this.#recreation?.files.retainAll();
+    } catch (error) {
+      this.#recreation?.files.close();
+      this.#unlock();
+      throw error;
+    }
     this.#schedulePoll(checkIntervalMs);
     return {
       release: () => {

@@ -1,4 +1,4 @@
-import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, symlinkSync, unlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { isBehind } from "../../../src/cluster/replace-state.ts";
@@ -31,6 +31,16 @@ if (process.platform === "win32") {
     symlinkSync(loop, loop);
     assert.throws(() => readVote(loop, nodeDisk), /ELOOP/);
     assert.throws(() => isBehind(loop, nodeDisk), /ELOOP/);
+  });
+
+  test("a start that fails to list the history releases the lock", async () => {
+    const dataDir = createDirectory();
+    symlinkSync("history", join(dataDir, "history"));
+    assert.is(await codeOf(() => createKron({ dataDir }).start()), "KRON_DIR_UNUSABLE");
+    unlinkSync(join(dataDir, "history"));
+    const kron = createKron({ dataDir });
+    await kron.start();
+    await kron.shutdown();
   });
 
   test("a directory whose vote file can't be checked isn't opened as a standalone journal", async () => {
