@@ -185,7 +185,7 @@ export function reportRecoveries(context: ApplyContext): void {
     const { recovery, notifiedAtMs } = incident;
     if (recovery === undefined) continue;
     if (recovery.atMs > atMs) alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, recovery.atMs);
-    else if (isUndelivered(undelivered, key, recovery)) {
+    else if (isUndelivered(undelivered, key, recovery, notifiedAtMs)) {
       const checkAtMs = atMs + Math.min(Math.max(1_000, atMs - notifiedAtMs), maxDeliveryCheckMs);
       alerts.incidents.set(key, { ...incident, recovery: { ...recovery, atMs: checkAtMs } });
       alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, checkAtMs);
@@ -219,12 +219,13 @@ function isUndelivered(
   undelivered: ReadonlyMap<string, number>,
   key: string,
   { timer, isOneOff }: Pick<AlertEvent, "timer" | "isOneOff">,
+  notifiedAtMs: number,
 ): boolean {
   if (undelivered.has(key)) return true;
   if (!isOneOff || timer.task === undefined) return false;
   const rulePrefix = key.slice(0, -subjectOf(timer).length);
   const earliestMs = undelivered.get(`${rulePrefix}${subjectOf({ ...timer, isTask: true })}`);
-  return earliestMs !== undefined && earliestMs <= timer.sinceMs;
+  return earliestMs !== undefined && earliestMs <= Math.max(timer.sinceMs, notifiedAtMs);
 }
 
 /**

@@ -346,6 +346,24 @@ test("late jobs don't recover until their task's alert has been delivered", asyn
   rig.assertConsistent();
 });
 
+test("a job that's slow and then late doesn't recover until both alerts have been delivered", async () => {
+  const rig = Rig.with();
+  rig.task("export", ({ payload }) => rig.sleep(payload as number));
+  await rig.enqueue("quick", { task: "export", payload: 1_000 });
+  await rig.clock.advance("1m");
+  await rig.enqueue("long", { task: "export", payload: 3_600_000, expect: { within: "10m" } });
+  await rig.clock.advance("5m");
+  rig.hook = "fails";
+  await rig.clock.advance("55m");
+  rig.hook = "responds";
+  await rig.clock.advance("2h");
+  assert.equal(
+    rig.sent.map(({ event }) => event),
+    ["slow", "late", "recovered"],
+  );
+  rig.assertConsistent();
+});
+
 test("a notification that's sent again after a crash has the same key and body", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "hangs";
