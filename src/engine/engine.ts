@@ -94,7 +94,7 @@ export class Engine implements LogWriterListener {
   readonly apps: Apps;
   /** Orders the changes to each timer. */
   readonly locks = new KeyedMutex();
-  /** Orders the changes to each pause and queue. Otherwise a call would look like a no-op while the opposite one is in flight. */
+  /** Orders pauses, resumes, and queue updates. Otherwise a call would look like a no-op while the opposite one is in flight. */
   readonly settingLocks = new KeyedMutex();
   /** The number of `enqueue` batches that have been proposed, but not yet applied or rejected. */
   pendingEnqueues = 0;

@@ -202,7 +202,7 @@ class RunLogIndex {
       if (next === undefined) break;
       const { directory, entry } = next;
       const retained = (this.#directories.get(directory) ?? []).filter(({ name }) => name !== entry.name);
-      // A failure is reported, and the deletion is retried the next time the timer runs.
+      // A failure is reported, and the deletion is retried after the directory's next sweep.
       this.#remove(directory, entry.name);
       this.#set(directory, retained);
       if (retained.length === 0) this.#removeDirectory(directory);

@@ -45,7 +45,7 @@ export interface Queue {
   /**
    * Cancels every pending or paused job, recording each in the history. With `state: "dead"`, it removes the dead jobs instead, which
    * frees their IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause the queue first if no job may start
-   * in the meantime.
+   * in the meantime, and await this call before you resume.
    */
   clear(options?: QueueClearOptions): Promise<QueueClearResult>;
 }
