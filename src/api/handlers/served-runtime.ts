@@ -11,6 +11,7 @@ import type { Clock, Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../../snapshot/backends/snapshot-files.ts";
 import type { Checkpointer } from "../../snapshot/checkpointer.ts";
+import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { packageVersion } from "../../system/version.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
 import type { DirectorySizes, ProcessView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
@@ -92,7 +93,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     startedAtMs,
     ...engineStats(engine),
     drainMs: runtime.drainMs(),
-    rssBytes: process.memoryUsage.rss(),
+    rssBytes: readRssBytes(),
     apps: runtime.apps(),
     hosts: runtime.hosts(),
     pauses: engine.data.pauses.all,

@@ -12,6 +12,7 @@ import { takeRoundRobin } from "../../core/policy/fair-share.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { nextDueMs, runStateOf } from "../../engine/views.ts";
+import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { packageVersion } from "../../system/version.ts";
@@ -518,7 +519,7 @@ export function readyMetric(isReady: boolean): Metric {
 export function processMetrics(startedAtMs: number): Metric[] {
   const { user, system } = process.cpuUsage();
   return [
-    gauge("process_resident_memory_bytes", "Resident memory size in bytes.", process.memoryUsage.rss()),
+    gauge("process_resident_memory_bytes", "Resident memory size in bytes.", readRssBytes()),
     counter("process_cpu_seconds_total", "Total user and system CPU time in seconds.", (user + system) / 1e6),
     gauge("process_start_time_seconds", "Process start time in seconds since the Unix epoch.", startedAtMs / 1_000),
   ];

@@ -4,6 +4,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
+import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { systemClock, yieldToEventLoop } from "../../system/system.ts";
 import { pollUntil } from "../../system/waiting.ts";
 import { plainFields, plainText } from "../callback-context.ts";
@@ -48,11 +49,7 @@ function toSerializable(message: PoolMessage): PoolMessage {
 }
 
 function reportMemory(): void {
-  try {
-    rssBytes = process.memoryUsage.rss();
-  } catch {
-    // On Linux this needs a file descriptor, and a module may have used them all. Report the previous value.
-  }
+  rssBytes = readRssBytes();
   sendSoon();
   clock.wakeAfter(reportIntervalMs, reportMemory, false);
 }

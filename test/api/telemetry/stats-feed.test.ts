@@ -1,3 +1,4 @@
+import { mock } from "node:test";
 import { equal, is } from "uvu/assert";
 import type { RuntimeStats } from "../../../src/api/contract/results.ts";
 import { tenantStats } from "../../../src/api/telemetry/server-stats.ts";
@@ -33,6 +34,17 @@ test("sends stats immediately, then once a second", async () => {
   await service.rig.clock.advance("5s");
   is(stream.items.length, 6);
   is(last(stream).monotonicMs - (stream.items[0] as RuntimeStats).monotonicMs, 5_000);
+});
+
+test("repeats the last memory reading when file descriptors run out", async () => {
+  const service = new ServiceRig();
+  const stream = await watch(service);
+  const { rssBytes } = last(stream).status;
+  mock.method(process.memoryUsage, "rss", () => {
+    throw Object.assign(new Error("too many open files"), { code: "EMFILE" });
+  });
+  await service.rig.clock.advance("2s").finally(() => mock.reset());
+  equal([stream.items.length, last(stream).status.rssBytes], [3, rssBytes]);
 });
 
 test("counts timers by state", async () => {
