@@ -242,7 +242,7 @@ export class HttpWorkerTransport implements WorkerTransport {
       return (await this.#calls.call("run.complete", { workerId, requestId, runs: reports }, this.#timeouts)).runs;
     } catch (error) {
       if (!isKronError(error, "KRON_OPTION_INVALID") || error.details?.option !== "token") throw error;
-      // The worker drops reports that fail with that code, but a token file may only be empty while it's being rewritten.
+      // The worker drops reports that fail with that code, but the token may be valid next time, for example once its file is rewritten.
       throw new KronError("KRON_UNAUTHORIZED", error.message, { cause: error });
     }
   }
