@@ -11,6 +11,7 @@ import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
 import type { KronEvents, RunEventType } from "../../src/engine/events/events.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
+import { omitUndefined } from "../../src/primitives/omit-undefined.ts";
 import {
   createDefaultLogger,
   createStderrLogger,
@@ -304,11 +305,6 @@ export async function logShutdown(logger: Logger, name: string, shutdown: Promis
     logger.warn({ ...error.details }, `Some runs didn't stop in time; ${retryNote}`);
     return ExitCode.INCOMPLETE;
   }
-}
-
-/** Returns `fields` without its undefined values. */
-export function omitUndefined(fields: Readonly<Record<string, unknown>>): object {
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }
 
 function formatField(value: unknown, zone: DisplayZone): string {

@@ -8,6 +8,7 @@ import { Kron, startPaused } from "../../../src/kron.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { assert } from "../../../src/primitives/assert.ts";
 import { isKronError, type KronError, messageOf } from "../../../src/primitives/errors.ts";
+import { omitUndefined } from "../../../src/primitives/omit-undefined.ts";
 import type { Runtime } from "../../../src/runtime/runtime.ts";
 import { reserveDirectory } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
@@ -19,13 +20,7 @@ import { pluralize } from "../../../src/text/format.ts";
 import { type ConfigOptions, configRequest, loadCommandConfig } from "../../connect/command-config.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import {
-  createServiceLogger,
-  listenToCommandSignals,
-  logEvents,
-  logShutdown,
-  omitUndefined,
-} from "../../format/terminal.ts";
+import { createServiceLogger, listenToCommandSignals, logEvents, logShutdown } from "../../format/terminal.ts";
 import { displayZone } from "../../format/times.ts";
 
 /** Runs the runtime in the foreground until it's stopped. */

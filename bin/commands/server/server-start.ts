@@ -6,6 +6,7 @@ import { logRanks } from "../../../src/core/model/run-details.ts";
 import type { KronEvents } from "../../../src/engine/events/events.ts";
 import type { Logger } from "../../../src/ports.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
+import { omitUndefined } from "../../../src/primitives/omit-undefined.ts";
 import { type NodeFlags, parseNodeFlags } from "../../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../../src/runtime/modes/server-node.ts";
 import { replayInChildProcess } from "../../../src/runtime/storage/replay-events.ts";
@@ -18,13 +19,7 @@ import { type ConfigOptions, loadCommandConfig } from "../../connect/command-con
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printable } from "../../format/printable.ts";
-import {
-  createServiceLogger,
-  listenToCommandSignals,
-  logEvents,
-  logShutdown,
-  omitUndefined,
-} from "../../format/terminal.ts";
+import { createServiceLogger, listenToCommandSignals, logEvents, logShutdown } from "../../format/terminal.ts";
 import { displayZone } from "../../format/times.ts";
 
 /** Why a server is stopping: a request, which may override the drain timeout, or a failure. */

@@ -23,6 +23,7 @@ import { minLateMs, type SearchItem, type SearchPage, type SearchState } from ".
 import type { Engine } from "../../engine/engine.ts";
 import { runStateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { describe } from "../../primitives/describe.ts";
+import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { systemZones } from "../../system/zone-source.ts";
@@ -385,7 +386,7 @@ function itemOf(
     payload: fromLoggedPayload(payload),
     ...more,
   };
-  return Object.fromEntries(Object.entries(item).filter(([, value]) => value !== undefined)) as unknown as SearchItem;
+  return omitUndefined(item) as unknown as SearchItem;
 }
 
 // Text matching, over a run's timer ID, task, tags, errors, payload and log lines.

@@ -1,6 +1,7 @@
 /** The public options of a queue, and the declarations that a process builds from its `queue()` and `task()` calls. */
 
 import { describe, quote } from "../../primitives/describe.ts";
+import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import {
   mapLimits,
   maxQueueLimit,
@@ -184,8 +185,4 @@ export class QueueDefinitions {
   get declarations(): QueueDeclaration[] {
     return [...this.#byName.keys()].map((name) => this.declarationOf(name)).filter((queue) => queue !== undefined);
   }
-}
-
-function omitUndefined(options: RawOptions): RawOptions {
-  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }

@@ -7,7 +7,7 @@ import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DataOrigin } from "../../engine/maintenance/inherited-hooks.ts";
 import { ignoreErrors } from "../../journal/fs/files.ts";
-import { KronError, messageOf } from "../../primitives/errors.ts";
+import { codeOf, KronError, messageOf } from "../../primitives/errors.ts";
 
 const originName = "kron.origin";
 
@@ -30,7 +30,7 @@ export function directoryOrigin(directory: string, isReplica: () => boolean): Da
     if (content !== "") state = content === inode() ? "original" : "copy";
   } catch (cause) {
     // Guessing would either call the original's hooks from a copy, or remove them from the original.
-    if ((cause as NodeJS.ErrnoException).code !== "ENOENT") {
+    if (codeOf(cause) !== "ENOENT") {
       const hint = "Check the disk and the file's permissions. If this directory isn't a copy, you can delete the file";
       throw new KronError("KRON_DIR_UNUSABLE", `Cannot read ${path}: ${messageOf(cause)}`, { cause, hint });
     }

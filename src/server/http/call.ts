@@ -7,6 +7,7 @@ import type { HttpName, RouteInput, RouteOutput } from "../../api/contract/route
 import type { ReportResult } from "../../api/contract/work-api.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { isKronError, type KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { AuditOutcome } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";
@@ -239,11 +240,6 @@ function fastifyMessage({ statusCode, message }: { readonly statusCode: number; 
   if (statusCode === 413) return "the body is too large";
   if (statusCode === 415) return "the body must be application/json";
   return message;
-}
-
-/** Returns `object` without its undefined properties. */
-function omitUndefined(object: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
-  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined));
 }
 
 function withStatus(status: number, ...codes: readonly KronErrorCode[]): (readonly [KronErrorCode, number])[] {
