@@ -558,6 +558,10 @@ export class Engine implements LogWriterListener {
     return this.#state === "following" ? undefined : this.clockMonitor.leadingRecord();
   }
 
+  readableFormat(): number {
+    return Math.min(maxFormat, ...this.readerFormats.map((formatOf) => formatOf()));
+  }
+
   rejected(entry: Entry): void {
     // The proposal predates a failover, so its scheduler no longer exists.
     if (this.#state === "following") return;
@@ -625,7 +629,7 @@ export class Engine implements LogWriterListener {
   /** Upgrades the log to the newest format that all of its readers support. */
   #upgradeFormat(monotonicMs: number): void {
     if (monotonicMs < this.#upgradeFormatAtMonotonicMs) return;
-    const format = Math.min(maxFormat, ...this.readerFormats.map((formatOf) => formatOf()));
+    const format = this.readableFormat();
     if (format <= this.data.format) return;
     this.#upgradeFormatAtMonotonicMs = monotonicMs + formatUpgradeDelayMs;
     this.logWriter.propose([Kind.FORMAT_RAISED, format], (outcome) => {

@@ -8,6 +8,7 @@
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { apply } from "../core/apply/apply.ts";
+import { minWritableFormat } from "../core/model/format.ts";
 import { type Entry, Kind, type LogRecord } from "../core/model/record.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
@@ -32,6 +33,8 @@ export interface LogWriterListener {
   beforeFlush(): void;
   /** Returns a record to put at the start of the entry that is about to be written. It must be safe to lose or repeat. */
   leadingRecord(): LogRecord | undefined;
+  /** Returns the newest format that all of the log's known readers support, or 0 while that's unknown. */
+  readableFormat(): number;
   /** An entry wasn't written, so the starts in it won't happen. */
   rejected(entry: Entry): void;
   /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `rejected`. */
@@ -229,11 +232,17 @@ export class LogWriter implements LogSink {
   /**
    * Sends an entry to the log, or rejects it if the log is unavailable. If the entry itself is invalid, does neither and returns the error.
    */
-  #write(entry: Entry, settles: (Settle | undefined)[]): KronError | undefined {
+  #write(proposed: Entry, callers: (Settle | undefined)[]): KronError | undefined {
+    // Every entry repeats the raise until one has committed, because the log may reject an entry and accept the next.
+    const format = this.#formatToWrite();
+    const isRaised = format > this.state.format;
+    const entry = isRaised ? withFormatRaised(proposed, format) : proposed;
+    const settles = isRaised ? [undefined, ...callers] : callers;
+
     let unavailableError: KronError | undefined;
     try {
       // Never write an entry that replay would reject, including replay by an older cluster member.
-      checkEntry(entry, "an entry proposed by this process", this.state.format);
+      checkEntry(entry, "an entry proposed by this process", format);
       unavailableError = this.#failure ?? this.#tryPropose(entry);
     } catch (cause) {
       if (isKronError(cause, "KRON_DATA_VERSION")) return cause;
@@ -253,6 +262,13 @@ export class LogWriter implements LogSink {
       this.#sampledSinceMs = this.#clock.monotonicMs();
     }
     return undefined;
+  }
+
+  /** An empty log has nothing to roll back to, so it starts at the newest format. Later upgrades are up to the engine. */
+  #formatToWrite(): number {
+    const { format, recordCount } = this.state;
+    const initialFormat = recordCount === 0 ? this.#listener?.readableFormat() : undefined;
+    return Math.max(format, minWritableFormat, initialFormat ?? 0);
   }
 
   /** Returns an error if the log is unavailable. Throws if the log can't encode the entry. */
@@ -365,6 +381,10 @@ export class LogWriter implements LogSink {
     this.#cancelRetry?.();
     this.#cancelRetry = undefined;
   }
+}
+
+function withFormatRaised([atMs, ...records]: Entry, format: number): Entry {
+  return [atMs, [Kind.FORMAT_RAISED, format], ...records];
 }
 
 /** Whether another process is now the leader, in which case nothing should be proposed again. */

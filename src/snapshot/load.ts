@@ -31,6 +31,9 @@ export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
  * After a failure, the state is unusable.
  */
 export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): void {
+  // The format determines how the rest is decoded.
+  state.format = meta.format;
+
   const evictable: [timerIndex: number, evictableSince: number][] = [];
   const largePayloadIndexes: number[] = [];
   const runs: Run[] = [];
@@ -105,5 +108,4 @@ function applyMeta(state: State, meta: SnapshotMeta): void {
   state.runtimeId = meta.runtimeId;
   state.process = meta.process;
   state.isRunning = meta.isRunning;
-  state.format = meta.format;
 }

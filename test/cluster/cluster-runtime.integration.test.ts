@@ -284,7 +284,11 @@ test("an interrupted join resumes with the same node ID", async () => {
 test("the leader upgrades the format only once all members support it, then rejects older nodes", async () => {
   const paths = ["cluster/open-node.js", "runtime/local/engine-host.js", "cluster/clustered-journal.js"];
   const next: typeof thisVersion = Object.assign({}, ...(await Promise.all(paths.map((path) => importNext(path)))));
-  const leader = await Node.create([], undefined, next);
+  const leader = await Node.create([]);
+  await until(() => leader.host.engine.data.isRunning, "this version has started the log");
+  await leader.host.close(1_000);
+  leader.version = next;
+  await leader.start();
   await until(() => leader.isLeading, "the first node is the leader");
   const [newer, older] = [await Node.create([leader], undefined, next), await Node.create([leader])];
   await until(() => leader.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { maxFormat } from "../../src/core/model/format.ts";
 import { Kind } from "../../src/core/model/record.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
@@ -82,6 +83,18 @@ test("disk full at startup: timers run once the start record can be written", as
     rig.history("boot").map(({ outcome }) => outcome),
     ["SUCCEEDED"],
   );
+});
+
+test("disk full at startup: the format is still raised before any other record", async () => {
+  const rig = new EngineRig();
+  rig.log.isFull = true;
+  await rig.clock.settle();
+  assert.equal(rig.store.entries(), []);
+
+  rig.log.isFull = false;
+  await rig.add("t", { every: "1h" });
+
+  assert.equal(rig.store.entries()[0]?.[1], [Kind.FORMAT_RAISED, maxFormat]);
 });
 
 test("disk full: a lost worker is recorded once space frees up", async () => {

@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { maxTimerIdBytes } from "../../src/core/model/ids.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
+import { timersPerPage } from "../../src/core/state/changes.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { packCopy } from "../../src/journal/format/codec.ts";
@@ -147,6 +148,19 @@ test("restores the clock history, including timers that ran early", async () => 
   assert.equal(loaded.clockHistory.spans, lab.state.clockHistory.spans);
   assert.equal(loaded.untrustedClock, lab.state.untrustedClock);
   assert.equal(loaded.timers.aheadOf(0), { fromMs: 5_000_000, toMs: 5_000_000 });
+});
+
+test("raising the format makes the next checkpoint rewrite every page", async () => {
+  const lab = createBusyLab();
+  const store = await storeOf(lab.state);
+
+  lab.entry([Kind.FORMAT_RAISED, 2]);
+  assert.is(lab.state.changes.pageCount, Math.ceil(lab.state.timers.indexCount / timersPerPage));
+  await writeCheckpoint(contextOf(lab.state, store), 1);
+  assert.is(digest(load(store)), digest(lab.state));
+
+  lab.entry([Kind.FORMAT_RAISED, 2]);
+  assert.is(lab.state.changes.pageCount, 0);
 });
 
 test("an empty backend has no snapshot", () => {

@@ -71,7 +71,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   if (entry.length > 1) state.atMs = atMs;
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
-    state.recordCount += 1;
+    if (isNumbered(record)) state.recordCount += 1;
     if (record[0] === Kind.RUNTIME_STARTED) {
       const { 1: runtimeId, 3: process = "" } = record;
       state.clockHistory.recordStep(beforeMs, atMs);
@@ -83,6 +83,11 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     if (record[0] === Kind.REQUEST_RECORDED) i = applyRequest(state, entry, i, applied, after);
   }
   return applied;
+}
+
+/** From format 2 on, `FORMAT_RAISED` has no record number, so run IDs don't depend on how many entries repeat it. */
+function isNumbered(record: LogRecord): boolean {
+  return record[0] !== Kind.FORMAT_RAISED || record[1] === 1;
 }
 
 /**
@@ -237,7 +242,11 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return accepted;
     case Kind.FORMAT_RAISED: {
       const [, format] = record;
-      state.format = Math.max(state.format, format);
+      if (format <= state.format) return accepted;
+
+      // A snapshot's pages all have the same format. A checkpoint in progress captures them in the old one, and the next rewrites them.
+      state.changes.touchAll(state.timers.indexCount, state.runs.values());
+      state.format = format;
       return accepted;
     }
     case Kind.ALL_PAUSED:

@@ -9,7 +9,10 @@
 import { KronError } from "../../primitives/errors.ts";
 
 /** The newest format this version can read. CONTRIBUTING.md explains when and how to raise it. */
-export const maxFormat = 1;
+export const maxFormat = 2;
+
+/** The oldest format this version writes records in. An older log is raised by the first entry that's appended to it. */
+export const minWritableFormat = 2;
 
 /** Creates the error for data written by a newer version. `what` describes the data. */
 export function newerVersionError(what: string): KronError {

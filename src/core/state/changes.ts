@@ -44,6 +44,12 @@ export class Changes {
     if (run !== undefined) this.#captureRun?.(run);
   }
 
+  /** Call before changing how every page is encoded. */
+  touchAll(timerIndexCount: number, runs: Iterable<Run>): void {
+    for (let timerIndex = 0; timerIndex < timerIndexCount; timerIndex += timersPerPage) this.#touchPage(timerIndex);
+    for (const run of runs) this.#captureRun?.(run);
+  }
+
   #touchPage(timerIndex: number): void {
     const page = timerIndex >>> pageShift;
     const mark = this.#marks.get(page);

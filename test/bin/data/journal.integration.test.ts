@@ -75,7 +75,7 @@ test("dump prints one line per entry, with named fields", () => {
   );
   const [first, second] = entries as [DumpedEntry, DumpedEntry];
   assert.equal([first.version, first.at, first.segment], [1, "2026-03-28T22:00:00.000Z", "kron.aof"]);
-  assert.is(first.records[0]?.kind, "RUNTIME_STARTED");
+  assert.equal([first.records[0]?.kind, first.records[1]?.kind], ["FORMAT_RAISED", "RUNTIME_STARTED"]);
   assert.ok(second.offset >= first.offset + first.bytes);
   const created = entries.flatMap(({ records }) => records).find(({ id }) => id === "nightly");
   assert.is(created?.kind, "TIMER_CREATED");

@@ -261,6 +261,8 @@ const entries: Entry[] = [
   [4_203, [Kind.TIMER_CREATED, "late", oneShot, 4_000, 4_000, null], [Kind.RUN_MISSED, -1, 4_000, 4_000, 1, 0, "late"]],
   [4_203, [Kind.TIMER_DISMISSED, 2 ** 24 + 15, "ada"]],
   [4_204, [Kind.TIMER_CREATED, "bounded", bounded, 4_204, 9_000, null], [Kind.TIMER_RUNS_IMPORTED, -1, 2]],
+  // Format 2.
+  [5_000, [Kind.FORMAT_RAISED, 2], [Kind.RUNTIME_STARTED, "upgraded"]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -22,8 +22,12 @@ const stores = new Stores(test);
 const next = await importNext<typeof Package>("index.js");
 const versionError = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
 
-/** Starts the next version. `wake` resolves once its engine has woken up and committed any pending decisions. */
+/** Starts the next version on this version's data. `wake` resolves once its engine has woken up and committed any pending decisions. */
 async function startNext(options: Package.KronOptions) {
+  const previous = new Kron({ ...options, logger: quiet });
+  await previous.start();
+  await previous.shutdown();
+
   const { clock, stepClock } = steppableClock();
   const upgrades: unknown[] = [];
   const info = (fields: { format?: number }): void =>
@@ -106,6 +110,15 @@ test("an older version can reopen a directory until its format is upgraded", asy
   await older.start();
   equal((await older.list()).length, 1);
   await older.shutdown();
+});
+
+test("a new log starts at the newest format", async () => {
+  const dataDir = scratchDirectory();
+  const runtime = new next.Kron({ dataDir, logger: quiet });
+  await runtime.start();
+  await runtime.shutdown();
+
+  await checkRejected(dataDir, []);
 });
 
 test("a record with an extra field is rejected as a newer format, not as corruption", async () => {
