@@ -27,7 +27,7 @@ import {
   readFromOlderSnapshot,
 } from "../runtime/storage/read-directory.ts";
 import { openFileBackend } from "../snapshot/backends/file-backend.ts";
-import { keyToString, PagesWriter } from "../snapshot/backends/pages-file.ts";
+import { PagesWriter } from "../snapshot/backends/pages-file.ts";
 import { commitFile, nextPath } from "../snapshot/backends/snapshot-files.ts";
 import { writeCheckpoint } from "../snapshot/checkpoint.ts";
 import { allKeys, blockKeyOf, pruneRecordKey } from "../snapshot/codec/keys.ts";
@@ -270,8 +270,9 @@ function createBackupBackend(
         await fill(writer);
         // Copy without yielding, because a concurrent writer will soon reuse these pages.
         progress.begin("copying the snapshot", "bytes", source?.bytes);
+        const hasChanged = writer.changesSoFar();
         source?.visit(allKeys, (key, value) => {
-          if (!writer.hasChanged(keyToString(key))) writer.put(key, value);
+          if (!hasChanged(key)) writer.put(key, value);
           return true;
         });
         await addHistory(writer);

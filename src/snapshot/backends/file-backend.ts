@@ -111,11 +111,12 @@ class FileBackend implements SnapshotBackend {
     const file = this.#file;
     if (file === undefined) return;
     const read = file.reader();
-    for (const [index, keyString] of file.keys.entries()) {
-      if (writer.hasChanged(keyString)) continue;
-      const sealed = read(index);
-      writer.putSealed(keyString, sealed);
-      if (slice.spend(sealed.length)) {
+    const hasChanged = writer.changesSoFar();
+    for (let entry = 0; entry < file.index.size; entry++) {
+      const key = file.index.keyOf(entry);
+      const sealed = hasChanged(key) ? undefined : read(entry);
+      if (sealed !== undefined) writer.putSealed(key, sealed);
+      if (slice.spend(sealed?.length ?? 0)) {
         await slice.next();
         this.#guard.throwIfClosed();
       }

@@ -15,8 +15,9 @@ import { removeIfExists, syncFile, writeFully } from "../../journal/fs/files.ts"
 import type { Clock, Disk, FileHandle, SnapshotRange } from "../../ports.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { maxKeyBytes, sealBytes, sealValue, unsealValue, validateKey } from "../codec/keys.ts";
+import { sealBytes, sealValue, unsealValue, validateKey } from "../codec/keys.ts";
 import { corruptError, readError, writeError } from "../errors.ts";
+import { PagesIndex, readU64, writeU64 } from "./pages-index.ts";
 import { discard, nextPath, openToRead, ReadWindow, readUpTo } from "./snapshot-files.ts";
 
 const headerBytes = 16;
@@ -27,34 +28,6 @@ export const footerBytes = 16 + hashBytes;
 
 const magic = Buffer.from("KRONPAGE", "latin1");
 const version = 1;
-const entryBytes = 13;
-
-/** A sealed value's location in the file. */
-interface ValueLocation {
-  readonly position: number;
-  readonly bytes: number;
-}
-
-/** The in-memory index. Keys are sorted Latin-1 strings, which compare the same way as their bytes. */
-interface PagesIndex {
-  readonly keys: readonly string[];
-  readonly locations: readonly ValueLocation[];
-}
-
-/** A range bound can be longer than any key, but one extra byte is enough to compare it correctly. */
-const keyBuffer = Buffer.alloc(maxKeyBytes + 1);
-
-/** Converts a key to a Latin-1 string. */
-export function keyToString(key: Uint8Array): string {
-  // Faster than creating a `Buffer` for each key.
-  for (let at = 0; at < key.length; at += 1) keyBuffer[at] = key[at] as number;
-  return keyBuffer.toString("latin1", 0, key.length);
-}
-
-/** The inverse of `keyToString`. */
-function keyFromString(keyString: string): Uint8Array {
-  return Buffer.from(keyString, "latin1");
-}
 
 /** Encodes the file header. */
 export function packHeader(): Uint8Array {
@@ -62,19 +35,6 @@ export function packHeader(): Uint8Array {
   magic.copy(bytes);
   bytes.writeUInt32LE(version, 8);
   return bytes;
-}
-
-/** Returns the size of a key's index entry. */
-export function entryBytesOf(keyString: string): number {
-  return entryBytes + keyString.length;
-}
-
-/** Writes an index entry to `into` at `at`. */
-export function writeEntry(into: Buffer, at: number, keyString: string, { position, bytes }: ValueLocation): void {
-  into[at] = keyString.length;
-  for (let i = 0; i < keyString.length; i += 1) into[at + 1 + i] = keyString.charCodeAt(i);
-  writeU64(into, at + 1 + keyString.length, position);
-  into.writeUInt32LE(bytes, at + 9 + keyString.length);
 }
 
 /** Encodes the footer, except for the digest. */
@@ -99,50 +59,6 @@ function unpackFooter(bytes: Uint8Array): { readonly indexAt: number; readonly e
   return { indexAt: readU64(footer, 0), entries: readU64(footer, 8) };
 }
 
-/** Decodes the index that was read from offset `indexAt`, or returns a description of its fault. */
-export function unpackIndex(bytes: Buffer, indexAt: number, entries: number): PagesIndex | string {
-  const keys: string[] = [];
-  const locations: ValueLocation[] = [];
-  let at = 0;
-  for (let remaining = entries; remaining > 0; remaining -= 1) {
-    const keyBytes = bytes[at] ?? 0;
-    const end = at + entryBytes + keyBytes;
-    if (keyBytes === 0 || keyBytes > maxKeyBytes || end > bytes.length) return "invalid entry size";
-    const keyString = bytes.toString("latin1", at + 1, at + 1 + keyBytes);
-    const last = keys.at(-1);
-    if (last !== undefined && last >= keyString) return "keys out of order";
-    const position = readU64(bytes, at + 1 + keyBytes);
-    const size = bytes.readUInt32LE(at + 9 + keyBytes);
-    if (!(position >= headerBytes && size >= sealBytes && position + size <= indexAt)) return "value out of bounds";
-    keys.push(keyString);
-    locations.push({ position, bytes: size });
-    at = end;
-  }
-  return at === bytes.length ? { keys, locations } : "trailing bytes";
-}
-
-/** Binary search for the first key that's greater than or equal to `keyString`. */
-function lowerBound(keys: readonly string[], keyString: string): number {
-  let low = 0;
-  let high = keys.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((keys[middle] as string) < keyString) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
-
-function writeU64(into: Buffer, at: number, value: number): void {
-  into.writeUInt32LE(value % 0x1_0000_0000, at);
-  into.writeUInt32LE(Math.floor(value / 0x1_0000_0000), at + 4);
-}
-
-function readU64(from: Buffer, at: number): number {
-  const high = from.readUInt32LE(at + 4);
-  return high < 0x20_0000 ? high * 0x1_0000_0000 + from.readUInt32LE(at) : Number.NaN;
-}
-
 // A plain file is verified in full when it's opened. After that, values are read on demand.
 
 const sliceBytes = 256 * 1024;
@@ -151,9 +67,7 @@ const sliceBytes = 256 * 1024;
 export class PagesFile {
   readonly path: string;
   readonly bytes: number;
-  /** Sorted Latin-1 strings. */
-  readonly keys: readonly string[];
-  readonly #locations: readonly ValueLocation[];
+  readonly index: PagesIndex;
   readonly #disk: Disk;
   #file: FileHandle;
 
@@ -163,38 +77,35 @@ export class PagesFile {
     this.path = path;
     this.#file = file;
     this.bytes = bytes;
-    this.keys = index.keys;
-    this.#locations = index.locations;
+    this.index = index;
   }
 
   /** Returns the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT`. */
   get(key: Uint8Array): Uint8Array | undefined {
-    const keyString = keyToString(key);
-    const index = lowerBound(this.keys, keyString);
-    if (this.keys[index] !== keyString) return undefined;
-    const value = unsealValue(key, this.reader()(index));
+    const entry = this.index.find(key);
+    if (entry === undefined) return undefined;
+    const value = unsealValue(key, this.reader()(entry));
     if (value === undefined) throw this.#checksumError();
     return value;
   }
 
   /** See `SnapshotBackend.visit`. */
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
-    const first = lowerBound(this.keys, keyToString(range.from));
-    const end = lowerBound(this.keys, keyToString(range.to));
+    const end = this.index.lowerBound(range.to);
     const read = this.reader();
-    for (let index = first; index < end; index += 1) {
-      const key = keyFromString(this.keys[index] as string);
-      const value = unsealValue(key, read(index));
+    for (let entry = this.index.lowerBound(range.from); entry < end; entry += 1) {
+      const key = this.index.keyOf(entry);
+      const value = unsealValue(key, read(entry));
       if (value === undefined) throw this.#checksumError();
       if (!visit(key, value)) return;
     }
   }
 
-  /** Returns a function that reads the sealed value for `keys[index]`. Its result is unverified, and valid only until the next call. */
-  reader(): (index: number) => Uint8Array {
+  /** Returns a function that reads an index entry's sealed value. Its result is unverified, and valid only until the next call. */
+  reader(): (entry: number) => Uint8Array {
     const window = new ReadWindow((into, position) => readUpTo(this.#disk, this.path, this.#file, into, position));
-    return (index) => {
-      const { position, bytes } = this.#locations[index] as ValueLocation;
+    return (entry) => {
+      const { position, bytes } = this.index.locationOf(entry);
       const sealed = window.bytes(position, bytes);
       if (sealed === undefined) throw unexpectedEofError(this.path, position, bytes);
       return sealed;
@@ -264,7 +175,7 @@ async function verifyFile(
   if (!(indexAt >= headerBytes && indexBytes >= 0)) throw corruptError(path, "Invalid index position");
   const packed = Buffer.alloc(indexBytes);
   readExactly(disk, path, file, packed, indexAt);
-  const index = unpackIndex(packed, indexAt, entries);
+  const index = PagesIndex.parse(packed, entries, { from: headerBytes, to: indexAt });
   if (typeof index === "string") throw corruptError(path, `Invalid index (${index})`);
   return index;
 }
@@ -306,8 +217,8 @@ export class PagesWriter {
   readonly #file: FileHandle;
   readonly #hash: Hash = createHash("sha256");
   readonly #buffer = Buffer.alloc(bufferBytes);
-  /** By key. Undefined marks a removed value. */
-  readonly #locations = new Map<string, ValueLocation | undefined>();
+  /** An entry with no bytes marks a removed value. */
+  readonly #entries = new PagesIndex();
   #buffered = 0;
   #written = 0;
   /** Remembered so that `finish` fails even if the caller of `put` swallowed the error. */
@@ -336,46 +247,50 @@ export class PagesWriter {
       sealValue(sealed, 0, key, value);
       this.#append(sealed);
     }
-    this.#locations.set(keyToString(key), { position: this.#position - bytes, bytes });
+    this.#entries.add(key, { position: this.#position - bytes, bytes });
   }
 
   /** Adds a value that's already sealed. */
-  putSealed(keyString: string, sealed: Uint8Array): void {
+  putSealed(key: Uint8Array, sealed: Uint8Array): void {
     this.#append(sealed);
-    this.#locations.set(keyString, { position: this.#position - sealed.length, bytes: sealed.length });
+    this.#entries.add(key, { position: this.#position - sealed.length, bytes: sealed.length });
   }
 
   remove(key: Uint8Array): void {
     validateKey(key);
-    this.#locations.set(keyToString(key), undefined);
+    this.#entries.add(key, { position: 0, bytes: 0 });
   }
 
-  /** Whether this key has already been written or removed. */
-  hasChanged(keyString: string): boolean {
-    return this.#locations.has(keyString);
+  /** Returns a test for whether a key had been written or removed before this call. */
+  changesSoFar(): (key: Uint8Array) => boolean {
+    this.#entries.sort();
+    const { size } = this.#entries;
+    return (key) => this.#entries.find(key, size) !== undefined;
   }
 
   /** Writes the index and footer, syncs the file, and returns it open for reading. It still has its temporary name. */
   async finish(slice: TimeSlice): Promise<PagesFile> {
     if (this.#failure !== undefined) throw this.#failure;
     try {
-      const keys: string[] = [];
-      for (const [keyString, location] of this.#locations) if (location !== undefined) keys.push(keyString);
-      keys.sort();
-      const locations: ValueLocation[] = [];
+      const entries = this.#entries;
+      entries.sort();
+
+      const index = new PagesIndex();
       const indexAt = this.#position;
-      for (const keyString of keys) {
-        const location = this.#locations.get(keyString) as ValueLocation;
-        const bytes = entryBytesOf(keyString);
-        writeEntry(this.#buffer, this.#reserve(bytes) as number, keyString, location);
-        locations.push(location);
-        if (slice.spend(bytes)) await slice.next();
+      for (let entry = 0; entry < entries.size; entry++) {
+        const location = entries.locationOf(entry);
+        if (location.bytes === 0) continue;
+        const packed = entries.bytesOf(entry);
+        this.#append(packed);
+        index.add(entries.keyOf(entry), location);
+        if (slice.spend(packed.length)) await slice.next();
       }
-      this.#append(packFooter(indexAt, keys.length));
+
+      this.#append(packFooter(indexAt, index.size));
       this.#flush();
       writeFully(this.#disk, this.#file, this.#hash.digest(), this.#written);
       await syncFile(this.#disk, this.#file);
-      return new PagesFile(this.#disk, this.#path, this.#file, this.#written + hashBytes, { keys, locations });
+      return new PagesFile(this.#disk, this.#path, this.#file, this.#written + hashBytes, index);
     } catch (error) {
       throw writeError(this.#path, error);
     }

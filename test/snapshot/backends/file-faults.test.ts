@@ -5,15 +5,8 @@ import { createHash } from "node:crypto";
 import type { SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { openFileBackend } from "../../../src/snapshot/backends/file-backend.ts";
-import {
-  entryBytesOf,
-  footerBytes,
-  hashBytes,
-  packFooter,
-  packHeader,
-  unpackIndex,
-  writeEntry,
-} from "../../../src/snapshot/backends/pages-file.ts";
+import { footerBytes, hashBytes, packFooter, packHeader } from "../../../src/snapshot/backends/pages-file.ts";
+import { PagesIndex } from "../../../src/snapshot/backends/pages-index.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { diskError, SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
@@ -21,9 +14,9 @@ import { bytesOf, pairsOf, put } from "../backend-contract.ts";
 import { seededRoll } from "../damage.ts";
 
 function packEntry(key: string, location: { position: number; bytes: number }): Buffer {
-  const entry = Buffer.alloc(entryBytesOf(key));
-  writeEntry(entry, 0, key, location);
-  return entry;
+  const index = new PagesIndex();
+  index.add(bytesOf(key), location);
+  return index.bytesOf(0);
 }
 
 const test = suite("file backend faults");
@@ -191,7 +184,8 @@ test("rejects a newer version, and treats a malformed file with a valid hash as 
   }
   disk.put(path, fileOf(packHeader(), packFooter(16, 0)));
   deepEqual(contentOf(await open(disk)), {});
-  const unpack = (...entries: Uint8Array[]): unknown => unpackIndex(Buffer.concat(entries), 24, entries.length);
+  const unpack = (...entries: Uint8Array[]): unknown =>
+    PagesIndex.parse(Buffer.concat(entries), entries.length, { from: 16, to: 24 });
   equal(unpack(packEntry("", { position: 16, bytes: 8 })), "invalid entry size");
   equal(unpack(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "invalid entry size");
   equal(unpack(entry, entry), "keys out of order");
