@@ -232,6 +232,8 @@ export interface SnapshotBackend {
   readonly kind: "lmdb" | "file";
   /** The size of the backing file. */
   readonly bytes: number;
+  /** How much the next write can change without rewriting the whole file. Default: 0. */
+  readonly maxUpdateBytes?: number | undefined;
   /** Returns a copy of the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT` on a checksum mismatch. */
   get(key: Uint8Array): Uint8Array | undefined;
   /**

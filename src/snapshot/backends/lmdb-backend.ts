@@ -5,24 +5,28 @@
  * The verifier only sees what a read sees. Damage elsewhere, such as in the list of free pages, could make a write crash or overwrite live
  * data. So we only update files that this instance created: its first write copies the entries into a new file.
  *
- * A write's changes are collected in memory first, since LMDB would hold them until the commit anyway.
+ * LMDB holds a transaction in memory until it commits, so a large write also goes to a new file, where it can take many transactions.
  */
 
 import { constants as fsConstants } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { ignoreErrors, syncFile } from "../../journal/fs/files.ts";
-import type { Disk, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
+import type { CancelWait, Disk, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import { unsealValue } from "../codec/keys.ts";
 import { corruptError, writeError } from "../errors.ts";
+import { LmdbBatch } from "./lmdb-batch.ts";
 import { type Mapping, mapPrivateCopy } from "./lmdb-copy.ts";
-import type { Database } from "./lmdb-database.ts";
-import { type Header, readHeader } from "./lmdb-header.ts";
-import { appendPut, appendRemoval, type BatchChunk } from "./lmdb-job.ts";
+import { type Database, maxMappedBytes } from "./lmdb-database.ts";
+import { type Header, lmdbPageBytes, readHeader } from "./lmdb-header.ts";
+import type { LmdbChanges } from "./lmdb-job.ts";
 import { openVerified, verifyLmdb } from "./lmdb-verify.ts";
 import { createEmptyFile, writeLmdb } from "./lmdb-write.ts";
 import { commitFile, discard, nextPath, WriteGuard } from "./snapshot-files.ts";
+
+/** The most that one transaction may change. */
+const maxUpdateBytes = 32 << 20;
 
 /** Options for `openLmdbBackend`. */
 export interface LmdbBackendOptions {
@@ -65,6 +69,8 @@ class LmdbBackend implements SnapshotBackend {
   readonly #guard: WriteGuard;
   #state: FileState;
   #mapping: Mapping | undefined;
+  /** How much has been read through `#mapping`. */
+  #mappedBytes = 0;
   #isCommitting = false;
   #bytes = 0;
 
@@ -80,6 +86,10 @@ class LmdbBackend implements SnapshotBackend {
 
   get bytes(): number {
     return this.#bytes;
+  }
+
+  get maxUpdateBytes(): number {
+    return this.#state === "own" ? maxUpdateBytes : 0;
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
@@ -98,20 +108,26 @@ class LmdbBackend implements SnapshotBackend {
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
     return this.#guard.run(async () => {
       this.#requireWritable();
-      const chunks: BatchChunk[] = [];
-      const batch = { put: appendPut.bind(undefined, chunks), remove: appendRemoval.bind(undefined, chunks) };
-      await fill(this.#guard.guard(batch));
-      this.#guard.throwIfClosed();
-      if (chunks.length === 0 && this.#state !== "missing") return;
-      this.#unmap();
-      this.#isCommitting = true;
+      const batch = new LmdbBatch(this.#disk, this.#path);
       try {
-        await (this.#state === "own" ? this.#update(chunks) : this.#replace(chunks));
+        await fill(this.#guard.guard(batch));
+        this.#guard.throwIfClosed();
+        if (batch.bytes === 0 && this.#state !== "missing") return;
+
+        this.#unmap();
+        this.#isCommitting = true;
+        await (this.#canUpdate(batch) ? this.#update(batch.changes) : this.#replace(batch.changes));
       } finally {
+        batch.discard();
         this.#isCommitting = false;
         this.#updateSize();
       }
     });
+  }
+
+  /** A removal is tiny, but LMDB has to map the value, and may copy its page. */
+  #canUpdate({ bytes, removalCount }: LmdbBatch): boolean {
+    return bytes + removalCount * lmdbPageBytes < this.maxUpdateBytes;
   }
 
   copyTo(path: string): Promise<void> {
@@ -135,14 +151,23 @@ class LmdbBackend implements SnapshotBackend {
     this.#unmap();
   }
 
-  /** Maps the file until the end of this event loop iteration, so that its pages don't stay in our resident memory. */
+  /** Maps the file only briefly, so that its pages don't stay in our resident memory. */
   #database(): Database | undefined {
     this.#guard.throwIfClosed();
     if (this.#state === "missing") return undefined;
     if (this.#isCommitting) throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${this.#path} during a commit`);
     if (this.#mapping === undefined) {
       const database = openVerified(this.#disk, this.#path);
-      const cancelUnmap = atEndOfTurn(() => this.#unmap());
+      this.#mappedBytes = 0;
+
+      // A time-sliced scan reads in every event loop iteration, and mapping takes about as long as a slice.
+      const unmapUnlessReading = (bytesBefore: number): CancelWait =>
+        atEndOfTurn(() => {
+          if (this.#mappedBytes === bytesBefore || this.#mappedBytes >= maxMappedBytes) this.#unmap();
+          else cancelUnmap = unmapUnlessReading(this.#mappedBytes);
+        });
+      let cancelUnmap = unmapUnlessReading(0);
+
       const close = (): void => {
         cancelUnmap();
         void database.close();
@@ -158,6 +183,7 @@ class LmdbBackend implements SnapshotBackend {
   }
 
   #unseal(key: Uint8Array, sealed: Uint8Array): Uint8Array {
+    this.#mappedBytes += sealed.length;
     const value = unsealValue(key, sealed);
     if (value === undefined) throw corruptError(this.#path, "Checksum mismatch");
     return value;
@@ -170,12 +196,13 @@ class LmdbBackend implements SnapshotBackend {
   }
 
   /** Writes the current entries and the changes under a temporary name, so that the file at our path is always complete. */
-  async #replace(chunks: readonly BatchChunk[]): Promise<void> {
+  async #replace(changes: LmdbChanges): Promise<void> {
     if (this.#state === "suspect") await verifyLmdb(this.#disk, this.#path);
     const next = nextPath(this.#path);
     try {
       createEmptyFile(this.#disk, next);
-      await writeLmdb(this.#disk, { path: next, source: this.#state === "missing" ? undefined : this.#path, chunks });
+      const source = this.#state === "missing" ? undefined : this.#path;
+      await writeLmdb(this.#disk, { ...changes, path: next, isTemporary: true, source });
       await this.#commitFile(next, this.#path);
       this.#state = "own";
     } catch (error) {
@@ -184,10 +211,10 @@ class LmdbBackend implements SnapshotBackend {
     }
   }
 
-  async #update(chunks: readonly BatchChunk[]): Promise<void> {
+  async #update(changes: LmdbChanges): Promise<void> {
     const before = readHeader(this.#disk, this.#path);
     try {
-      await writeLmdb(this.#disk, { path: this.#path, chunks });
+      await writeLmdb(this.#disk, { ...changes, path: this.#path });
     } catch (error) {
       // Replacing the file takes more space than updating it, which is the last thing a full disk needs.
       if (!isKronError(error, "KRON_DISK_FULL")) this.#state = "suspect";

@@ -12,6 +12,9 @@ export type Lmdb = typeof lmdb;
 /** An open file. Its values are sealed with `sealValue`. */
 export type Database = lmdb.RootDatabase<Uint8Array, Uint8Array>;
 
+/** Mapped pages count as resident memory, so a long scan maps the file afresh after reading this much. */
+export const maxMappedBytes = 16 << 20;
+
 const minFreeDescriptors = 8;
 const openOptions = {
   // A single file with raw keys and values. A commit returns only once it's synced.
@@ -46,7 +49,11 @@ export function loadLmdb(from: string): Lmdb | string {
  *
  * lmdb shares one handle per file across all threads, so a process must not open a file for writing while it has it open for reading.
  */
-export function openDatabase({ open }: Lmdb, path: string, { readOnly }: { readonly readOnly: boolean }): Database {
+export function openDatabase(
+  { open }: Lmdb,
+  path: string,
+  { readOnly, noSync = false }: { readonly readOnly: boolean; readonly noSync?: boolean },
+): Database {
   // lmdb crashes if it can't open the file, and recreates it if it's missing. Fail with an ordinary error first.
   const descriptors: number[] = [];
   try {
@@ -54,5 +61,5 @@ export function openDatabase({ open }: Lmdb, path: string, { readOnly }: { reado
   } finally {
     for (const descriptor of descriptors) closeSync(descriptor);
   }
-  return open({ ...openOptions, path, readOnly });
+  return open({ ...openOptions, path, readOnly, noSync });
 }

@@ -3,12 +3,20 @@
 import { viewOf } from "../../primitives/bytes.ts";
 import { sealBytes, sealValue, validateKey } from "../codec/keys.ts";
 
-/** Changes to commit to the file at `path`. */
-export interface LmdbWrite {
-  readonly path: string;
-  /** A verified file whose entries are copied in first. That takes several transactions, so `path` must be a temporary name. */
-  readonly source?: string | undefined;
+/** A write's changes. */
+export interface LmdbChanges {
+  /** A file with the chunks that come before `chunks`, and the size of each. */
+  readonly staged?: { readonly path: string; readonly sizes: readonly number[] } | undefined;
   readonly chunks: readonly BatchChunk[];
+}
+
+/** Changes to commit to the file at `path`. */
+export interface LmdbWrite extends LmdbChanges {
+  readonly path: string;
+  /** Whether `path` is a temporary name. If so, it's written in many small transactions, and the caller syncs it. */
+  readonly isTemporary?: boolean;
+  /** For a temporary file, a verified file whose entries are copied in first. */
+  readonly source?: string | undefined;
 }
 
 /** The writer thread's `workerData`. */

@@ -10,14 +10,17 @@
  */
 
 import { parentPort, workerData } from "node:worker_threads";
+import { FileWindow } from "../../journal/fs/file-window.ts";
+import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { messageOf } from "../../primitives/errors.ts";
-import { type Database, type Lmdb, loadLmdb, openDatabase } from "./lmdb-database.ts";
-import { changesOf, gateBusy, gateDone, gateIdle, type LmdbJob, type LmdbResult } from "./lmdb-job.ts";
+import { type Database, type Lmdb, loadLmdb, maxMappedBytes, openDatabase } from "./lmdb-database.ts";
+import { type Change, changesOf, gateBusy, gateDone, gateIdle, type LmdbJob, type LmdbResult } from "./lmdb-job.ts";
+import { PagesIndex } from "./pages-index.ts";
 
-/** LMDB buffers a whole transaction in memory, so a large file is copied in batches. */
-const copyBatchBytes = 16 * 1024 * 1024;
+/** LMDB buffers a whole transaction in memory, so a temporary file is written in batches. */
+const batchBytes = 4 << 20;
 
-const { path, source, chunks, gate } = workerData as LmdbJob;
+const { path, isTemporary = false, source, staged, chunks, gate } = workerData as LmdbJob;
 let result: LmdbResult | undefined;
 // From here on, the process must not exit. Terminating a thread while it loads lmdb aborts the process.
 if (Atomics.compareExchange(gate, 0, gateIdle, gateBusy) === gateIdle) {
@@ -35,17 +38,10 @@ if (result !== undefined) parentPort?.postMessage(result);
 
 function writeAll(lmdb: Lmdb): LmdbResult {
   try {
-    const db = openDatabase(lmdb, path, { readOnly: false });
+    const db = openDatabase(lmdb, path, { readOnly: false, noSync: isTemporary });
     try {
-      if (source !== undefined) copyEntries(lmdb, source, db);
-      db.transactionSync(() => {
-        for (const chunk of chunks) {
-          for (const { key, sealed } of changesOf(chunk)) {
-            if (sealed === undefined) db.removeSync(key);
-            else db.putSync(key, sealed);
-          }
-        }
-      });
+      if (source !== undefined) commit(db, readEntries(lmdb, source), batchBytes);
+      commit(db, readChanges(), isTemporary ? batchBytes : Number.POSITIVE_INFINITY);
     } finally {
       void db.close();
     }
@@ -58,22 +54,73 @@ function writeAll(lmdb: Lmdb): LmdbResult {
   }
 }
 
-function copyEntries(lmdb: Lmdb, from: string, to: Database): void {
-  const db = openDatabase(lmdb, from, { readOnly: true });
+/** Applies `changes` in transactions of about `maxBytes`. */
+function commit(db: Database, changes: Generator<Change, void>, maxBytes: number): void {
   try {
-    const entries = db.getRange()[Symbol.iterator]();
-    let entry = entries.next();
-    while (!entry.done) {
+    for (let next = changes.next(); !next.done; ) {
       if (Atomics.load(gate, 0) !== gateBusy) throw new Error("The process is exiting");
-      to.transactionSync(() => {
-        for (let bytes = 0; !entry.done && bytes < copyBatchBytes; entry = entries.next()) {
-          const { key, value } = entry.value;
-          to.putSync(key, value);
-          bytes += value.length;
+
+      db.transactionSync(() => {
+        for (let bytes = 0; !next.done && bytes < maxBytes; next = changes.next()) {
+          const { key, sealed } = next.value;
+          if (sealed === undefined) db.removeSync(key);
+          else db.putSync(key, sealed);
+          bytes += sealed?.length ?? 0;
         }
       });
     }
   } finally {
-    void db.close();
+    changes.return();
+  }
+}
+
+/** Yields the job's changes in order. Each is only valid until the next. */
+function* readChanges(): Generator<Change, void> {
+  if (staged !== undefined) {
+    const file = nodeDisk.openRead(staged.path);
+    try {
+      const window = new FileWindow(nodeDisk, file);
+      let position = 0;
+      for (const used of staged.sizes) {
+        const at = window.ensure(position, used);
+        if (at < 0) throw new Error(`${staged.path} is truncated`);
+        yield* changesOf({ bytes: window.bytes.subarray(at), used });
+        position += used;
+      }
+    } finally {
+      nodeDisk.close(file);
+    }
+  }
+
+  for (const chunk of chunks) yield* changesOf(chunk);
+}
+
+/** Yields the entries of the file at `from`, except those that the job is about to replace or remove. */
+function* readEntries(lmdb: Lmdb, from: string): Generator<Change, void> {
+  const changed = new PagesIndex();
+  for (const { key } of readChanges()) changed.add(key, { position: 0, bytes: 0 });
+  changed.sort();
+
+  let start: Uint8Array | undefined = Uint8Array.of(0);
+  while (start !== undefined) {
+    const db = openDatabase(lmdb, from, { readOnly: true });
+    try {
+      const keys: Iterable<Uint8Array> = db.getKeys({ start });
+      let bytes = 0;
+      start = undefined;
+      for (const key of keys) {
+        if (bytes >= maxMappedBytes) {
+          start = Uint8Array.from(key);
+          break;
+        }
+        if (changed.find(key) !== undefined) continue;
+
+        const sealed = db.getBinary(key) as Buffer;
+        bytes += sealed.length;
+        yield { key, sealed };
+      }
+    } finally {
+      void db.close();
+    }
   }
 }

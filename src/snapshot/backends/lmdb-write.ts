@@ -28,7 +28,7 @@ const maxExitWaitMs = 30_000;
 const lockBytes = 16_384;
 
 /**
- * Commits the changes in one transaction, and transfers their memory to the thread. The file must be empty, or have been written only by
+ * Commits the changes, and transfers their memory to the thread. The file must be empty, or have been written only by
  * this process. Rejects with `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`.
  */
 export async function writeLmdb(disk: Disk, write: LmdbWrite): Promise<void> {

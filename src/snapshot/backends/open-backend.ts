@@ -18,7 +18,7 @@ import { maxKeyBytes } from "../codec/keys.ts";
 import { writeError } from "../errors.ts";
 import type { FileBackendOptions } from "./file-backend.ts";
 import type { LmdbBackendOptions } from "./lmdb-backend.ts";
-import { backendKinds, removeLeftovers, snapshotPath, WriteGuard } from "./snapshot-files.ts";
+import { backendKinds, removeLeftovers, snapshotPath, visitInSlices, WriteGuard } from "./snapshot-files.ts";
 
 const loadFileBackend = lazily(() => import("./file-backend.ts"));
 const loadLmdbBackend = lazily(() => import("./lmdb-backend.ts"));
@@ -124,6 +124,10 @@ class SwitchingBackend implements SnapshotBackend {
     return this.#backend?.bytes ?? 0;
   }
 
+  get maxUpdateBytes(): number | undefined {
+    return this.#backend?.maxUpdateBytes;
+  }
+
   get(key: Uint8Array): Uint8Array | undefined {
     this.#guard.throwIfClosed();
     return this.#backend?.get(key);
@@ -222,16 +226,5 @@ async function copyAll(
     batch.remove(key);
     return true;
   });
-  let next: Uint8Array | undefined = fullRange.from;
-  while (next !== undefined) {
-    let resumeKey: Uint8Array | undefined;
-    from.visit({ from: next, to: end }, (key, value) => {
-      batch.put(key, value);
-      if (!slice.spend(key.length + value.length)) return true;
-      resumeKey = Uint8Array.from([...key, 0]);
-      return false;
-    });
-    next = resumeKey;
-    await slice.next();
-  }
+  await visitInSlices(from, fullRange, slice, (key, value) => batch.put(key, value));
 }

@@ -3,6 +3,7 @@
  *
  *     kron.snapshot             the LMDB file (plus kron.snapshot-lock while it's being opened or written)
  *     kron.snapshot.pages       the plain file, for small snapshots or when LMDB is unavailable
+ *     kron.snapshot.batch.next  changes that are waiting for LMDB's writer thread
  *     <name>.1                  the older generation
  *     <name>.next               a new file that's still being written, never read
  *     <name>.damaged-<time>     a quarantined file, never read again
@@ -10,8 +11,9 @@
 
 import { dirname, join } from "node:path";
 import { ignoreErrors, readFully, removeIfExists, unusedPath } from "../../journal/fs/files.ts";
-import type { Disk, FileHandle, SnapshotBackend, SnapshotBatch } from "../../ports.ts";
+import type { Disk, FileHandle, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
+import type { TimeSlice } from "../../system/time-slice.ts";
 import { readError, writeError } from "../errors.ts";
 
 /** The backend kinds, in order of preference. */
@@ -58,6 +60,12 @@ export function removeLeftovers(disk: Disk, directory: string): void {
       removeIfExists(disk, path);
     }
   }
+  removeIfExists(disk, lmdbBatchPath(snapshotPath(directory, "lmdb")));
+}
+
+/** Returns the temporary path for a large batch of changes to the LMDB file at `path`. */
+export function lmdbBatchPath(path: string): string {
+  return nextPath(`${path}.batch`);
 }
 
 /** Returns the path of the lock file that LMDB uses for `path`. */
@@ -144,6 +152,26 @@ export function openToRead(disk: Disk, path: string): FileHandle {
     return disk.openRead(path);
   } catch (error) {
     throw readError(path, error);
+  }
+}
+
+/** Like `SnapshotBackend.visit`, but yields to the event loop between time slices. The backend must not be written meanwhile. */
+export async function visitInSlices(
+  backend: SnapshotBackend,
+  { from, to }: SnapshotRange,
+  slice: TimeSlice,
+  visit: (key: Uint8Array, value: Uint8Array) => void,
+): Promise<void> {
+  for (let start = from; ; await slice.next()) {
+    let resumeKey: Uint8Array | undefined;
+    backend.visit({ from: start, to }, (key, value) => {
+      visit(key, value);
+      if (slice.spend(key.length + value.length)) resumeKey = Uint8Array.of(...key, 0);
+      return resumeKey === undefined;
+    });
+
+    if (resumeKey === undefined) return;
+    start = resumeKey;
   }
 }
 
