@@ -57,14 +57,14 @@ test("next dev hot-reloads edited handlers", async () => {
   write("old code");
   const port = await freePort();
   const shell = new ShellSession(directory, { PORT: String(port), NEXT_TELEMETRY_DISABLED: "1" });
-  const fetchTimers = async (): Promise<unknown> => (await fetch(`http://127.0.0.1:${port}/timers`)).json();
+  const fetchRoute = async (): Promise<unknown> => (await fetch(`http://127.0.0.1:${port}/next-cleanup`)).json();
   const findRuns = (text: string): string[] => text.match(/(old|new) code/g) ?? [];
   try {
     await shell.type({ command: "npx next dev &", output: ["… Ready in …", "old code"] }, maxStepMs);
-    await fetchTimers();
+    await fetchRoute();
     write("new code");
     await until(
-      async () => (await fetchTimers()) && findRuns(shell.text).includes("new code"),
+      async () => (await fetchRoute()) && findRuns(shell.text).includes("new code"),
       () => shell.text,
       maxStepMs,
     );
@@ -151,11 +151,8 @@ async function assertServes(cwd: string, command: string, ready = "ready"): Prom
   const shell = new ShellSession(cwd, { PORT: String(port), DASHBOARD: "open" });
   try {
     await shell.type({ command: `${command} &`, output: [ready] }, maxStepMs);
-    const timers = (await (await fetch(`http://127.0.0.1:${port}/timers`)).json()) as { readonly id: string }[];
-    assert.equal(
-      timers.map(({ id }) => id),
-      ["cleanup"],
-    );
+    const nextCleanup = await (await fetch(`http://127.0.0.1:${port}/next-cleanup`)).text();
+    assert.match(nextCleanup, /^\["[\d-]+T03:00:00\.000Z"\]$/);
     const dashboard = `http://127.0.0.1:${port}/kron`;
     const html = await (await fetch(dashboard)).text();
     assert.ok(html.includes("?file=kron.js"), `${html.slice(0, 500)}\n${shell.text}`);
