@@ -1,14 +1,18 @@
-/** Derives a second build from the shipped bundle, by patching in the steps that CONTRIBUTING.md lists for a new record and format. */
+/** Derives a second build from the shipped bundle, by patching in the steps that CONTRIBUTING.md lists for a new record, option, and format. */
 
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { maxFormat } from "../../src/core/model/format.ts";
+import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
 /** The next build's leader writes this record once a second, as soon as the format allows it. */
 export const newRecord = "RUNTIME_NOTED";
+
+/** An integer option that only the next format has. */
+export const newOption = "weight";
 
 /** Replaces the usual minute that a new leader waits before upgrading the format. */
 export const upgradeDelayMs = 15_000;
@@ -19,8 +23,10 @@ const writeRecord = `
     this.notedAtMs = monotonicMs;
     this.logWriter.propose([Kind.${newRecord}]);
   }`;
+const optionRow = `{ type: integer(1, 9), help: "", field: "${newOption}", logIndex: ${optionalPolicies.length + 1}, sinceFormat: ${nextFormat} }`;
 const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
   [/var maxFormat = \d+;/, `var maxFormat = ${nextFormat};`],
+  [/var policyOptions = \{/, `$& ${newOption}: ${optionRow},`],
   [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
   [
     /var shapesByFormat = .*;/,

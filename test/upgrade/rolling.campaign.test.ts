@@ -1,4 +1,4 @@
-/** Upgrades three apps under load, one process at a time, to a build that has a newer format and a new kind of record. */
+/** Upgrades three apps under load, one process at a time, to a build that has a newer format, a new kind of record, and a new option. */
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -8,9 +8,11 @@ import { kronAsync } from "../bin/kron-process.ts";
 import { type App, Fleet, type FleetMode } from "../soak/fleet.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
+import { freshDirectory } from "../support/runtimes.ts";
 import { seedFromEnvironment } from "../support/seeded.ts";
+import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
-import { createNextBuild, newRecord, upgradeDelayMs } from "./next-build.ts";
+import { createNextBuild, newOption, newRecord, upgradeDelayMs } from "./next-build.ts";
 
 const test = suite("rolling upgrades", 400_000);
 const nextBuild = createNextBuild();
@@ -72,6 +74,38 @@ async function upgrade(fleet: Fleet, mode: FleetMode): Promise<void> {
     await nextKron("doctor", ...location);
   }
 }
+
+test("a new option works in a new directory, but is kept out of one that the old build can still open", async () => {
+  const add = (dataDir: string) =>
+    nextKron(
+      "timer",
+      "add",
+      "t",
+      "--every",
+      "1h",
+      "--task",
+      "mail",
+      `--${newOption}`,
+      "2",
+      "--json",
+      "--data-dir",
+      dataDir,
+    );
+  const openWithOldBuild = async (dataDir: string): Promise<void> => {
+    const kron = new Kron({ dataDir, logger: false });
+    await kron.start();
+    await kron.shutdown();
+  };
+
+  const oldDirectory = freshDirectory();
+  await openWithOldBuild(oldDirectory);
+  await assert.rejects(add(oldDirectory), /KRON_DATA_VERSION/);
+  await openWithOldBuild(oldDirectory);
+
+  const newDirectory = freshDirectory();
+  await add(newDirectory);
+  await assert.rejects(openWithOldBuild(newDirectory), { code: "KRON_DATA_VERSION" });
+});
 
 for (const mode of ["files", "cluster", "postgres"] satisfies FleetMode[]) {
   if (mode === "postgres") test.skipRest(postgresMissing);

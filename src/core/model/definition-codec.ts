@@ -25,7 +25,7 @@ import {
   type TimerDefinition,
   targetKey,
 } from "./definition.ts";
-import { rejectPrerelease } from "./format.ts";
+import { maxFormat, newerVersionError, notUpgradedError, rejectPrerelease } from "./format.ts";
 import { defaultRetry, inheritRetry, type RetryPolicy } from "./retry.ts";
 
 const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
@@ -150,28 +150,29 @@ function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefine
   return Array.from({ length: Math.max(values.length, notificationIndex + 1) }, (_, index) => values[index] ?? null);
 }
 
-function decodeOptionalFields(value: unknown): Partial<TimerDefinition> {
+function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefinition> {
   const values = asArray(value, "optional fields");
-  if (values.length <= notificationIndex || values.length > maxOptionalFields)
-    throw corruptDefinitionError(
-      "optional fields",
-      `${notificationIndex + 1} to ${maxOptionalFields} values`,
-      values.length,
-    );
+  if (values.length > maxOptionalFields) throw newerVersionError("a timer with an unknown option");
+  if (values.length <= notificationIndex)
+    throw corruptDefinitionError("optional fields", `at least ${notificationIndex + 1} values`, values.length);
+
   const fields: Record<string, unknown> = {};
-  for (const { field, logIndex, type } of optionalPolicies) {
-    if (logIndex < values.length && values[logIndex] !== null) fields[field] = type.decode(values[logIndex], field);
+  for (const { name, field, logIndex, sinceFormat, type } of optionalPolicies) {
+    if (logIndex >= values.length || values[logIndex] === null) continue;
+    if (sinceFormat > format) throw notUpgradedError(`The ${name} option`, sinceFormat);
+    fields[field] = type.decode(values[logIndex], field);
   }
-  const format = values[notificationIndex];
-  if (format !== null) fields.notification = asOneOf(format, notificationFormats, "notification");
+
+  const notification = values[notificationIndex];
+  if (notification !== null) fields.notification = asOneOf(notification, notificationFormats, "notification");
   return fields;
 }
 
 /**
  * The inverse of `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` if the value is malformed, or `KRON_DATA_VERSION` if it's pre-release
- * data.
+ * data or has an option that `format` doesn't.
  */
-export function decodeDefinition(value: unknown): TimerDefinition {
+export function decodeDefinition(value: unknown, format = maxFormat): TimerDefinition {
   rejectPrerelease(value);
   const fields = asTuple(
     value,
@@ -207,7 +208,7 @@ export function decodeDefinition(value: unknown): TimerDefinition {
     concurrency: asInteger(concurrency, "concurrency"),
     ...(history !== null && { history: decodeHistory(history) }),
     ...(inherited !== null && { inheritedOptions: asInteger(inherited, "inheritedOptions", 1) }),
-    ...(optional !== undefined && decodeOptionalFields(optional)),
+    ...(optional !== undefined && decodeOptionalFields(optional, format)),
   };
 }
 

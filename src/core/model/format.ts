@@ -25,6 +25,17 @@ export function newerVersionError(what: string): KronError {
 export const newerVersionHint =
   "The data isn't damaged, but a newer version of Kron wrote it. Upgrade to that version or later";
 
+/** Creates the error for a feature that this version has, but that the log's format doesn't allow yet. */
+export function notUpgradedError(feature: string, sinceFormat: number): KronError {
+  return new KronError(
+    "KRON_DATA_VERSION",
+    `${feature} can't be used until the data is upgraded to format ${sinceFormat}`,
+    {
+      hint: "Run this version in every process first. Kron upgrades the data about a minute later",
+    },
+  );
+}
+
 /** Throws `KRON_DATA_VERSION` if this version can't read `format`. `where` describes the data's location. */
 export function requireFormat(format: number, where: string): void {
   if (format > maxFormat) throw newerVersionError(`format ${format} in ${where}`);

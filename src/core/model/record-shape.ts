@@ -28,7 +28,7 @@ import { isStoredLine } from "./run-details.ts";
 /** A field validator. `expected` describes valid values in error messages. */
 interface FieldRule {
   readonly expected: string;
-  readonly isValid: (value: unknown) => boolean;
+  readonly isValid: (value: unknown, format: number) => boolean;
 }
 
 function rule(expected: string, isValid: FieldRule["isValid"]): FieldRule {
@@ -38,7 +38,8 @@ function rule(expected: string, isValid: FieldRule["isValid"]): FieldRule {
 // A lone surrogate wouldn't survive encoding, so the state would differ after a replay.
 const isWellFormedString = (value: unknown): boolean => typeof value === "string" && value.isWellFormed();
 const isStringOrNull = (value: unknown): boolean => value === null || isWellFormedString(value);
-const listOf = (isValid: FieldRule["isValid"]) => (value: unknown) => Array.isArray(value) && value.every(isValid);
+const listOf = (isValid: FieldRule["isValid"]) => (value: unknown, format: number) =>
+  Array.isArray(value) && value.every((item) => isValid(item, format));
 
 const fieldTypes = {
   count: rule("a non-negative integer", isNonNegativeInteger),
@@ -54,7 +55,7 @@ const fieldTypes = {
   mode: rule("0, 1, or 2", (value) => value === 0 || value === 1 || value === 2),
   definition: rule(
     "a timer definition or definition number",
-    (value) => isNonNegativeInteger(value) || isDefinition(value),
+    (value, format) => isNonNegativeInteger(value) || isDefinition(value, format),
   ),
   value: rule("any value", () => true),
   error: rule("[name, message, stack, code] with optional details", isLoggedError),
@@ -73,7 +74,7 @@ const fieldTypes = {
   marks: rule("sync marks, each [id, source, settled, pending]", listOf(isLoggedMark)),
   rules: rule(
     "notification rules, each [definition, on, batchWindowMs, repeatMs, match, name, dashboardUrl?]",
-    listOf(isNotifyRule),
+    listOf((value, format) => isNotifyRule(value) && isDefinition(value[0], format)),
   ),
 };
 
@@ -267,12 +268,11 @@ export function recordFields(kind: number, format = maxFormat): readonly Field[]
 /**
  * Validates decoded data as an entry. `where` describes its origin for error messages.
  *
- * Throws `KRON_JOURNAL_CORRUPT` for an invalid field, or `KRON_DATA_VERSION` for a kind or field that `format` doesn't have.
+ * Throws `KRON_JOURNAL_CORRUPT` for an invalid field, or `KRON_DATA_VERSION` for a kind, field, or option that `format` doesn't have.
  */
 export function checkEntry(data: unknown, where: string, format = maxFormat): Entry {
-  const shapes = shapesOf(format);
   if (!Array.isArray(data) || !isTime(data[0])) throw corrupt(where, "expected [atMs, record, …]");
-  for (let i = 1; i < data.length; i++) checkRecord(data[i], shapes, where, i - 1);
+  for (let i = 1; i < data.length; i++) checkRecord(data[i], format, where, i - 1);
   return data as unknown as Entry;
 }
 
@@ -285,10 +285,10 @@ export function rejectNewerVersion(index: number, _term: number, entry: Entry): 
   }
 }
 
-function checkRecord(data: unknown, shapes: Shapes, where: string, position: number): asserts data is LogRecord {
+function checkRecord(data: unknown, format: number, where: string, position: number): asserts data is LogRecord {
   if (!Array.isArray(data)) throw corrupt(where, `record ${position} is not a tuple`);
   const kind: unknown = data[0];
-  const shape = typeof kind === "number" ? shapes[kind] : undefined;
+  const shape = typeof kind === "number" ? shapesOf(format)[kind] : undefined;
   if (shape === undefined) throw newerVersionError(`a record of kind ${describe(data[0])} at ${where}`);
   const { fields, validators } = shape;
   const count = data.length - 1;
@@ -297,7 +297,7 @@ function checkRecord(data: unknown, shapes: Shapes, where: string, position: num
     throw corrupt(where, `record ${position} has ${count} fields, expected ${fields.length}`);
   }
   for (let i = 0; i < count; i++) {
-    if ((validators[i] as FieldRule["isValid"])(data[i + 1])) continue;
+    if ((validators[i] as FieldRule["isValid"])(data[i + 1], format)) continue;
     const [field, type] = fields[i] as Field;
     const name = `record ${position} (${kindName(data[0] as number)})`;
     throw corrupt(
@@ -313,7 +313,7 @@ export function isNotifyRule(value: unknown): value is NotifyRule {
   const hasShape =
     Array.isArray(value) &&
     (value.length === types.length || value.length === types.length - 1) &&
-    types.slice(0, value.length).every((type, at) => fieldTypes[type].isValid(value[at]));
+    types.slice(0, value.length).every((type, at) => fieldTypes[type].isValid(value[at], maxFormat));
   return hasShape && !isNonNegativeInteger(value[0]) && decodeDefinition(value[0]).notification !== undefined;
 }
 
@@ -344,9 +344,9 @@ function isTime(value: unknown): boolean {
 }
 
 /** Throws for a definition from another version instead of returning false, because that isn't corruption. */
-function isDefinition(value: unknown): boolean {
+function isDefinition(value: unknown, format: number): boolean {
   try {
-    decodeDefinition(value);
+    decodeDefinition(value, format);
     return true;
   } catch (error) {
     if (isKronError(error, "KRON_JOURNAL_CORRUPT")) return false;

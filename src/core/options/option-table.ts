@@ -62,8 +62,15 @@ export const policyOptions = {
     help: "don't run before this time (RFC 3339, with an offset)",
     field: "startsMs",
     logIndex: 5,
+    sinceFormat: 1,
   },
-  times: { type: integer(1, 1_000_000_000), help: "stop after this many runs", field: "times", logIndex: 6 },
+  times: {
+    type: integer(1, 1_000_000_000),
+    help: "stop after this many runs",
+    field: "times",
+    logIndex: 6,
+    sinceFormat: 1,
+  },
   overlap: {
     type: oneOf("policy", overlapPolicies),
     help: "what to do if the previous run hasn't finished (default: delay)",
@@ -96,18 +103,27 @@ export const policyOptions = {
   jitter: { ...jitter, help: "delay due times, so that timers don't all start together" },
   concurrency: { ...concurrency, help: "maximum concurrent runs, if overlap is allow" },
   history: { ...history, help: "how much history to keep" },
-  expect: { type: deadline, help: "when the timer counts as late", field: "expectMs", logIndex: 0, inheritBit: 8 },
+  expect: {
+    type: deadline,
+    help: "when the timer counts as late",
+    field: "expectMs",
+    logIndex: 0,
+    sinceFormat: 1,
+    inheritBit: 8,
+  },
   heartbeat: {
     type: string("url", undefined, parseWebhookUrl),
     help: "a URL to ping when a run starts and finishes (healthchecks.io, Sentry Crons)",
     field: "heartbeat",
     logIndex: 1,
+    sinceFormat: 1,
   },
   onDead: {
     type: taskName("task"),
     help: "a task to enqueue for each dead run",
     field: "onDead",
     logIndex: 2,
+    sinceFormat: 1,
     inheritBit: 16,
   },
   // logIndex 3 is taken by `notification`, which isn't an option.
@@ -116,6 +132,7 @@ export const policyOptions = {
     help: "the order within the queue; lower runs first (default: 0)",
     field: "priority",
     logIndex: 4,
+    sinceFormat: 1,
     inheritBit: 32,
   },
   group: {

@@ -36,11 +36,32 @@ test("optional fields keep their positions, and the list is omitted if they're a
   assert.equal(optionalFields({ expectMs: 5, onDead: "bury", notification: "json" }), [5, null, "bury", 1]);
 });
 
-test("rejects optional fields that are missing, unknown or of the wrong type", () => {
+test("rejects optional fields that are missing or of the wrong type", () => {
   const fixed = encodeDefinition(definitionOf()) as unknown[];
-  const unknown = new Array(optionalPolicies.length + 2).fill(null);
-  for (const fields of [[5, null, null], unknown, [0, null, null, null], [null, 5, null, null]])
+  for (const fields of [
+    [5, null, null],
+    [0, null, null, null],
+    [null, 5, null, null],
+  ])
     assert.throws(() => decodeDefinition([...fixed, fields]), isCorrupt);
+});
+
+test("an unknown option, or one that's newer than the format, is a version error", () => {
+  const isVersionError = (error: unknown): boolean => isKronError(error, "KRON_DATA_VERSION");
+  const fixed = encodeDefinition(definitionOf()) as unknown[];
+  const withFieldAt = (logIndex: number) => [
+    ...fixed,
+    Array.from({ length: Math.max(4, logIndex + 1) }, (_, at) => (at === logIndex ? 1 : null)),
+  ];
+
+  assert.throws(() => decodeDefinition(withFieldAt(optionalPolicies.length + 1)), isVersionError);
+  for (const { logIndex, sinceFormat } of optionalPolicies)
+    assert.throws(() => decodeDefinition(withFieldAt(logIndex), sinceFormat - 1), isVersionError);
+});
+
+test("no option claims a released format that didn't have it", () => {
+  const names = optionalPolicies.filter(({ sinceFormat }) => sinceFormat === 1).map(({ name }) => name);
+  assert.equal(names, ["starts", "times", "expect", "heartbeat", "onDead", "priority"]);
 });
 
 test("value types round-trip valid input, and reject invalid input and invalid stored values", () => {
