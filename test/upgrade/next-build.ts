@@ -30,7 +30,8 @@ const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
   [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
   [
     /var shapesByFormat = .*;/,
-    `$& shapesByFormat[${maxFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
+    `$& while (shapesByFormat.length < ${maxFormat}) shapesByFormat.push(shapesByFormat.at(-1));
+    shapesByFormat[${maxFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
   [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
   [/if \(this\.data\.format < maxFormat/, `${writeRecord} $&`],
