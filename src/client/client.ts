@@ -10,7 +10,13 @@ import {
   toRunResult,
   toTriggeredRun,
 } from "../api/contract/finished.ts";
-import { type InputOf, type TimerOperationName, takesRequestId, type VerbOf } from "../api/contract/operations.ts";
+import {
+  type InputOf,
+  operations,
+  type TimerOperationName,
+  takesRequestId,
+  type VerbOf,
+} from "../api/contract/operations.ts";
 import type {
   HistoryQuery,
   PauseAllOptions,
@@ -200,8 +206,7 @@ export class Client implements Disposable {
   async enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
     const jobs = parseEnqueueArguments([first, ...rest], this.#random);
     const sent = jobs.map((job) => ({ ...toRequestBody(job.options), id: job.id }));
-    // Other jobs are deduplicated by their IDs.
-    const requestId = jobs.some(({ options }) => options.unique === "waiting") ? randomId(this.#random) : undefined;
+    const requestId = randomId(this.#random);
     const response = await this.#call(
       "job.enqueue",
       withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"], requestId }),
@@ -248,12 +253,12 @@ export class Client implements Disposable {
 
   /** Pauses all timers and jobs, or only the tenant's if the client has one. No attempts start until the pause ends. */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
-    return this.#call("all.pause", parsePauseOptions("all.pause", options));
+    return this.#call("all.pause", parsePauseOptions("all.pause", options), { isRepeatable: false });
   }
 
   /** Undoes `pauseAll()`. Misfire policies apply to the occurrences that passed during the pause. */
   async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
-    return this.#call("all.resume", parsePauseOptions("all.resume", options));
+    return this.#call("all.resume", parsePauseOptions("all.resume", options), { isRepeatable: false });
   }
 
   /** Returns a handle for inspecting and operating a queue. If the client has a tenant, it only affects that tenant's jobs. */
@@ -262,7 +267,9 @@ export class Client implements Disposable {
     return createQueueHandle(
       parseQueueName(name),
       (operation, input) =>
-        this.#call(operation, input as never, { isRepeatable: operation !== "queue.clear" }) as Promise<never>,
+        this.#call(operation, input as never, {
+          isRepeatable: operations[operation].kind !== "change",
+        }) as Promise<never>,
     );
   }
 

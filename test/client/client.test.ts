@@ -116,7 +116,8 @@ test("enqueue() generates the job ID up front and reuses it when it retries", as
   assert.equal(first, { id: second?.id, task: "mail", payload: { createdAt: 1 }, max_attempts: 2 });
   const several = await capture(response, () => client.enqueue([{ task: "mail", id: "mail:1" }]));
   assert.equal(several.result, [{ timerId: "mail:1", action: "created" }]);
-  assert.equal(several.body, { jobs: [{ task: "mail", id: "mail:1" }] });
+  const { request_id: requestId, ...body } = several.body as { request_id: unknown };
+  assert.equal([typeof requestId, body], ["string", { jobs: [{ task: "mail", id: "mail:1" }] }]);
 });
 
 test("list() follows pagination links to the end", async () => {

@@ -28,7 +28,7 @@ export async function enqueue(
   const job = parseJob(task, payload, { ...options, id: flags.id }, systemRandom());
   const optionLabel = (option: string): string => (option === "payload" ? option : flagForOption(option));
   const { id: timerId } = parseScheduleOptions(job.id, toTimerOptions(job.options), () => undefined, optionLabel);
-  const requestId = options.unique === "waiting" ? randomId(systemRandom()) : undefined;
+  const requestId = randomId(systemRandom());
   const access = timeoutMs === undefined ? "write" : "runtime";
   const { action, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
     const jobs = [{ ...options, task, payload, id: timerId }];

@@ -140,7 +140,7 @@ const requestId = optional(
 );
 /** Accepted by `job.enqueue`. */
 export const batchRequestId = optional(
-  string('Makes a batch with `unique: "waiting"` safe to repeat, provided that every job has an `id`', {
+  string("Makes the batch safe to repeat, provided that every job has an `id`", {
     min: 1,
     max: 200,
   }),

@@ -323,7 +323,8 @@ export class RequestTable {
     this.#byId.set(id, request);
     this.#numberCount += request.runs.length;
     const { maxRequests, maxNumbers, retentionMs } = this.#limits;
-    for (const [oldest, { atMs, runs }] of this.#byId) {
+    for (let oldest = this.#byId.first(); oldest !== undefined; oldest = this.#byId.first()) {
+      const { atMs, runs } = this.#byId.get(oldest) as AppliedRequest;
       const isWithin = this.#byId.size <= maxRequests && this.#numberCount <= maxNumbers;
       // Setting the clock back never expires a request.
       if (isWithin && atMs >= request.atMs - retentionMs) return;

@@ -26,13 +26,7 @@ import {
   planRemove,
   planResume,
 } from "../../core/plan/change-plans.ts";
-import {
-  declaredTimeOf,
-  mayRequestRun,
-  type PlanContext,
-  planSchedule,
-  type SchedulePlan,
-} from "../../core/plan/schedule-plan.ts";
+import { declaredTimeOf, type PlanContext, planSchedule, type SchedulePlan } from "../../core/plan/schedule-plan.ts";
 import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
@@ -685,10 +679,9 @@ function triggerRecord(
   return worker ? [...record, worker] : record;
 }
 
-/** Returns the request's deduplication key, or undefined if repeating it is harmless. The key includes the timer ID, and so the tenant. */
-function dedupeKeyOf(registration: Registration): string | undefined {
-  const { id, requestId } = registration;
-  return requestId !== undefined && mayRequestRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
+/** Returns the request's deduplication key, or undefined if it has no ID. The key includes the timer ID, and so the tenant. */
+function dedupeKeyOf({ id, requestId }: Registration): string | undefined {
+  return requestId === undefined ? undefined : `schedule ${id}\n${requestId}`;
 }
 
 /**

@@ -71,14 +71,13 @@ export function parseJobRegistration(
   };
 }
 
-/** Makes a batch safe to resend. Its job IDs are enough for that, unless a job coalesces, which could add another run. */
+/** Makes a batch safe to resend. Its job IDs aren't enough, because cancelling frees an ID, and coalescing can add another run. */
 export function withBatchRequestId(
   jobs: readonly Registration[],
   createId: () => string | undefined,
 ): readonly Registration[] {
   const [first] = jobs;
-  if (first === undefined || first.requestId !== undefined || !jobs.some(({ intent }) => intent === "coalesce"))
-    return jobs;
+  if (first === undefined || first.requestId !== undefined) return jobs;
   return jobs.with(0, { ...first, requestId: createId() });
 }
 

@@ -153,17 +153,17 @@ export class RemoteRuntime implements Runtime {
 
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const idempotent = withRequestId(registration, this.#deps.settings.random);
-    return this.#call((calls) => calls.schedule(idempotent, callback), true);
+    return this.#call((calls) => calls.schedule(idempotent, callback), "change");
   }
 
   execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const request = takesRequestId(name) ? { requestId: randomId(systemRandom()), ...input } : input;
-    return this.#call((calls) => calls.execute(name, request), operations[name].kind === "change");
+    return this.#call((calls) => calls.execute(name, request), callKindOf(name));
   }
 
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
     const idempotent = withBatchRequestId(jobs, () => randomId(this.#deps.settings.random));
-    return this.#call((calls) => calls.enqueue(idempotent), true);
+    return this.#call((calls) => calls.enqueue(idempotent), "change");
   }
 
   /** Once a wait has started, it carries over to the next leader, however long that takes. */
@@ -182,11 +182,11 @@ export class RemoteRuntime implements Runtime {
   }
 
   checkpoint(): Promise<void> {
-    return this.#call((calls) => calls.checkpoint(), false);
+    return this.#call((calls) => calls.checkpoint(), "read");
   }
 
   stats(): Promise<RuntimeStats> {
-    return this.#call((calls) => calls.stats(), false);
+    return this.#call((calls) => calls.stats(), "read");
   }
 
   async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
@@ -303,10 +303,10 @@ export class RemoteRuntime implements Runtime {
   }
 
   /**
-   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. Calls that must take effect only
-   * once carry an ID for that purpose. A change that never gets a response rejects with `KRON_OUTCOME_UNKNOWN`.
+   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. See `CallKind` for the
+   * exception. A change that never gets a response rejects with `KRON_OUTCOME_UNKNOWN`.
    */
-  async #call<Result>(call: (calls: AppCalls) => Promise<Result>, isChange: boolean): Promise<Result> {
+  async #call<Result>(call: (calls: AppCalls) => Promise<Result>, kind: CallKind): Promise<Result> {
     let lostResponseError: KronError | undefined;
     for (let sends = 1; ; sends += 1) {
       // Don't await while connected, so that calls stay in order.
@@ -317,9 +317,9 @@ export class RemoteRuntime implements Runtime {
       } catch (error) {
         if (!isMissingResponse(error))
           throw lostResponseError !== undefined && isKronError(error, "KRON_STOPPED") ? lostResponseError : error;
-        lostResponseError = isChange ? outcomeUnknown(error) : error;
-        if (this.#phase === "starting" || sends === maxSends || error.code !== "KRON_DISCONNECTED")
-          throw lostResponseError;
+        lostResponseError = kind.endsWith("change") ? outcomeUnknown(error) : error;
+        const canResend = kind !== "non-idempotent change" && this.#phase !== "starting" && sends < maxSends;
+        if (!canResend || error.code !== "KRON_DISCONNECTED") throw lostResponseError;
       }
     }
   }
@@ -473,6 +473,15 @@ export class RemoteRuntime implements Runtime {
     settings.logger.error({ code: error.code, hint: error.hint }, error.message);
     events.emit("warning", error);
   }
+}
+
+/** A `wait` is a read that can take arbitrarily long. A `non-idempotent change` has no request ID, so it's never resent once it may have arrived. */
+export type CallKind = "read" | "wait" | "change" | "non-idempotent change";
+
+/** Returns the kind of call that an operation is. */
+export function callKindOf(name: HandlerName): CallKind {
+  if (operations[name].kind !== "change") return "read";
+  return takesRequestId(name) ? "change" : "non-idempotent change";
 }
 
 /** Adds a request ID to a call that requests a run, which makes it safe to retry. */

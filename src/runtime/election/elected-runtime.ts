@@ -4,7 +4,7 @@
  * registered again. Attempts keep running throughout, even on a deposed leader or while there's no leader at all.
  */
 
-import { type InputOf, operations, type ResponseOf, takesRequestId } from "../../api/contract/operations.ts";
+import { type InputOf, type ResponseOf, takesRequestId } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
@@ -18,6 +18,8 @@ import { randomId, systemClock } from "../../system/system.ts";
 import { sleep } from "../../system/waiting.ts";
 import { AppAttempts } from "../attached/app-attempts.ts";
 import {
+  type CallKind,
+  callKindOf,
   RemoteRuntime,
   type RemoteRuntimeDeps,
   type SuccessorState,
@@ -31,12 +33,6 @@ import type { Election } from "./election.ts";
 
 const callRetryDelayMs = 50;
 const rejoinDelayMs = 1_000;
-
-/**
- * A `wait` is a read that can take arbitrarily long. This class never resends a `non-idempotent change` once it may have arrived, although
- * a `RemoteRuntime` does its own retries.
- */
-type CallKind = "read" | "wait" | "change" | "non-idempotent change";
 
 /** Makes a call on the current runtime. */
 type Call<Result> = (runtime: Runtime, isRetry: boolean) => Promise<Result>;
@@ -108,7 +104,10 @@ export class ElectedRuntime implements Runtime {
   }
 
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<readonly ScheduleResult[]> {
-    const idempotent = withBatchRequestId(jobs, () => randomId(this.#deps.settings.random));
+    // The leader's own jobs are deduplicated by their generated IDs, which the caller can't cancel until this call resolves.
+    const needsRequestId =
+      !areIdsNew || !(this.#current instanceof LocalRuntime) || jobs.some(({ intent }) => intent === "coalesce");
+    const idempotent = needsRequestId ? withBatchRequestId(jobs, () => randomId(this.#deps.settings.random)) : jobs;
     const adjusted = idempotent.map((job) => this.#toLeaderTime(job));
     return this.#call((runtime, isRetry) => runtime.enqueue(adjusted, areIdsNew && !isRetry), "change");
   }
@@ -118,14 +117,9 @@ export class ElectedRuntime implements Runtime {
   }
 
   execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    const isIdempotent = takesRequestId(name);
     // The request ID is stored in the log, so the next leader can tell whether the call already took effect.
-    const request = isIdempotent ? { requestId: randomId(this.#deps.settings.random), ...input } : input;
-    const change = isIdempotent ? "change" : "non-idempotent change";
-    return this.#call(
-      (runtime) => runtime.execute(name, request),
-      operations[name].kind === "change" ? change : "read",
-    );
+    const request = takesRequestId(name) ? { requestId: randomId(this.#deps.settings.random), ...input } : input;
+    return this.#call((runtime) => runtime.execute(name, request), callKindOf(name));
   }
 
   queue(declaration: QueueDeclaration): void {

@@ -368,6 +368,60 @@ test("retries schedule() after a lost response, and creates only one run", async
   proxy.close();
 });
 
+/** Makes a call from an attached app and loses its response. The leader runs `interfere` before the call can be resent. */
+async function loseResponse(call: (attached: Kron) => Promise<unknown>, interfere: (leader: Kron) => Promise<unknown>) {
+  const dataDir = scratchDirectory();
+  const leader = createKron(dataDir);
+  await leader.start();
+  await leader.enqueue("mail", "original", { id: "old", after: "1h" });
+  const proxy = await proxySocket(dataDir);
+  const attached = await attach(dataDir);
+
+  const interfered = new Promise((resolve) => {
+    leader.once("timer", () => {
+      proxy.cutOnce();
+      resolve(interfere(leader));
+    });
+  });
+  const [code] = await Promise.all([
+    call(attached).then(
+      () => undefined,
+      (error) => error.code,
+    ),
+    interfered,
+  ]);
+  assert.is(proxy.cuts, 1);
+
+  const [oldJob, newJob] = [await attached.status("old"), await attached.status("new")];
+  await close(attached, leader);
+  proxy.close();
+  return { code, oldJob, newJob };
+}
+
+test("a resent enqueue() doesn't recreate a job that was cancelled in between", async () => {
+  const { code, newJob } = await loseResponse(
+    (attached) => attached.enqueue("mail", null, { id: "new", after: "1h" }),
+    (leader) => leader.cancel("new"),
+  );
+  assert.equal([code, newJob?.state], [undefined, "cancelled"]);
+});
+
+test("a resent update() doesn't overwrite a later one", async () => {
+  const { code, oldJob } = await loseResponse(
+    (attached) => attached.update("old", { payload: "earlier" }),
+    (leader) => leader.update("old", { payload: "later" }),
+  );
+  assert.equal([code, oldJob?.payload], [undefined, "later"]);
+});
+
+test("clear() isn't resent, so it spares later jobs", async () => {
+  const { code, newJob } = await loseResponse(
+    (attached) => attached.queue("mail").clear(),
+    (leader) => leader.enqueue("mail", null, { id: "new", after: "1h" }),
+  );
+  assert.equal([code, newJob?.state], ["KRON_OUTCOME_UNKNOWN", "scheduled"]);
+});
+
 test("retries retry() after a lost response, and creates only one more run", async () => {
   const dataDir = scratchDirectory();
   const leader = createKron(dataDir);
