@@ -4,6 +4,7 @@
  *     npm run bench -- [--quick] [--render] [workload …]
  *
  * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or just `--render` the report.
+ * The report says when and where each workload was measured.
  * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
  */
 
@@ -28,11 +29,25 @@ import { workload as enqueue } from "./workloads/enqueue.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as idleCluster } from "./workloads/idle-cluster.ts";
 import { workload as latency } from "./workloads/latency.ts";
+import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
+import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as queues } from "./workloads/queues.ts";
 import { workload as replicas } from "./workloads/replicas.ts";
 import { workload as startup } from "./workloads/startup.ts";
 
-const workloads = [enqueue, drain, latency, startup, failover, replicas, queues, backlog, idleCluster];
+const workloads = [
+  enqueue,
+  drain,
+  payloads2Kb,
+  payloads10Kb,
+  latency,
+  startup,
+  failover,
+  replicas,
+  queues,
+  backlog,
+  idleCluster,
+];
 const measurementTimeoutMs = 75_000;
 const timeoutMessage = `Timed out after ${measurementTimeoutMs / 1_000} s`;
 
@@ -51,11 +66,8 @@ else await run(workloads.filter(({ name }) => names.length === 0 || names.includ
 async function run(selected: readonly Workload[]): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
-  const earlier = names.length === 0 ? undefined : saved;
   const machine = describeMachine(directory);
-  if (earlier !== undefined && earlier.machine.description !== machine.description)
-    throw new Error("The saved results are from another machine. Run all of the workloads instead");
-  const results: Results = earlier ?? { machine, workloads: {} };
+  const results: Results = { workloads: names.length === 0 ? {} : { ...saved?.workloads } };
   // Install before the clock starts, because SQLite may have to be compiled.
   const rowIds = new Set(selected.flatMap(({ rows }) => Object.keys(rows)));
   const programs = new Map([...rowIds].map((row) => [row, preparePeer(row)]));
@@ -67,7 +79,7 @@ async function run(selected: readonly Workload[]): Promise<void> {
     for (const workload of selected) {
       deadlineMs += workload.budgetSeconds * 1_000;
       const rows = await runRounds(workload, deadlineMs, (row) => measure(workload, row, programs.get(row), services));
-      results.workloads[workload.name] = { date: new Date().toISOString().slice(0, 10), rows };
+      results.workloads[workload.name] = { date: new Date().toISOString().slice(0, 10), machine, rows };
       saveResults(root, results);
       writeReport(root, workloads, results);
     }

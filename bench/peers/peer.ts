@@ -5,11 +5,12 @@ import type { Context } from "../workload.ts";
 /** Every queue runs this many jobs concurrently. It's Kron's default. */
 export const concurrency = 64;
 
-/** A job's payload: about 65 bytes of JSON. */
+/** A job's payload: about 65 bytes of JSON, plus about 90 for each item. */
 export interface Payload {
   readonly number: number;
   readonly to: string;
   readonly template: string;
+  readonly items?: readonly object[];
 }
 
 export type Handler = (payload: Payload) => Promise<void>;
@@ -28,14 +29,33 @@ export type Load = <Module>(name: string) => Module;
 
 export type OpenPeer = (context: Context, load: Load) => Promise<Peer>;
 
-export function createPayload(number: number): Payload {
-  return { number, to: `user${number}@example.org`, template: "welcome" };
+const itemsPerKilobyte = 11;
+
+/** With `kilobytes`, the payload resembles an order's webhook, with about that much JSON. */
+export function createPayload(number: number, kilobytes = 0): Payload {
+  const to = `user${number}@example.org`;
+  if (kilobytes === 0) return { number, to, template: "welcome" };
+
+  const items = Array.from({ length: kilobytes * itemsPerKilobyte }, (_, line) => ({
+    sku: `SKU-${(number * 7_919 + line * 104_729).toString(36)}`,
+    title: `Item ${line} of order ${number}`,
+    quantity: 1 + (line % 4),
+    price: 9.95 + line,
+    taxable: line % 2 === 0,
+  }));
+  return { number, to, template: "receipt", items };
 }
 
-/** Enqueues `count` jobs in batches of 1,000. */
-export async function fill(peer: Peer, count: number, dueMs?: number): Promise<void> {
-  for (let first = 0; first < count; first += 1_000) {
-    const payloads = Array.from({ length: Math.min(1_000, count - first) }, (_, i) => createPayload(first + i));
+/** Enqueues `count` jobs in batches of up to 1,000 jobs or 1 MB. */
+export async function fill(
+  peer: Peer,
+  count: number,
+  { dueMs, kilobytes = 0 }: { readonly dueMs?: number; readonly kilobytes?: number } = {},
+): Promise<void> {
+  const batchSize = Math.floor(1_000 / Math.max(1, kilobytes));
+  for (let first = 0; first < count; first += batchSize) {
+    const length = Math.min(batchSize, count - first);
+    const payloads = Array.from({ length }, (_, i) => createPayload(first + i, kilobytes));
     await peer.addMany(payloads, dueMs);
   }
 }

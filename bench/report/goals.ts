@@ -17,11 +17,27 @@ export function renderGoals(results: Results | undefined): string {
   const percentOf = (row: string, base: string): number =>
     (100 * medianOf("queues", row, "rate")) / medianOf("queues", base, "rate");
   const serverQueues = ["bullmq", "bullmq-everysec", "graphile-worker", "pg-boss"];
-  const speedup =
-    medianOf("drain", "kron", "empty") / Math.max(...serverQueues.map((peer) => medianOf("drain", peer, "empty")));
+  const speedupOf = (workload: string, column: string, others = ["bullmq", "graphile-worker"]): number =>
+    medianOf(workload, "kron", column) / Math.max(...others.map((peer) => medianOf(workload, peer, column)));
+  const payloadGoals = (kilobytes: number, target: number): Goal[] => {
+    const workload = `payloads-${kilobytes}kb`;
+    const subject = `${kilobytes} KB payloads, relative to the better of BullMQ (always) and Graphile Worker`;
+    return [
+      [`Enqueuing ${subject}`, "at least", target, "×", speedupOf(workload, "enqueue")],
+      [`Draining ${subject}`, "at least", target, "×", speedupOf(workload, "drain")],
+    ];
+  };
+  const speedup = speedupOf("drain", "empty", serverQueues);
+  const delayMs = Math.max(
+    ...["drain", "payloads-2kb", "payloads-10kb"].map((name) => medianOf(name, "kron", "delay")),
+  );
   const slowdown = medianOf("backlog", "group", "roundTrip") / medianOf("backlog", "none", "roundTrip");
   const goals: readonly Goal[] = [
     ["Draining, relative to the best of BullMQ, Graphile Worker, and pg-boss", "at least", 2.5, "×", speedup],
+    ...payloadGoals(2, 1.5),
+    ...payloadGoals(10, 1.1),
+    ["Event loop delay while draining, p99, at the worst of the three payload sizes", "at most", 20, " ms", delayMs],
+    ["Memory with 1 GB of waiting payloads", "at most", 200, " MB", medianOf("backlog", "gigabyte", "memory")],
     ["Draining with priorities and groups, relative to plain jobs", "at least", 70, "%", percentOf("mixed", "plain")],
     ["10 ms jobs in a limited queue, relative to bare timers", "at least", 90, "%", percentOf("limited", "bare")],
     ["Round trip behind a saturated group, relative to an empty queue", "at most", 1, "×", slowdown],

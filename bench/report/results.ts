@@ -29,9 +29,15 @@ export interface RowResult {
   error?: string;
 }
 
-export interface Results {
+/** Workloads can be rerun separately, so each records when and where it was measured. */
+export interface WorkloadResult {
+  readonly date: string;
   readonly machine: Machine;
-  readonly workloads: Record<string, { readonly date: string; readonly rows: Record<string, RowResult> }>;
+  readonly rows: Record<string, RowResult>;
+}
+
+export interface Results {
+  readonly workloads: Record<string, WorkloadResult>;
 }
 
 /** The samples of one table cell. */

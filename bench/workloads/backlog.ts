@@ -1,13 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { createPayload } from "../peers/peer.ts";
+import { openPeer } from "../peers/peers.ts";
 import { median } from "../stats.ts";
 import { type Context, rssMb, type Sample, timeMs, type Workload } from "../workload.ts";
+import { measureEnqueue } from "./enqueue.ts";
 import { startWithBacklog } from "./queues.ts";
 
 export const workload: Workload = {
   name: "backlog",
   title: "Large backlogs",
   description: `**Round trip** is the time from enqueuing a job to getting its result, while every waiting job belongs to another group that's at
-its limit. Each sample for round trip and \`counts()\` is itself a median of many calls.`,
+its limit. Each sample for round trip and \`counts()\` is itself a median of many calls. Memory is the RSS of the process that
+enqueued the jobs, after a garbage collection.`,
   columns: {
     roundTrip: { title: "Round trip", unit: "ms" },
     counts: { title: "`counts()`", unit: "ms" },
@@ -18,14 +22,26 @@ its limit. Each sample for round trip and \`counts()\` is itself a median of man
     none: "No waiting jobs",
     group: "100,000 jobs in one group",
     million: "1,000,000 jobs in 100,000 groups",
+    gigabyte: "1 GB of 10 KB payloads",
   },
   maxRounds: 3,
-  budgetSeconds: 50,
-  measure: (row, context) =>
-    row === "million"
-      ? measureMillion(context)
-      : measureFullGroup(context, row === "none" ? 0 : 100_000 * context.scale),
+  budgetSeconds: 80,
+  measure(row, context) {
+    if (row === "million") return measureMillion(context);
+    if (row === "gigabyte") return measureGigabyte(context);
+    return measureFullGroup(context, row === "none" ? 0 : 100_000 * context.scale);
+  },
 };
+
+async function measureGigabyte(context: Context): Promise<Sample> {
+  const kilobytes = 10;
+  const maxJobs = (2 ** 30 * context.scale) / JSON.stringify(createPayload(0, kilobytes)).length;
+  const peer = await openPeer("kron", context);
+  await measureEnqueue(peer, { callers: 64, maxMs: Number.POSITIVE_INFINITY, maxJobs, kilobytes });
+
+  globalThis.gc?.();
+  return { memory: rssMb() };
+}
 
 async function measureMillion(context: Context): Promise<Sample> {
   const count = 1_000_000 * context.scale;

@@ -17,19 +17,31 @@ No worker is running. If the queue syncs each job, one caller waits for a sync e
   async measure(row, context) {
     const peer = await openPeer(row, context);
     const secondMs = 1_000 * context.scale;
-    await enqueuePerSecond(peer, 64, 0.7 * secondMs);
-    const many = await enqueuePerSecond(peer, 64, secondMs);
-    await enqueuePerSecond(peer, 1, 0.2 * secondMs);
-    return { many, one: await enqueuePerSecond(peer, 1, secondMs) };
+    await measureEnqueue(peer, { callers: 64, maxMs: 0.7 * secondMs });
+    const many = await measureEnqueue(peer, { callers: 64, maxMs: secondMs });
+    await measureEnqueue(peer, { callers: 1, maxMs: 0.2 * secondMs });
+    const one = await measureEnqueue(peer, { callers: 1, maxMs: secondMs });
+    return { many: many.perSecond, one: one.perSecond };
   },
 };
 
-async function enqueuePerSecond(peer: Peer, callers: number, forMs: number): Promise<number> {
-  const endMs = performance.now() + forMs;
+interface EnqueueOptions {
+  readonly callers: number;
+  readonly maxMs: number;
+  readonly maxJobs?: number;
+  readonly kilobytes?: number;
+}
+
+/** Enqueues jobs one at a time from each caller, until either limit is reached. */
+export async function measureEnqueue(
+  peer: Peer,
+  { callers, maxMs, maxJobs = Number.POSITIVE_INFINITY, kilobytes }: EnqueueOptions,
+): Promise<{ readonly count: number; readonly perSecond: number }> {
+  const endMs = performance.now() + maxMs;
   let count = 0;
   const caller = async (): Promise<void> => {
-    while (performance.now() < endMs) await peer.add(createPayload(count++));
+    while (count < maxJobs && performance.now() < endMs) await peer.add(createPayload(count++, kilobytes));
   };
   const durationMs = await timeMs(() => Promise.all(Array.from({ length: callers }, caller)));
-  return (count * 1_000) / durationMs;
+  return { count, perSecond: (count * 1_000) / durationMs };
 }

@@ -46,7 +46,7 @@ polling interval: 1 s for plainjob, 500 ms for pg-boss, and 2 s for Graphile Wor
 
     const dueMs = Date.now() + Math.ceil(700 + 2 * fillMs);
     const burst = collect(burstSize, () => Date.now() - dueMs);
-    await fill(peer, burstSize, dueMs);
+    await fill(peer, burstSize, { dueMs });
     if (Date.now() > dueMs) throw new Error("The jobs came due before they had all been enqueued");
     const burstMs = await burst;
     return {
