@@ -129,6 +129,7 @@ export class Engine implements LogWriterListener {
   #upgradeFormatAtMonotonicMs = 0;
   #invalidLoggedAtMs = Number.NEGATIVE_INFINITY;
   readonly #interruptedRuns = new Map<number, InterruptedRun>();
+  #isHistoryBehind = false;
   #onIdle: (() => void) | undefined;
   #onSettled: () => void = () => undefined;
 
@@ -220,6 +221,7 @@ export class Engine implements LogWriterListener {
       prefetch: this.dispatcher.prefetch,
       orphanDeadlines: this.orphanDeadlines,
       isClockInSync: () => this.clockMonitor.isInSync,
+      isHistoryBehind: () => this.#isHistoryBehind,
     });
   }
 
@@ -542,7 +544,19 @@ export class Engine implements LogWriterListener {
     this.#onSettled = listener;
   }
 
+  /** If the history has fallen behind, starts no runs until it catches up, and resolves then. Bulk changes await this between batches. */
+  async waitForHistory(): Promise<void> {
+    const { catchingUp } = this.#options.history();
+    if (catchingUp === undefined) return;
+
+    this.#isHistoryBehind = true;
+    await catchingUp;
+    this.#isHistoryBehind = false;
+    this.wakeSoon();
+  }
+
   settled(): void {
+    if (!this.#isHistoryBehind) void this.waitForHistory();
     this.#pump();
     this.apps.settled();
     this.#onSettled();

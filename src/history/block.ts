@@ -40,8 +40,9 @@ import {
 const maxRows = 1_024;
 /** The distance between columns. With a power of two, all of a row's fields would compete for the same few CPU cache lines. */
 const stride = maxRows + 8;
-/** A block is full once its strings and values reach this size. */
-const fullBytes = 32 * 1024;
+/** The range of sizes at which a block is full. Its strings alone never get more than the minimum, because every search inflates them. */
+export const minBlockBytes = 32 * 1024;
+export const maxBlockBytes = 256 * 1024;
 const initialBytes = 4_096;
 /** Smaller blocks aren't compressed. */
 const minDeflateBytes = 512;
@@ -106,7 +107,7 @@ class BytePool {
 
   /** Returns an empty pool sized for the next block, which is usually similar to this one. */
   next(): BytePool {
-    return new BytePool(Buffer.allocUnsafeSlow(Math.min(this.length, fullBytes) + initialBytes));
+    return new BytePool(Buffer.allocUnsafeSlow(Math.min(this.length, 2 * maxBlockBytes) + initialBytes));
   }
 
   /** Reserves space for an item of up to `count` bytes, and returns its offset. */
@@ -207,8 +208,9 @@ export class OpenBlock {
     this.#series = series;
   }
 
-  get isFull(): boolean {
-    return this.#count === maxRows || this.#texts.length + this.#values.length >= fullBytes;
+  isFull(blockBytes: number): boolean {
+    const textBytes = this.#texts.length;
+    return this.#count === maxRows || textBytes >= minBlockBytes || textBytes + this.#values.length >= blockBytes;
   }
 
   get rows(): BlockRows {

@@ -3,18 +3,17 @@
 import { constants, createDeflateRaw, type DeflateRaw, deflateRawSync } from "node:zlib";
 import { runInRootContext } from "../system/async-context.ts";
 
-const options = { level: 1, chunkSize: 64 * 1024 };
+/** Each chunk of output takes an event loop iteration, so one should be enough for a block. */
+const options = { level: 1, chunkSize: 256 * 1024 };
 /** An empty DEFLATE block with the final bit set (RFC 1951, 3.2.3). */
 const lastBlock = Buffer.from([0x03, 0x00]);
-/**
- * Creating a stream costs about as much as compressing a block, so we pool a few. Each takes 300 KB and lives in the root async context.
- */
+/** Creating a stream costs as much as compressing a small block, so we pool a few. Each takes 500 KB and lives in the root async context. */
 const idle: DeflateRaw[] = [];
-const maxIdleStreams = 2;
+const maxIdleStreams = 6;
 
 /** Compresses synchronously. */
 export function deflateSync(bytes: Buffer): Buffer {
-  return deflateRawSync(bytes, options);
+  return deflateRawSync(bytes, { level: options.level });
 }
 
 /** Compresses on the thread pool. Empty input produces empty output. */

@@ -5,13 +5,15 @@ import { codeOf, KronError } from "../primitives/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
 import { type ReportSnapshotNotice, writeError } from "../snapshot/errors.ts";
 import type { Archive } from "./archive.ts";
-import { type Block, deflateBlock } from "./block.ts";
+import { type Block, deflateBlock, maxBlockBytes, minBlockBytes } from "./block.ts";
 import type { History } from "./history.ts";
 import { bytesOf, chooseSegmentsToDrop, type DropReason, expiryOf, withDropped } from "./pruning.ts";
 import type { Series, Summary } from "./summary.ts";
 
 /** How many blocks to compress concurrently. The journal's fsyncs share the same thread pool. */
-const compressionConcurrency = 4;
+const compressionConcurrency = 3;
+/** Above this backlog, the engine waits for the history. See `HistorySource.catchingUp`. */
+export const maxLagBytes = 4 << 20;
 /** If the archive keeps failing until this much is buffered, we discard rows, with dead runs going last. */
 const maxWaitingBytes = 128 << 20;
 
@@ -28,6 +30,8 @@ export class HistoryWriter implements CheckpointedHistory {
   /** The size of the archive after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
   #hasReportedDeadRuns = false;
+  /** Whether the last write failed. Jobs keep running without their history, rather than wait for an archive that may not recover. */
+  #isFailing = false;
   #isClosed = false;
 
   constructor(history: History, report: ReportSnapshotNotice) {
@@ -35,6 +39,7 @@ export class HistoryWriter implements CheckpointedHistory {
     assert(history.archive !== undefined, "a history that is being written has an archive");
     this.#archive = history.archive;
     this.#report = report;
+    history.recent.blockBytes = blockBytesFor(history.retention.bytes);
     history.recent.onBlockClosed = () => this.#wake();
     if (history.recent.waiting.length > 0) this.#wake();
   }
@@ -121,7 +126,21 @@ export class HistoryWriter implements CheckpointedHistory {
 
   /** After an error, the next block triggers a retry, and the next checkpoint reports the failure. */
   #wake(): void {
-    if (this.#writing !== undefined || this.#isClosed) return;
+    if (this.#isClosed) return;
+    if (this.#writing === undefined) this.#writeInBackground();
+    if (this.#isBehind) this.#history.catchingUp ??= this.#catchUp();
+  }
+
+  get #isBehind(): boolean {
+    return this.#history.recent.waitingBytes > maxLagBytes && !this.#isFailing && !this.#isClosed;
+  }
+
+  async #catchUp(): Promise<void> {
+    while (this.#isBehind) await this.#writeBatch().catch(() => undefined);
+    this.#history.catchingUp = undefined;
+  }
+
+  #writeInBackground(): void {
     const continueWriting = (): void => {
       if (this.#history.recent.waiting.length > 0) this.#wake();
     };
@@ -129,9 +148,17 @@ export class HistoryWriter implements CheckpointedHistory {
   }
 
   #writeBatch(): Promise<void> {
-    this.#writing ??= this.#write().finally(() => {
-      this.#writing = undefined;
-    });
+    this.#writing ??= this.#write().then(
+      () => {
+        this.#writing = undefined;
+        this.#isFailing = false;
+      },
+      (error: unknown) => {
+        this.#writing = undefined;
+        this.#isFailing = true;
+        throw error;
+      },
+    );
     return this.#writing;
   }
 
@@ -157,4 +184,9 @@ export class HistoryWriter implements CheckpointedHistory {
     if (recent.waitingBytes > maxWaitingBytes / 2) recent.remove(() => true);
     this.#report({ kind: "history-lost", cause });
   }
+}
+
+/** Large blocks are cheaper, because each costs a trip to the thread pool and a write, but a small history must be pruned in small steps. */
+function blockBytesFor(historyBytes: number): number {
+  return Math.max(minBlockBytes, Math.min(historyBytes / 64, maxBlockBytes));
 }

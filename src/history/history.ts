@@ -71,6 +71,7 @@ export class History implements HistorySource {
   readonly retention: Retention;
   droppedThrough = { jobs: 0, dead: 0 };
   prunedAtMs = 0;
+  catchingUp: Promise<void> | undefined;
   /** Loaded by `verify`, then kept current by `HistoryWriter`. */
   pruneRecord = emptyPruneRecord;
   /** Rows that `verify` found neither stored nor accounted for in the prune record. */

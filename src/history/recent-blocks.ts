@@ -3,7 +3,7 @@
 import type { HistoryRow, HistorySink } from "../core/model/history.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { State } from "../core/state/state.ts";
-import { type Block, deflateBlockSync, OpenBlock, trustedBlock } from "./block.ts";
+import { type Block, deflateBlockSync, minBlockBytes, OpenBlock, trustedBlock } from "./block.ts";
 import { type Series, seriesNames } from "./summary.ts";
 
 /** A timer that runs more often than this belongs to the `busy` series. */
@@ -18,6 +18,8 @@ export class RecentBlocks implements HistorySink {
   readonly baseCount: number;
   /** Called during `apply` when a block closes. Must not throw. */
   onBlockClosed: () => void = () => undefined;
+  /** A block closes once its strings and values reach this size. */
+  blockBytes = minBlockBytes;
   /** The earliest finish time of any row added so far. */
   oldestMs = Number.POSITIVE_INFINITY;
   readonly #open: { [Name in Series]?: OpenBlock } = {};
@@ -61,7 +63,7 @@ export class RecentBlocks implements HistorySink {
     const open = this.#open[series] ?? this.#openBlock(series);
     open.add(this.state, timerIndex, row, ownPayload);
     this.oldestMs = Math.min(this.oldestMs, row.finishedAtMs);
-    if (open.isFull) this.#close(series);
+    if (open.isFull(this.blockBytes)) this.#close(series);
   }
 
   /** Closes the open blocks, so that no block straddles this point. */

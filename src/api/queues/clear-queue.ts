@@ -114,5 +114,6 @@ class Batch {
       };
       for (const record of records) logWriter.propose(record, settle);
     });
+    await this.#engine.waitForHistory();
   }
 }

@@ -147,6 +147,11 @@ export interface HistorySource {
   readonly prunedAtMs: number;
   /** Whether rows are known to be damaged or missing. Missing files only show up here once `gaps` has resolved. */
   readonly isDamaged: boolean;
+  /**
+   * Set while rows are being added faster than they can be stored, and resolves once the history has caught up. Work that adds many rows
+   * should wait for it. It never rejects, and it's undefined while writes are failing.
+   */
+  readonly catchingUp: Promise<void> | undefined;
   /** Reports what a query may have missed. Call it after `read`, which is what finds damaged blocks. Rejects as `read` does. */
   gaps(scope?: HistoryScope): Promise<HistoryGaps>;
   /**

@@ -35,6 +35,8 @@ export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<Slot
   readonly orphanDeadlines: OrphanDeadlines;
   /** See `ClockMonitor.isInSync`. */
   readonly isClockInSync: () => boolean;
+  /** See `HistorySource.catchingUp`. */
+  readonly isHistoryBehind: () => boolean;
   readonly logger: Logger;
 }
 
@@ -119,7 +121,8 @@ export class Scheduler implements SchedulerParts {
 
   /** Whether runs can start. After a rejected write, the records still missing from the log must go first, especially `RUNTIME_STARTED`. */
   #canStart(): boolean {
-    return this.#isOpen && this.#deps.logWriter.isWritable && this.#deps.isClockInSync();
+    const { logWriter, isClockInSync, isHistoryBehind } = this.#deps;
+    return this.#isOpen && logWriter.isWritable && isClockInSync() && !isHistoryBehind();
   }
 
   // Reacting to changes

@@ -145,7 +145,9 @@ export class EngineHost {
       logLifecycle({ ...(journal.logFields ?? { dataDir: directory }), ...fields }, message);
     this.#clock = withRealTime(clock);
     const isBusy = createBusyCheck(engine, opened.callbacks);
-    this.#stopWatching = clock.onIdle?.(() => !isBusy() && journal.pendingCount === 0 && !snapshots.isBusy);
+    const isWriting = (): boolean =>
+      journal.pendingCount > 0 || snapshots.isBusy || this.history.catchingUp !== undefined;
+    this.#stopWatching = clock.onIdle?.(() => !isBusy() && !isWriting());
   }
 
   /** Locks and recovers `directory`, and starts its engine. Rejects with any journal or snapshot error. */
