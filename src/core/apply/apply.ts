@@ -87,7 +87,9 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
 
 /** From format 2 on, `FORMAT_RAISED` has no record number, so run IDs don't depend on how many entries repeat it. */
 function isNumbered(record: LogRecord): boolean {
-  return record[0] !== Kind.FORMAT_RAISED || record[1] === 1;
+  if (record[0] !== Kind.FORMAT_RAISED) return true;
+  const [, format] = record;
+  return format === 1;
 }
 
 /**
