@@ -69,4 +69,5 @@ export type {
 export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 export type { Middleware } from "./runners/middleware.ts";
+export type { Received } from "./runners/received.ts";
 export type { TlsOptions } from "./system/net/http-connections.ts";

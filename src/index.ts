@@ -119,6 +119,7 @@ export {
 export type { Clock, Logger } from "./ports.ts";
 export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
 export type { Middleware } from "./runners/middleware.ts";
+export type { Received } from "./runners/received.ts";
 export type { ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
 export type { Transaction, WithinTransaction } from "./runtime/modes/outbox.ts";
 export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";

@@ -46,8 +46,9 @@ import { lookupId, parseName, scopeToTenant, splitScopedId, type Tenant, without
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload.ts";
 import { hasOnlyGeneratedIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
 import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
-import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
+import type { ScheduleOptions } from "./core/options/options.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
+import type { Storable } from "./core/options/storable.ts";
 import { checkQueueConcurrency } from "./core/policy/queue.ts";
 import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views/views.ts";
@@ -64,6 +65,7 @@ import { describe } from "./primitives/describe.ts";
 import { isKronError } from "./primitives/errors.ts";
 import { lendSlotUntil } from "./runners/callback.ts";
 import type { Callback } from "./runners/callback-context.ts";
+import type { Received } from "./runners/received.ts";
 import {
   checkCallback,
   parseId,
@@ -239,7 +241,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   schedule<Payload = unknown>(
     id: string,
     options: ScheduleOptions<Payload>,
-    callback: Callback<Payload>,
+    callback: Callback<Received<Payload>>,
   ): Promise<ScheduleResult>;
   schedule<Payload = unknown>(
     id: string,
@@ -297,16 +299,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     name: string,
     options: Omit<TaskOptions, "payload"> & { readonly payload: Schema },
     callback: Callback<SchemaOutput<Schema>, Result>,
-  ): Task<SchemaInput<Schema>, Awaited<Result>>;
+  ): Task<SchemaInput<Schema>, Received<Awaited<Result>>>;
   task<Payload = unknown, Result = unknown>(
     name: string,
     options: TaskOptions,
-    callback: Callback<Payload, Result>,
-  ): Task<Payload, Awaited<Result>>;
+    callback: Callback<Received<Payload>, Result>,
+  ): Task<Payload, Received<Awaited<Result>>>;
   task<Payload = unknown, Result = unknown>(
     name: string,
-    callback: Callback<Payload, Result>,
-  ): Task<Payload, Awaited<Result>>;
+    callback: Callback<Received<Payload>, Result>,
+  ): Task<Payload, Received<Awaited<Result>>>;
   task(name: string, ...args: readonly unknown[]): Task {
     const task = this.#tasks.add(name, args, this.#lifecycle.runtime);
     return withCallerStacks<Task>({
@@ -375,9 +377,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
-    payload?: Payload & PlainData<Payload>,
+    payload?: Payload & Storable<Payload>,
     options?: JobOptions,
-  ): Promise<EnqueuedJob<Result>>;
+  ): Promise<EnqueuedJob<Received<Result>>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
   enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<Enqueued> {
     return this.#enqueueFor(null, first, rest);
@@ -642,15 +644,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
-    options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
-  ): Promise<TriggeredRun<Result>> {
+    options: { readonly payload?: (Payload & Storable<Payload>) | undefined; readonly by?: string | undefined } = {},
+  ): Promise<TriggeredRun<Received<Result>>> {
     // Parse up front. During startup the call waits, and the caller might mutate the options in the meantime.
     const { payload, by } = parseTrigger(options);
     if (payload !== undefined && this.#tasks.hasSchemas) await this.#validatePayload(id, { payload });
     const run = await this.#lifecycle.call((runtime) =>
       runtime.execute("timer.trigger", withActiveTrace({ id: parseId(id), payload, by })),
     );
-    return toTriggeredRun(run, (...args) => this.finished(...args)) as TriggeredRun<Result>;
+    return toTriggeredRun(run, (...args) => this.finished(...args)) as TriggeredRun<Received<Result>>;
   }
 
   /**
@@ -666,7 +668,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * const { outcome, result, error } = await kron.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
    * ```
    */
-  async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
+  async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Received<Result>>> {
     // A shutdown doesn't wait for this call, because the run might not start until after a restart.
     const result = await this.#lifecycle.call((runtime) => {
       const timerId = parseId(id);
@@ -675,7 +677,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
       return lendSlotUntil(id, signal === undefined ? wait() : withLinkedSignal([signal], wait));
     }, null);
-    return result as RunResult<Result>;
+    return result as RunResult<Received<Result>>;
   }
 
   /**

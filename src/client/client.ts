@@ -54,8 +54,9 @@ import {
   parseTriggerOptions,
   validateOptions,
 } from "../core/options/option-parser.ts";
-import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
+import type { ScheduleOptions } from "../core/options/options.ts";
 import { parseQueueName } from "../core/options/queue-options.ts";
+import type { Storable } from "../core/options/storable.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views/views.ts";
@@ -64,6 +65,7 @@ import type { RetryResult, RunCancelResult } from "../engine/commands/run-comman
 import { withActiveTrace } from "../engine/execution/tracing.ts";
 import type { ToDate } from "../ports.ts";
 import { checkJsonPayload } from "../primitives/exact-json.ts";
+import type { Received } from "../runners/received.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { withLinkedSignal } from "../system/link-signals.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
@@ -199,9 +201,9 @@ export class Client implements Disposable {
    */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
-    payload?: Payload & PlainData<Payload>,
+    payload?: Payload & Storable<Payload>,
     options?: JobOptions,
-  ): Promise<EnqueuedJob<Result>>;
+  ): Promise<EnqueuedJob<Received<Result>>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
   async enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
     const jobs = parseEnqueueArguments([first, ...rest], this.#random);
@@ -294,15 +296,15 @@ export class Client implements Disposable {
    */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
-    options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
-  ): Promise<TriggeredRun<Result>> {
+    options: { readonly payload?: (Payload & Storable<Payload>) | undefined; readonly by?: string | undefined } = {},
+  ): Promise<TriggeredRun<Received<Result>>> {
     const { payload, by } = parseTriggerOptions(options);
     validatePayload(payload);
     const run = await this.#call(
       "timer.trigger",
       withActiveTrace({ id: validateId(id), payload, by, requestId: randomId(this.#random) }),
     );
-    return toTriggeredRun(run, (...input) => this.finished(...input)) as TriggeredRun<Result>;
+    return toTriggeredRun(run, (...input) => this.finished(...input)) as TriggeredRun<Received<Result>>;
   }
 
   /**
@@ -312,13 +314,13 @@ export class Client implements Disposable {
    * The wait survives lost connections. Rejects with the signal's reason if `signal` is aborted, or with the last connection error once
    * no server has responded for at least `deadline`.
    */
-  async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
+  async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Received<Result>>> {
     const { runId, signal } = parseFinishedOptions(options);
     // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
     return withLinkedSignal([signal], (linked) => this.#waitForResult<Result>(id, { runId, signal: linked }));
   }
 
-  async #waitForResult<Result>(id: string, { runId, signal }: FinishedOptions): Promise<RunResult<Result>> {
+  async #waitForResult<Result>(id: string, { runId, signal }: FinishedOptions): Promise<RunResult<Received<Result>>> {
     const clock = this.#clock;
     const deadlineMs = this.#deadlineMs;
     const input = { id: validateId(id), runId, waitMs };
@@ -327,7 +329,7 @@ export class Client implements Disposable {
     for (let lastResponseMs = clock.monotonicMs(); ; ) {
       try {
         const entry = await this.#call("run.wait", input, callOptions);
-        if (entry) return toRunResult(entry as HistoryEntry) as RunResult<Result>;
+        if (entry) return toRunResult(entry as HistoryEntry) as RunResult<Received<Result>>;
         backoff.reset();
         lastResponseMs = clock.monotonicMs();
       } catch (error) {

@@ -31,6 +31,7 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextSpec, type OutputSink } from "../runners/callback-context.ts";
 import { type Middleware, parseMiddleware, withMiddleware } from "../runners/middleware.ts";
+import type { Received } from "../runners/received.ts";
 import { extractRetryWhen } from "../runners/retry-when.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { parseLogger } from "../system/logger.ts";
@@ -147,8 +148,8 @@ export class Worker implements AsyncDisposable {
     options: Omit<WorkerTaskOptions, "payload"> & { readonly payload: Schema },
     callback: Callback<SchemaOutput<Schema>>,
   ): this;
-  task<Payload = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Payload>): this;
-  task<Payload = unknown>(name: string, callback: Callback<Payload>): this;
+  task<Payload = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Received<Payload>>): this;
+  task<Payload = unknown>(name: string, callback: Callback<Received<Payload>>): this;
   task(name: string, ...args: readonly unknown[]): this {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     if (this.#opening !== undefined) {

@@ -5,6 +5,7 @@ import type { OneOf } from "../core/options/options.ts";
 import type { TargetOptions } from "../core/options/target-options.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { type Middleware, withMiddleware } from "../runners/middleware.ts";
+import type { Received } from "../runners/received.ts";
 import { extractRetryWhen } from "../runners/retry-when.ts";
 
 type Targets = Pick<TargetOptions, "module" | "command" | "http" | "task">;
@@ -13,7 +14,7 @@ type Targets = Pick<TargetOptions, "module" | "command" | "http" | "task">;
 export type TargetChoice = OneOf<Targets>;
 
 /** Exactly one of `fn`, `module`, `command`, `http`, or `task`. */
-export type WorkChoice<Payload> = OneOf<Targets & { readonly fn: Callback<Payload> }>;
+export type WorkChoice<Payload> = OneOf<Targets & { readonly fn: Callback<Received<Payload>> }>;
 
 /** What other schedulers call `fn`. */
 const fnAliases = ["callback", "func", "handler"] as const;

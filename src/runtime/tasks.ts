@@ -10,8 +10,9 @@ import {
   parseTaskOptions,
   type TaskSettings,
 } from "../core/options/job-options.ts";
-import { type PlainData, parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
+import { parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
 import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/options/queue-options.ts";
+import type { Storable } from "../core/options/storable.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import { parseJobRegistration } from "../engine/commands/jobs.ts";
 import type { Registration } from "../engine/commands/registration.ts";
@@ -43,8 +44,8 @@ type Enqueue<Payload, Result> = undefined extends Payload
   ? (payload?: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>
   : (payload: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>;
 
-/** Resolves to just `Payload` if it's plain data, which keeps editor tooltips readable. */
-type Checked<Payload> = [Payload] extends [PlainData<Payload>] ? Payload : Payload & PlainData<Payload>;
+/** Resolves to just `Payload` if it can be stored, which keeps editor tooltips readable. */
+type Checked<Payload> = [Payload] extends [Storable<Payload>] ? Payload : Payload & Storable<Payload>;
 
 /** Options for a task's `schedule`: the usual timer options, with `payload` required if the task needs one. */
 export type TaskTimerOptions<Payload> = ScheduleOptions<Payload> & {

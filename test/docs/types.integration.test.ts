@@ -67,6 +67,78 @@ worker.task("valibot", valibotOptions, ({ payload }) => payload.to.length);
 worker.task("arktype", arktypeOptions, ({ payload }) => payload.to.length);
 `;
 
+/** What payloads and results may be, and what they arrive as. */
+const values = `
+import { type Callback, type DeadJob, Kron, type Received, type RunContext, type Task, type Transaction } from "kron-scheduler";
+import type { Client, Worker } from "kron-scheduler/client";
+
+type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+declare function typeOf<Actual>(value: Actual): { is<Expected>(isEqual: Equal<Actual, Expected>): void };
+declare function arrives<Value, Expected = Value>(isEqual: Equal<Received<Value>, Expected>): void;
+declare const kron: Kron, client: Client, worker: Worker, tx: Transaction, json: Json, tree: Tree, loose: any;
+
+type Json = string | number | boolean | null | Json[] | { [key: string]: Json };
+interface Tree { id: string & { brand: 1 }; at: Date; size?: bigint; data: Buffer; none: null; extra: any; children: Tree[] }
+class Order { #secret = 1; id = 1n; link = new URL("https://a"); total() { return this.#secret; } }
+type Arrived = { id: bigint; link: string };
+class Entity { parent?: Entity; children: Entity[] = []; save() {} }
+
+arrives<Json>(true);
+arrives<Tree>(true);
+arrives<unknown>(true);
+arrives<any>(true);
+arrives<void>(true);
+arrives<Record<string, unknown> | undefined>(true);
+arrives<DeadJob>(true);
+arrives<Uint8Array, Buffer>(true);
+arrives<readonly Order[], Arrived[]>(true);
+arrives<readonly [URL, number], [string, number]>(true);
+arrives<{ order?: Order | null; extra: any; none: null }, { order?: Arrived | null; extra: any; none: null }>(true);
+arrives<{ cache: Map<1, 1>; toJSON(): { at: Date; link: URL } }, { at: Date; link: string }>(true);
+
+const payload = new Order();
+const ship = kron.task("ship", async ({ payload }: RunContext<{ to: string }>) => new Order());
+typeOf(ship).is<Task<{ to: string }, Arrived>>(true);
+typeOf((await (await ship.within(tx).enqueue({ to: "a" })).finished()).result).is<Arrived | undefined>(true);
+typeOf((await kron.finished<Order>("a")).result).is<Arrived | undefined>(true);
+typeOf((await client.finished<Order>("a")).result).is<Arrived | undefined>(true);
+await kron.task<Order>("a", ({ payload }) => typeOf(payload).is<Arrived>(true)).enqueue(payload);
+worker.task<Order>("a", ({ payload }) => typeOf(payload).is<Arrived>(true));
+await kron.schedule("a", { every: 1, payload }, ({ payload }) => typeOf(payload).is<Arrived>(true));
+await kron.schedule("a", { every: 1, payload, fn: ({ payload }) => typeOf(payload).is<Arrived>(true) });
+await kron.task<Json>("a", ({ payload }) => payload).enqueue(json);
+await kron.task<Entity>("a", ({ payload }) => payload.parent?.children.length).enqueue(new Entity());
+export const define = <Payload,>(handler: Callback<Received<Payload>>) => kron.task<Payload>("a", handler);
+
+const everything = { payload, json, tree, loose, bytes: new Uint8Array(1), pair: [1, new Date()] as const };
+await kron.enqueue("a", everything);
+await kron.within(tx).enqueue("a", everything);
+await client.enqueue("a", everything);
+await kron.trigger("a", { payload: everything });
+await kron.update("a", { payload: everything });
+
+// @ts-expect-error: methods don't arrive
+kron.task<Order>("a", ({ payload }) => payload.total());
+// @ts-expect-error: nor can a handler declare that they do
+kron.task("a", ({ payload }: RunContext<Order>) => payload.total());
+// @ts-expect-error: a function
+await kron.enqueue("a", { nested: [{ run: () => 1 }] });
+// @ts-expect-error: a symbol
+await client.enqueue("a", { kind: Symbol() });
+// @ts-expect-error: a missing await
+await kron.within(tx).enqueue("a", { user: Promise.resolve(1) });
+// @ts-expect-error: a Set in a class
+await kron.enqueue("a", new (class { ids = new Set<number>() })());
+// @ts-expect-error: a Map, even though the task declares it
+await kron.task<{ byId: Map<1, 1> }>("a", () => {}).enqueue({ byId: new Map() });
+`;
+
+for (const compiler of ["typescript/bin/tsc", "@typescript/typescript6/bin/tsc6"]) {
+  test(`payloads and results have the types that they arrive with (${compiler})`, () => {
+    assert.is(compile(compiler, { "values.mts": values }, { module: "nodenext", skipLibCheck: true }), "");
+  });
+}
+
 for (const module of casesOf(["nodenext", "node16"])) {
   test(`strict ESM and CommonJS apps compile with module ${module}`, () => {
     assert.is(compile("typescript/bin/tsc", { "module.mts": code, "required.cts": code }, { module }), "");
@@ -78,18 +150,21 @@ test("tasks with Zod, Valibot, and ArkType schemas also compile with TypeScript 
   assert.is(compile("@typescript/typescript6/bin/tsc6", { "tasks.mts": schemas }, options), "");
 });
 
-test("compiler errors call out a Date in a payload and show a task's own payload type", () => {
+test("compiler errors call out a Map in a payload and show a task's own payload type", () => {
   const invalidCode = `import { Kron } from "kron-scheduler";
     const kron = new Kron();
-    void kron.enqueue("mail", { rows: [{ at: new Date() }] });
-    export const shown: 0 = kron.task<{ to: string }>("mail", () => undefined).enqueue;`;
+    void kron.enqueue("mail", { rows: [{ at: new Map() }] });
+    export const shown: 0 = kron.task<{ to: string }>("mail", () => undefined).enqueue;
+    interface Order { id: bigint; at: Date; lines: { sku: string }[] }
+    kron.task<Order>("ship", ({ payload }): 0 => payload);`;
   const output = compile(
     "typescript/bin/tsc",
     { "wrong.mts": invalidCode },
     { module: "nodenext", skipLibCheck: true },
   );
-  assert.match(output, "a Date is not plain data: use date.toISOString()");
+  assert.match(output, "a Map or Set can't be stored: use [...values]");
   assert.match(output, "(payload: { to: string; }, options?: JobOptions");
+  assert.match(output, "Type 'Order' is not assignable");
 });
 
 /** Compiles an app made of these files, and returns the compiler's output. */

@@ -3,13 +3,12 @@
 import { describe } from "../../primitives/describe.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
 import { parseSchemaOption, type StandardSchema } from "../model/payload.ts";
-
 import type { DurationInput } from "../time/duration.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";
-import type { AttemptOptions, InstantInput, PlainData, RetryOptions, TimerOptions } from "./options.ts";
-
+import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./options.ts";
 import { parseQueueLimits, parseQueueName, type TaskPlacement } from "./queue-options.ts";
+import type { Storable } from "./storable.ts";
 
 import { parseTaskName } from "./target-options.ts";
 
@@ -69,7 +68,7 @@ export interface JobOptions extends AttemptOptions {
 /** One job in a bulk `enqueue`. */
 export interface Job<Payload = unknown> extends JobOptions {
   readonly task: string;
-  readonly payload?: (Payload & PlainData<Payload>) | undefined;
+  readonly payload?: (Payload & Storable<Payload>) | undefined;
 }
 
 /** A request to create a job. The option values haven't been validated yet. */

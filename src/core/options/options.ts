@@ -43,6 +43,7 @@ import {
 } from "./option-table.ts";
 import { instant, type ParseContext } from "./option-types.ts";
 import { providedRetryBits } from "./policy-options.ts";
+import type { Storable } from "./storable.ts";
 import { parseTarget, type TargetOptions } from "./target-options.ts";
 
 /** A point in time: an RFC 3339 string with an offset, epoch milliseconds, or a `Date`. */
@@ -205,7 +206,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
    */
   readonly heartbeat?: string | undefined;
   /** Plain data to pass to every run, up to 256 KiB and 28 levels deep. Lone surrogates are replaced with U+FFFD. */
-  readonly payload?: (Payload & PlainData<Payload>) | undefined;
+  readonly payload?: (Payload & Storable<Payload>) | undefined;
 }
 
 /** An object with exactly one of the properties of `Choices`. */
@@ -224,19 +225,6 @@ export type ScheduleOptions<Payload = unknown> = TimerOptions<Payload> &
      */
     readonly declare?: boolean | undefined;
   };
-
-/** `Value`, if it's plain data. Anything else is replaced with a type whose name explains the problem in the compiler's error. */
-export type PlainData<Value> = Value extends Uint8Array
-  ? Value
-  : Value extends { getTime(): number; toISOString(): string }
-    ? { readonly "a Date is not plain data: use date.toISOString() or date.getTime()": true }
-    : Value extends ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>
-      ? { readonly "a Map or Set is not plain data: use [...values]": true }
-      : Value extends ((...args: never) => unknown) | symbol
-        ? never
-        : Value extends object
-          ? { readonly [Name in keyof Value]: PlainData<Value[Name]> }
-          : Value;
 
 /** A request to create or update a timer. */
 export interface ParsedScheduleOptions {

@@ -18,7 +18,8 @@ import type { TimerDefinition } from "../../core/model/definition.ts";
 import { lookupId, parseNewTimerId, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { type Job, type JobOptions, jobIdPrefix, parseEnqueueArguments } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
-import type { PlainData, ScheduleOptions } from "../../core/options/options.ts";
+import type { ScheduleOptions } from "../../core/options/options.ts";
+import type { Storable } from "../../core/options/storable.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import type { TimerRow } from "../../core/views/views.ts";
@@ -48,6 +49,7 @@ import {
 import { describe } from "../../primitives/describe.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode, messageOf } from "../../primitives/errors.ts";
 import { checkJsonPayload, parseExactJson } from "../../primitives/exact-json.ts";
+import type { Received } from "../../runners/received.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import type { Runtime } from "../runtime.ts";
@@ -57,9 +59,9 @@ export interface WithinTransaction {
   /** Like `kron.enqueue`. Don't call a job's `finished()` until after the commit. */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
-    payload?: Payload & PlainData<Payload>,
+    payload?: Payload & Storable<Payload>,
     options?: JobOptions,
-  ): Promise<EnqueuedJob<Result>>;
+  ): Promise<EnqueuedJob<Received<Result>>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
   /**
    * Like `kron.schedule` with a `task`. `after` counts from this call. The only existing timers it can change are that task's one-time
