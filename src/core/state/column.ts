@@ -28,7 +28,12 @@ export class Column {
   }
 
   get(index: number): number {
-    return this.#chunks[index >>> chunkShift]?.[index & chunkMask] ?? 0;
+    // Reading out of bounds would work too, but V8 would then compile every caller to handle undefined and to box each float.
+    const at = index >>> chunkShift;
+    if (at >= this.#chunks.length) return 0;
+    const chunk = this.#chunks[at] as Cells;
+    const cell = index & chunkMask;
+    return cell < chunk.length ? (chunk[cell] as number) : 0;
   }
 
   set(index: number, value: number): void {
