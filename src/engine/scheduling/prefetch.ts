@@ -79,8 +79,9 @@ export class PrefetchBuffer {
   #entryAppliedAtMs: number | undefined;
   /** Jobs whose release is proposed but not yet committed, keyed by run ID. The log still shows them as running. */
   readonly #releasing = new ChurnMap<number, Slot>();
-  /** Stays true while `dispatch` is yielding to the event loop. */
   #isDispatching = false;
+  /** When the current time slice ends. It spans calls to `dispatch`, because async handlers can start one another without ever yielding. */
+  #yieldAtMs: number | undefined;
   #isPaused = false;
   /** The number of `whileDisabled` calls in progress. */
   #disabledCount = 0;
@@ -117,6 +118,12 @@ export class PrefetchBuffer {
       averageJobMs < shortJobMs ? burstFraction : 0,
     );
     return Math.min(maxPrefetchDepth, Math.floor(slots * jobsPerSlot));
+  }
+
+  /** Whether a job should go through the buffer even though these pools have a slot for it, so that it doesn't overtake earlier jobs. */
+  hasJobsAhead({ own, shared }: Pools): boolean {
+    const pool = own.limit === Number.POSITIVE_INFINITY ? (shared ?? own) : own;
+    return pool.prefetched > 0 && this.#releasing.size === 0 && this.targetDepth(pool, pool.limit) > 0;
   }
 
   /** Whether these pools can take another job. They can't while jobs are being released, because it would overtake them. */
@@ -173,14 +180,10 @@ export class PrefetchBuffer {
     if (this.#isDispatching || this.#isPaused || this.#buffers.size === 0) return;
     this.#isDispatching = true;
     const { clock, dispatch } = this.#deps;
-    let yieldAtMs: number | undefined;
     for (let job = this.#nextRunnable(); job !== undefined; job = this.#nextRunnable()) {
       const monotonicMs = clock.monotonicMs();
-      yieldAtMs ??= monotonicMs + dispatchBudgetMs;
-      if (monotonicMs > yieldAtMs) {
-        clock.wakeAfter(0, () => this.#continueDispatch());
-        return;
-      }
+      if (this.#isSliceOver(monotonicMs)) break;
+
       const { run, slot, pool } = job;
       this.#take(job);
       // A pool's attempts must start in fencing token order. A job that was overtaken goes back to its lane to get a new token.
@@ -214,9 +217,16 @@ export class PrefetchBuffer {
     return undefined;
   }
 
-  #continueDispatch(): void {
-    this.#isDispatching = false;
-    this.dispatch();
+  /** Starts a time slice if there's none. The next one can start once the event loop has had a turn. */
+  #isSliceOver(monotonicMs: number): boolean {
+    if (this.#yieldAtMs !== undefined) return monotonicMs > this.#yieldAtMs;
+
+    this.#yieldAtMs = monotonicMs + dispatchBudgetMs;
+    this.#deps.clock.wakeAfter(0, () => {
+      this.#yieldAtMs = undefined;
+      this.dispatch();
+    });
+    return false;
   }
 
   /** Returns the monotonic time at which `expire` is next due, or Infinity if nothing is buffered. */

@@ -85,7 +85,9 @@ export class Starter {
     if (best === undefined) return false;
     const executor = apps.isActive ? this.#leastBusy(best.route, best.groupState.queue) : local;
     assert(executor !== undefined, "the executor that chose the lane can start its job");
-    this.#start(best, executor, nowMs, false);
+
+    const hasJobsAhead = this.#deps.prefetch.hasJobsAhead(this.#parts.slots.poolsOf(best.groupState.queue, 0));
+    this.#start(best, executor, nowMs, hasJobsAhead && this.#canPrefetchFirst(best));
     return true;
   }
 

@@ -228,12 +228,17 @@ test("yields to the event loop once the dispatch budget is spent", () => {
     },
   });
   const slot = { pool: new Pool(1), setPrefetched: () => undefined } as unknown as Slot;
-  for (let id = 0; id < 5; id++) prefetch.add({ id, token: id } as Run, slot);
-  prefetch.dispatch();
+  // One call per job, as when each async handler's result frees the next slot.
+  for (let id = 0; id < 8; id++) {
+    prefetch.add({ id, token: id } as Run, slot);
+    prefetch.dispatch();
+  }
   assert.equal(started, [0, 1, 2]);
-  prefetch.dispatch();
   wakes.shift()?.();
-  assert.equal([started, wakes], [[0, 1, 2, 3, 4], []]);
+  assert.equal(started, [0, 1, 2, 3, 4, 5]);
+  wakes.shift()?.();
+  wakes.shift()?.();
+  assert.equal([started.length, wakes], [8, []]);
 });
 
 test("releases jobs without using up an attempt if no slot frees up in time", async () => {
