@@ -21,7 +21,7 @@ import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
-import type { Pool, Pools, Slot } from "./slots.ts";
+import type { Pool, Pools, Slot, Slots } from "./slots.ts";
 
 const maxPrefetchDepth = 512;
 /** How long `dispatch` may keep starting jobs before it yields to the event loop. */
@@ -55,6 +55,7 @@ export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined
 export interface PrefetchDeps {
   readonly logWriter: LogWriter;
   readonly clock: Clock;
+  readonly slots: () => Slots;
   /** Checked when a start commits. If prefetching has been disabled since it was proposed, the job is released instead of buffered. */
   readonly canBuffer: () => boolean;
   /** Whether the run's timer is below its own concurrency limit. */
@@ -245,6 +246,8 @@ export class PrefetchBuffer {
       if (shared?.hasIdleSlot === false) shared.averageJobMs = Number.POSITIVE_INFINITY;
       pool.averageJobMs = Number.POSITIVE_INFINITY;
       for (const { run } of [...buffer.values()]) this.release(run);
+      // Starts that are still being written would overtake the released jobs.
+      for (const slot of this.#deps.slots().values()) if (slot.isPrefetched && slot.pool === pool) this.recall(slot);
     }
   }
 

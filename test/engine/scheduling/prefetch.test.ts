@@ -8,7 +8,7 @@ import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import { dispatchBudgetMs, maxPrefetchWaitMs, PrefetchBuffer } from "../../../src/engine/scheduling/prefetch.ts";
-import { Pool, type Slot } from "../../../src/engine/scheduling/slots.ts";
+import { Pool, type Slot, type Slots } from "../../../src/engine/scheduling/slots.ts";
 import type { Clock } from "../../../src/ports.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -220,6 +220,7 @@ test("yields to the event loop once the dispatch budget is spent", () => {
   const prefetch = new PrefetchBuffer({
     logWriter: {} as LogWriter,
     clock: clock as unknown as Clock,
+    slots: () => ({}) as Slots,
     canBuffer: () => true,
     hasTimerSlot: () => true,
     dispatch: ({ id }) => {
@@ -239,6 +240,22 @@ test("yields to the event loop once the dispatch budget is spent", () => {
   wakes.shift()?.();
   wakes.shift()?.();
   assert.equal([started.length, wakes], [8, []]);
+});
+
+test("jobs stay in order if the buffer expires while more starts are being written", async () => {
+  const { rig, work } = await rigWithJobs(1);
+  rig.engine.logWriter.writeMs = 10;
+  await rig.clock.advance("3ms");
+  const slow = new Work(rig, maxPrefetchWaitMs + 10);
+  rig.runner.registerTask("work", slow.run);
+  await rig.clock.advance(maxPrefetchWaitMs + 5);
+  rig.log.release();
+  await rig.clock.advance("1m");
+
+  assert.equal(
+    [...work.contexts, ...slow.contexts].map(({ timerId }) => timerId),
+    Array.from({ length: 100 }, (_, n) => `job-${n}`),
+  );
 });
 
 test("releases jobs without using up an attempt if no slot frees up in time", async () => {
