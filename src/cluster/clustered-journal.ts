@@ -2,7 +2,7 @@
 
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { JournalStartContext, RuntimeJournal } from "../history/runtime-journal.ts";
-import type { JournalOptions, LockedFiles } from "../journal/journal.ts";
+import type { JournalOptions, LockedLog } from "../journal/journal.ts";
 import { type FileReplicaJournal, lockReplica } from "../journal/replica/replica.ts";
 import type { NodeIdentity } from "../journal/replica/vote-file.ts";
 import { KronError } from "../primitives/errors.ts";
@@ -45,7 +45,7 @@ export class ClusteredJournal implements RuntimeJournal {
    * Locks a node's directory, bootstrapping a new cluster if it doesn't belong to one. To join a cluster instead, call `prepareNode` first.
    * See `lockReplica` for errors.
    */
-  static lock(settings: ClusterSettings, options: JournalOptions): LockedFiles<ClusteredJournal> {
+  static lock(settings: ClusterSettings, options: JournalOptions): LockedLog<ClusteredJournal> {
     const bootstrapNode = { id: bootstrapNodeId, incarnation: options.random.bytes(incarnationBytes) };
     let opened: ClusteredJournal | undefined;
     const onFailed = (error: KronError): void => {
@@ -55,9 +55,9 @@ export class ClusteredJournal implements RuntimeJournal {
     const locked = lockReplica({ ...options, bootstrapNode, onFailed });
     return {
       ...locked,
-      recover: (base, replay) => {
+      recover: async (base, replay) => {
         // Entries that predate the cluster count as term 1.
-        const replica = locked.recover(base, (index, term, entry) => replay(index, Math.max(1, term), entry));
+        const replica = await locked.recover(base, (index, term, entry) => replay(index, Math.max(1, term), entry));
         opened = new ClusteredJournal(replica, settings, options);
         return opened;
       },

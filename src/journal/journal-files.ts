@@ -6,6 +6,7 @@
 import { join } from "node:path";
 import type { Entry } from "../core/model/record.ts";
 import type { Disk, FileHandle } from "../ports.ts";
+import { runAtOnce, type Steps } from "../system/time-slice.ts";
 import { type Base, type Damage, foreignSnapshotError, type SkippedDamage } from "./format/base.ts";
 import { FRAME_KIND } from "./format/frame.ts";
 import type { SyncMarkerState } from "./format/sync-marker.ts";
@@ -90,19 +91,24 @@ interface ScanJournalOptions {
  * Reads the requested entries, stopping at the first damaged one. For a replica's journal, emits only entries known to be committed. Throws
  * `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
-export function readJournalFiles(
+export function readJournalFiles(...args: Parameters<typeof scanJournalFiles>): JournalFiles {
+  return runAtOnce(scanJournalFiles(...args));
+}
+
+/** Like `readJournalFiles`, in steps. */
+export function* scanJournalFiles(
   directory: string,
   disk: Disk,
   onEntry: OnSegmentEntry,
   options: ScanJournalOptions = {},
-): JournalFiles {
+): Steps<JournalFiles> {
   const layout = inspectJournal(directory, disk);
   try {
     const { base } = options;
     if (base !== undefined && layout.uuid !== undefined && Buffer.compare(base.uuid, layout.uuid) !== 0) {
       throw foreignSnapshotError(directory, base, layout.uuid);
     }
-    return new JournalScan(directory, disk, onEntry, options, layout).run();
+    return yield* new JournalScan(directory, disk, onEntry, options, layout).run();
   } finally {
     if (layout.activeFile !== undefined) disk.close(layout.activeFile);
   }
@@ -148,9 +154,9 @@ class JournalScan {
     this.#plan = planScan(layout, options.from ?? (options.base?.index ?? 0) + 1);
   }
 
-  run(): JournalFiles {
+  *run(): Steps<JournalFiles> {
     const { syncMarker, firstIndex, sealed, leftovers, activeFile } = this.#layout;
-    const { chain, active, damage, isTorn } = this.#readSegments();
+    const { chain, active, damage, isTorn } = yield* this.#readSegments();
     if (this.#withUncommitted) this.#uncommitted.commit(chain.index);
     else if (this.#committed !== undefined && this.#uncommitted.has(this.#committed))
       this.#uncommitted.commit(this.#committed.index);
@@ -174,19 +180,19 @@ class JournalScan {
     };
   }
 
-  #readSegments(): ScanResult {
+  *#readSegments(): Steps<ScanResult> {
     const { sealed } = this.#layout;
     const { position, chainFirstIndex } = this.#plan;
     const gap = this.#checkStart();
     if (gap !== undefined) return damagedResult(startChain(gap.firstIndex, this.#base), gap);
-    const result = this.#readFrom(position, startChain(chainFirstIndex, this.#base));
+    const result = yield* this.#readFrom(position, startChain(chainFirstIndex, this.#base));
     const last = sealed.at(-1);
     const isChainLost = position === sealed.length && result.active?.frameCount === 0 && last !== undefined;
     // The active segment has no valid entries, so the next frame has to chain to the last frame of the newest sealed segment.
-    return isChainLost ? this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : result;
+    return isChainLost ? yield* this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : result;
   }
 
-  #readFrom(position: number, chain: Chain): ScanResult {
+  *#readFrom(position: number, chain: Chain): Steps<ScanResult> {
     const { sealed, activeFile } = this.#layout;
     // Damage at the end of the previous sealed segment. It's harmless if the next segment continues without a gap.
     let tailDamage: Damage | undefined;
@@ -194,10 +200,10 @@ class JournalScan {
       const gap = gapBefore(segment, chain);
       if (gap !== undefined) return damagedResult(chain, tailDamage ?? gap);
       this.#recordSkipped(tailDamage);
-      tailDamage = this.#readSealed(segment, sealed, chain);
+      tailDamage = yield* this.#readSealed(segment, sealed, chain);
       if (tailDamage?.fault === foreignSegment) return damagedResult(chain, tailDamage);
     }
-    const active = activeFile === undefined ? undefined : this.#readActive(activeFile, chain);
+    const active = activeFile === undefined ? undefined : yield* this.#readActive(activeFile, chain);
     if (active === undefined || active.frameCount === 0) return this.#classifyEnd(chain, active, tailDamage);
     this.#recordSkipped(tailDamage);
     return this.#classifyEnd(chain, active, undefined);
@@ -230,7 +236,7 @@ class JournalScan {
   }
 
   /** Returns the damage at the end of the segment, if any. */
-  #readSealed(segment: SealedFile, sealed: readonly SealedFile[], chain: Chain): Damage | undefined {
+  *#readSealed(segment: SealedFile, sealed: readonly SealedFile[], chain: Chain): Steps<Damage | undefined> {
     const { name, firstIndex } = segment;
     const following = sealed.find((candidate) => candidate.firstIndex > firstIndex);
     const lastIndex = (following?.firstIndex ?? 0) - 1;
@@ -238,7 +244,7 @@ class JournalScan {
     if (file === undefined) {
       return { segment: name, offset: 0, firstIndex, lastIndex: Math.max(firstIndex, lastIndex), fault: "missing" };
     }
-    const { end, frameCount } = this.#scanAndClose(name, file, chain);
+    const { end, frameCount } = yield* this.#scanAndClose(name, file, chain);
     if (end.kind === "end" && frameCount > 0) return undefined;
     // A segment is fully synced before it's sealed, so all of its entries were acknowledged.
     return {
@@ -250,24 +256,24 @@ class JournalScan {
     };
   }
 
-  #scanAndClose(name: string, file: FileHandle, chain: Chain): Scanned {
+  *#scanAndClose(name: string, file: FileHandle, chain: Chain): Steps<Scanned> {
     try {
-      return this.#scan(name, file, chain);
+      return yield* this.#scan(name, file, chain);
     } finally {
       this.#disk.close(file);
     }
   }
 
-  #readActive(file: FileHandle, chain: Chain): ActiveSegmentScan | undefined {
+  *#readActive(file: FileHandle, chain: Chain): Steps<ActiveSegmentScan | undefined> {
     const firstIndex = chain.index + 1;
-    const scanned = this.#scan(activeName, file, chain);
+    const scanned = yield* this.#scan(activeName, file, chain);
     this.#activeBytes = scanned.bytes;
     // The segment was sealed after we opened it, and we've already read it under its new name.
     if (this.#rereads > 0 && scanned.isAlreadyRead) return undefined;
     return { ...scanned, firstIndex };
   }
 
-  #scan(name: string, file: FileHandle, chain: Chain): Scanned {
+  *#scan(name: string, file: FileHandle, chain: Chain): Steps<Scanned> {
     const window = new FileWindow(this.#disk, file);
     const scan = new SegmentScan(window, chain, {
       path: join(this.#directory, name),
@@ -282,7 +288,7 @@ class JournalScan {
     const onEntry: OnEntry = (index, term, entry, position) => {
       this.#uncommitted.add(hasReplicaWrites(chain), name, index, term, entry, position);
     };
-    let end = scan.run(onEntry);
+    let end = yield* scan.run(onEntry);
     for (let attempt = 0; end.kind === "bad"; attempt += 1) {
       const durable = findDurableEvidence(window, end.offset, scan.salt);
       const isTorn = durable.index <= chain.index && durable.writes <= chain.writes;
@@ -293,7 +299,7 @@ class JournalScan {
       }
       // A concurrent writer may have finished the frame by now. Real damage will look the same on a reread.
       window.invalidate();
-      end = scan.run(onEntry);
+      end = yield* scan.run(onEntry);
     }
     const isAlreadyRead =
       (scan.unexpectedIndex > 0 && scan.unexpectedIndex <= chain.index) ||

@@ -18,6 +18,7 @@ import { join } from "node:path";
 import type { Entry } from "../core/model/record.ts";
 import type { Clock, Disk, Durability, Log, Logger, LogSink, Random } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
+import { runAtOnce, runInSlices, type Steps } from "../system/time-slice.ts";
 import { Backlog } from "./batch.ts";
 import type { Base, JournalInfo } from "./format/base.ts";
 import type { ReportNotice } from "./format/errors.ts";
@@ -59,8 +60,8 @@ export type Replay = (index: number, term: number, entry: Entry) => void;
  */
 export interface LockedLog<Journal> {
   readonly info: JournalInfo;
-  /** Passes every entry after `base` to `replay`, and returns the log, open for writing. */
-  recover(base: Base | undefined, replay: Replay): Journal | Promise<Journal>;
+  /** Passes every entry after `base` to `replay`, in time slices, and resolves to the log, open for writing. */
+  recover(base: Base | undefined, replay: Replay): Promise<Journal>;
   /** Releases the lock. May reject with the underlying reason that startup failed, if it discovers one. */
   abandon(): void | Promise<void>;
 }
@@ -68,10 +69,23 @@ export interface LockedLog<Journal> {
 /** Locks a log, whatever its storage. See `lockJournal`. */
 export type LockLog<Journal> = (options: JournalOptions) => LockedLog<Journal> | Promise<LockedLog<Journal>>;
 
-/** A file-based `LockedLog`, whose methods are synchronous. */
+/** A file-based `LockedLog`, which can also be used synchronously. */
 export interface LockedFiles<Journal> extends LockedLog<Journal> {
-  recover(base: Base | undefined, replay: Replay): Journal;
+  recoverAtOnce(base: Base | undefined, replay: Replay): Journal;
   abandon(): void;
+}
+
+/** Combines a locked directory with the steps that recover it. */
+export function toLockedFiles<Journal>(
+  opening: JournalOpening,
+  recover: (base: Base | undefined, replay: Replay) => Steps<Journal>,
+): LockedFiles<Journal> {
+  return {
+    info: opening.info,
+    recover: (base, replay) => runInSlices(recover(base, replay)),
+    recoverAtOnce: (base, replay) => runAtOnce(recover(base, replay)),
+    abandon: () => opening.abandon(),
+  };
 }
 
 /**
@@ -86,8 +100,8 @@ export interface LockedFiles<Journal> extends LockedLog<Journal> {
  */
 export function lockJournal(options: JournalOptions): LockedFiles<FileJournal> {
   const opening = new JournalOpening(options);
-  const recover = (base: Base | undefined, replay: Replay): FileJournal => {
-    const recovered = opening.recover(base, (_segment, index, term, entry) => replay(index, term, entry));
+  return toLockedFiles(opening, function* (base, replay) {
+    const recovered = yield* opening.recover(base, (_segment, index, term, entry) => replay(index, term, entry));
     try {
       return new FileJournal(options, recovered, opening.lock);
     } catch (error) {
@@ -95,8 +109,7 @@ export function lockJournal(options: JournalOptions): LockedFiles<FileJournal> {
       ignoreErrors(() => recovered.syncMarker.close());
       throw error;
     }
-  };
-  return { info: opening.info, recover, abandon: () => opening.abandon() };
+  });
 }
 
 /**
@@ -115,7 +128,7 @@ export function recoverOrAbandon<Journal>(
   base?: Base,
 ): Journal {
   try {
-    return locked.recover(base, replay);
+    return locked.recoverAtOnce(base, replay);
   } catch (error) {
     locked.abandon();
     throw toOpenError(error, directory);

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import type { Disk } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
+import type { Steps } from "../system/time-slice.ts";
 import { type Base, type JournalInfo, missingSnapshotError } from "./format/base.ts";
 import { uuidBytes } from "./format/codec.ts";
 import { isDiskFull } from "./format/errors.ts";
@@ -50,7 +51,7 @@ export class JournalOpening {
   }
 
   /** Recovers the entries after `base`. The lock is still held afterward, even if this throws. */
-  recover(base: Base | undefined, replay: OnSegmentEntry, index?: EntryIndex): RecoveredJournal {
+  recover(base: Base | undefined, replay: OnSegmentEntry, index?: EntryIndex): Steps<RecoveredJournal> {
     const { firstIndex } = this.info;
     if (base === undefined && firstIndex > 1) throw missingSnapshotError(this.#context.directory, firstIndex);
     return recover(this.#context, base, replay, index);

@@ -7,6 +7,7 @@
 
 import { join } from "node:path";
 import type { Clock, Disk, FileHandle, Random } from "../ports.ts";
+import type { Steps } from "../system/time-slice.ts";
 import { type Base, corruptError } from "./format/base.ts";
 import { uuidBytes } from "./format/codec.ts";
 import type { ReportNotice } from "./format/errors.ts";
@@ -23,7 +24,7 @@ import {
   writeFully,
 } from "./fs/files.ts";
 import type { SealedFile } from "./inspect.ts";
-import { type ActiveSegmentScan, type JournalFiles, type OnSegmentEntry, readJournalFiles } from "./journal-files.ts";
+import { type ActiveSegmentScan, type JournalFiles, type OnSegmentEntry, scanJournalFiles } from "./journal-files.ts";
 import type { EntryIndex } from "./replica/entry-index.ts";
 import type { Chain } from "./segment-scan.ts";
 import type { ActiveState } from "./segments.ts";
@@ -52,16 +53,16 @@ export interface RecoveredJournal {
  * Recovers the directory and passes the entries after `base` to `replay`. For a replica, `index` receives the position of every entry.
  * Throws `KRON_JOURNAL_CORRUPT`, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
-export function recover(
+export function* recover(
   context: RecoveryContext,
   base: Base | undefined,
   replay: OnSegmentEntry,
   index?: EntryIndex,
-): RecoveredJournal {
+): Steps<RecoveredJournal> {
   const { directory, disk } = context;
   // A crash may have interrupted a segment rotation before it synced the directory.
   disk.syncDirectory(directory);
-  const files = readJournalFiles(directory, disk, replay, { base, index });
+  const files = yield* scanJournalFiles(directory, disk, replay, { base, index });
   if (files.damage !== undefined) throw corruptError(directory, files.damage);
   if (files.skipped !== undefined) context.report({ kind: "damage-skipped", ...files.skipped });
   removeIfExists(disk, join(directory, nextName));

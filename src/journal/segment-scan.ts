@@ -7,6 +7,7 @@ import { newerVersionError } from "../core/model/format.ts";
 import type { Entry } from "../core/model/record.ts";
 import type { ReplicaState } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
+import type { Steps } from "../system/time-slice.ts";
 import type { Base } from "./format/base.ts";
 import { blankEntry, tryUnpackEntry, unpackHardState } from "./format/codec.ts";
 import {
@@ -107,6 +108,9 @@ export type ScanEnd =
   /** There are invalid bytes at `offset`. */
   | { readonly kind: "bad"; readonly offset: number; readonly fault: string };
 
+/** Pausing after every tiny entry would slow a replay down. */
+const stepBytes = 4_096;
+
 /** Scans one segment. `run` can be called again after the file has grown. */
 export class SegmentScan {
   /** Where the next frame is expected. */
@@ -139,8 +143,13 @@ export class SegmentScan {
   }
 
   /** Resumes reading at `offset`. Throws `KRON_DATA_VERSION` on a frame written by a newer version. */
-  run(onEntry: OnEntry): ScanEnd {
-    for (;;) {
+  *run(onEntry: OnEntry): Steps<ScanEnd> {
+    for (let stepStart = this.offset; ; ) {
+      if (this.offset - stepStart >= stepBytes) {
+        stepStart = this.offset;
+        yield;
+      }
+
       this.unexpectedIndex = 0;
       this.unexpectedWrite = 0;
       const fault = this.salt === undefined ? this.#readSegmentHeader() : this.#readEntry(this.salt, onEntry);

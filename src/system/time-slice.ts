@@ -1,7 +1,7 @@
 /** Splits long-running work into slices and yields to the event loop between them, so that timers still fire on time. */
 
 import type { Clock } from "../ports.ts";
-import { yieldToEventLoop } from "./system.ts";
+import { systemClock, yieldToEventLoop } from "./system.ts";
 
 const sliceMs = 2;
 /** A slice also ends after this many bytes, because a virtual clock doesn't advance on its own. */
@@ -34,6 +34,27 @@ export class TimeSlice {
     await yieldToEventLoop();
     this.#endMs = this.#clock.monotonicMs() + sliceMs;
     this.#bytes = 0;
+  }
+}
+
+/** Synchronous work that can be paused wherever it yields. */
+export type Steps<Result> = Generator<void, Result, void>;
+
+/** Runs `steps` without pausing. */
+export function runAtOnce<Result>(steps: Steps<Result>): Result {
+  for (;;) {
+    const step = steps.next();
+    if (step.done) return step.value;
+  }
+}
+
+/** Runs `steps`, yielding to the event loop between slices of real time. */
+export async function runInSlices<Result>(steps: Steps<Result>): Promise<Result> {
+  const slice = new TimeSlice(systemClock());
+  for (;;) {
+    const step = steps.next();
+    if (step.done) return step.value;
+    if (slice.isOver) await slice.next();
   }
 }
 

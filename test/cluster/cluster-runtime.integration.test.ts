@@ -87,8 +87,8 @@ class Node {
       output: { toDate, line: () => undefined, progress: () => undefined },
       lockJournal: (options) => {
         const locked = ClusteredJournal.lock(this.settings, options);
-        const recover: typeof locked.recover = (base, replay) => {
-          this.journal = locked.recover(base, replay);
+        const recover: typeof locked.recover = async (base, replay) => {
+          this.journal = await locked.recover(base, replay);
           return this.journal;
         };
         return { ...locked, recover };

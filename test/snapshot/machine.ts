@@ -119,7 +119,7 @@ export class Machine implements LogSink {
       );
       const { state, base } = snapshot;
       RecentBlocks.of(state);
-      const journal = locked.recover(base, (index, term, entry) => {
+      const journal = await locked.recover(base, (index, term, entry) => {
         replayed.set(index, entry);
         apply(state, index, term, entry);
       });

@@ -8,10 +8,18 @@
 
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
+import type { Steps } from "../../system/time-slice.ts";
 import type { Base } from "../format/base.ts";
 import { ignoreErrors } from "../fs/files.ts";
 import type { DirectoryLock } from "../fs/lock.ts";
-import { type JournalOptions, type LockedFiles, openJournalDeps, type Replay, recoverOrAbandon } from "../journal.ts";
+import {
+  type JournalOptions,
+  type LockedFiles,
+  openJournalDeps,
+  type Replay,
+  recoverOrAbandon,
+  toLockedFiles,
+} from "../journal.ts";
 import { createJournal, JournalOpening, toOpenError } from "../opening.ts";
 import { durableIndexOf, type RecoveredJournal } from "../recovery.ts";
 import { type DropResult, type JournalDeps, SegmentDropper } from "../segments.ts";
@@ -56,11 +64,7 @@ export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJou
     const node = vote ?? options.bootstrapNode;
     if (node === undefined) throw notANodeError(options.directory);
     if (vote !== undefined && opening.info.uuid === undefined) throw missingJournalError(options.directory);
-    return {
-      info: opening.info,
-      recover: (base, replay) => recoverReplica(opening, options, node, base, replay),
-      abandon: () => opening.abandon(),
-    };
+    return toLockedFiles(opening, (base, replay) => recoverReplica(opening, options, node, base, replay));
   } catch (error) {
     opening.abandon();
     throw toOpenError(error, options.directory);
@@ -72,16 +76,16 @@ export async function openReplica(options: ReplicaOptions, replay: Replay, base?
   return recoverOrAbandon(lockReplica(options), options.directory, replay, base);
 }
 
-function recoverReplica(
+function* recoverReplica(
   opening: JournalOpening,
   options: ReplicaOptions,
   node: VoteState | BootstrapNode,
   base: Base | undefined,
   replay: Replay,
-): FileReplicaJournal {
+): Steps<FileReplicaJournal> {
   const { directory, disk } = options;
   const index = new EntryIndex();
-  const recovered = opening.recover(base, (_segment, at, term, entry) => replay(at, term, entry), index);
+  const recovered = yield* opening.recover(base, (_segment, at, term, entry) => replay(at, term, entry), index);
   try {
     if (base !== undefined) index.linkToSnapshot(base);
     // The bootstrap node votes for itself, since no other node can have led the first term.

@@ -19,8 +19,8 @@ export const lockLocalJournal: LockRuntimeJournal = (options) => {
   const locked = lockJournal(options);
   return {
     ...locked,
-    recover: (base, replay) => {
-      const journal = locked.recover(base, replay);
+    recover: async (base, replay) => {
+      const journal = await locked.recover(base, replay);
       const startEngine = async ({ engine, runtimeId, lead }: JournalStartContext): Promise<void> => {
         const skipped = mayHaveLostEntries(options, engine.data) ? maxLostRecordNumbers : 0;
         journal.start(engine.logWriter);

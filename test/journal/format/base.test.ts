@@ -70,7 +70,7 @@ test("lockJournal() takes the lock, and recover() replays the entries after the 
   };
   const locked = lockJournal(options);
   equal(calls, ["lock"]);
-  const journal = locked.recover(baseAt(20), (index) => calls.push(`replay ${index}`));
+  const journal = await locked.recover(baseAt(20), (index) => calls.push(`replay ${index}`));
   equal(calls, ["lock", "replay 21", "replay 22", "replay 23", "replay 24"]);
   equal(locked.info, { uuid: Buffer.from(journal.uuid), firstIndex: 1, durableIndex: count, hasSegments: true });
   is(journal.replayedIndex, count);
@@ -80,6 +80,30 @@ test("lockJournal() takes the lock, and recover() replays the entries after the 
   equal(calls.slice(-2), ["lock", "release"]);
   is(disk.openCount, 0);
   equal((await openJournal(options, () => undefined)).replayedIndex, count);
+});
+
+test("recover() lets the event loop run during a slow replay", async () => {
+  const disk = new SimDisk();
+  const written = open(disk);
+  await commit(written, ...range(1, 500).map(longEntry));
+  await written.journal.close();
+
+  const locked = lockJournal({
+    ...({ directory, disk, clock: new TestClock(), random: testRandom(), profile: "standard" } as const),
+    ...({ durability: { kind: "always" }, report: () => undefined } as const),
+    acquireLock: () => ({ release: () => undefined }),
+  });
+  const events: unknown[] = [];
+  setImmediate(() => events.push("turn"));
+
+  const journal = await locked.recover(undefined, (index) => {
+    // Use up the first time slice.
+    if (index === 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
+    events.push(index);
+  });
+
+  ok(events.slice(0, -1).includes("turn"));
+  await journal.close();
 });
 
 test("replays exactly the entries after a snapshot at any index, then accepts new ones", async () => {
