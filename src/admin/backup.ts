@@ -7,7 +7,7 @@ import { pipeline } from "node:stream/promises";
 import { checkState } from "../core/checks/invariants.ts";
 import { unlimitedRetention } from "../core/model/history.ts";
 import { digest } from "../core/state/digest.ts";
-import { State } from "../core/state/state.ts";
+import type { State } from "../core/state/state.ts";
 import { readAllBlocks } from "../history/archive.ts";
 import { type Block, deflateBlockSync } from "../history/block.ts";
 import type { History } from "../history/history.ts";
@@ -33,6 +33,8 @@ import { writeCheckpoint } from "../snapshot/checkpoint.ts";
 import { allKeys, blockKeyOf, pruneRecordKey } from "../snapshot/codec/keys.ts";
 import type { SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { loadSnapshot, readMeta } from "../snapshot/load.ts";
+import { closeSnapshot } from "../snapshot/read-snapshot.ts";
+import { createState } from "../snapshot/spill-files.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { checkHasJournal } from "./presence.ts";
@@ -136,7 +138,7 @@ async function writeOnce(
     const history = historyOfFiles(directory, nodeDisk, { state: data.state, retention: unlimitedRetention, clock });
     return await write({ ...data, history }, path, options.progress);
   } finally {
-    await data.snapshot.file?.backend.close();
+    await closeSnapshot(data.snapshot);
   }
 }
 
@@ -220,7 +222,7 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
 }
 
 async function verifyBackup(path: string, source: Source, progress: Progress): Promise<WrittenBackup> {
-  const { store, meta, state } = await openBackup(path, progress);
+  const { store, meta, state, close } = await openBackup(path, progress);
   try {
     if (digest(state) !== source.digest) {
       throw new KronError("KRON_BACKUP_FAILED", "Backup verification failed: its state doesn't match the source");
@@ -237,7 +239,7 @@ async function verifyBackup(path: string, source: Source, progress: Progress): P
       skipped: source.skipped,
     };
   } finally {
-    await store.close();
+    await close();
   }
 }
 
@@ -292,12 +294,12 @@ function createBackupBackend(
 
 const exportStart = '{"kind":"export"';
 
-/** A verified backup. */
+/** A verified backup. The caller must close it. */
 export interface OpenedBackup {
-  /** The caller must close it. */
   readonly store: SnapshotBackend;
   readonly meta: SnapshotMeta;
   readonly state: State;
+  close(): Promise<void>;
 }
 
 /**
@@ -316,16 +318,17 @@ export async function openBackup(path: string, progress: Progress): Promise<Open
   }
   progress.begin("reading the backup", "bytes");
   const store = await openFileBackend(path, { disk: withReadProgress(nodeDisk, progress), clock: systemClock() });
+  const state = createState();
+  const close = (): Promise<void> => store.close().finally(() => state.close());
   try {
     const meta = readMeta(store);
     if (meta === undefined) throw corruptBackupError(path, "it's empty");
-    const state = new State();
-    loadSnapshot(store, meta, state);
+    await loadSnapshot(store, meta, state);
     const [problem] = checkState(state);
     if (problem !== undefined) throw corruptBackupError(path, problem);
-    return { store, meta, state };
+    return { store, meta, state, close };
   } catch (error) {
-    await store.close();
+    await close();
     throw error;
   }
 }

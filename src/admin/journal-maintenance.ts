@@ -233,6 +233,7 @@ async function repairHistory(
       files.close();
     }
   }
+  replayed?.state.close();
   const { missingRows } = await inspect();
   onHistoryRestored(before.missingRows - missingRows, missingRows);
   return recent !== undefined;

@@ -61,7 +61,7 @@ async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, overr
   const directory = await openDirectory(dataDir, settings);
   const close = async (): Promise<void> => {
     directory.history.archive?.close();
-    await directory.snapshot.backend.close();
+    await directory.snapshot.close();
     await directory.journal.close();
   };
   return { directory, settings, close };

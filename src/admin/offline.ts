@@ -14,6 +14,7 @@ import {
   readDirectory,
   readFromOlderSnapshot,
 } from "../runtime/storage/read-directory.ts";
+import { closeSnapshot } from "../snapshot/read-snapshot.ts";
 import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { checkDirectory, checkHasJournal, findRuntime, type RuntimePresence } from "./presence.ts";
@@ -47,12 +48,12 @@ export async function openOffline(options: DirectoryOptions): Promise<Offline> {
   return toOffline(options, await readDirectory(dataDir, nodeDisk, systemClock(), { progress, withHistory: true }));
 }
 
-/** Reads only the state, which is empty if the directory is missing or empty. */
+/** Reads only the state, which is empty if the directory is missing or empty. It stays open until the command exits. */
 export async function readStateOrEmpty(options: DirectoryOptions): Promise<State> {
   const { dataDir } = options;
   if (nodeDisk.stat(dataDir) === undefined || nodeDisk.list(dataDir).length === 0) return new State();
   const offline = await openOffline(options);
-  await offline.close();
+  await offline.snapshot.file?.backend.close();
   return offline.state;
 }
 
@@ -81,9 +82,8 @@ export async function replayDirectory(options: DirectoryOptions, watch: ReadDire
 /** Throws `KRON_PATH_NOT_FOUND` if the directory has neither a journal nor a snapshot. */
 function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): Offline {
   const { state, snapshot, journalResult } = directory;
-  const store = snapshot.file?.backend;
   // A snapshot is enough, even if there are no journal segments.
-  if (store === undefined) checkHasJournal(options.dataDir, journalResult);
+  if (snapshot.file === undefined) checkHasJournal(options.dataDir, journalResult);
   return {
     ...directory,
     directory: options.dataDir,
@@ -94,7 +94,7 @@ function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): O
       retention: unlimitedRetention,
       clock: { nowMs: options.nowMs },
     }),
-    close: async () => store?.close(),
+    close: () => closeSnapshot(snapshot),
   };
 }
 

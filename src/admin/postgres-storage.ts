@@ -17,6 +17,7 @@ import { StoreNode } from "../postgres/store-node.ts";
 import { LeaderLease } from "../postgres/tables/leader-lease.ts";
 import { KronError } from "../primitives/errors.ts";
 import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
+import { closeSnapshot } from "../snapshot/read-snapshot.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { WrittenBackup } from "./backup.ts";
@@ -73,7 +74,7 @@ export class PostgresStorage implements Storage {
 
   async readState(): Promise<State> {
     const offline = await this.replay({});
-    await offline.close();
+    await offline.snapshot.file?.backend.close();
     return offline.state;
   }
 
@@ -103,7 +104,6 @@ export class PostgresStorage implements Storage {
       const loss = await table.findLoss(true);
       if (loss !== undefined) this.#options.onWarning(loss);
       const offline = await this.read();
-      await offline.close();
       let log: PostgresLog | undefined;
       return {
         ...offline,
@@ -111,7 +111,10 @@ export class PostgresStorage implements Storage {
           log = new PostgresLog({ table, lease, clock, sink: engine.logWriter, lastIndex: term.seq });
           engine.logWriter.open(log, engine);
         },
-        close: () => Promise.resolve(log?.close()).finally(() => lease.close()),
+        async close() {
+await Promise.resolve(log?.close()).finally(() => lease.close());
+await offline.close();
+},
       };
     } catch (error) {
       await lease.close();
@@ -157,7 +160,7 @@ export class PostgresStorage implements Storage {
       history: historyOfStore(this.#node.table, { state, retention: unlimitedRetention, clock }),
       recurrences: new Recurrences(systemZones()),
       runtime: presenceOf(state, hasLeader),
-      close: async () => snapshot.file?.backend.close(),
+      close: () => closeSnapshot(snapshot),
     };
   }
 }

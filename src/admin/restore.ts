@@ -6,7 +6,6 @@ import { basename, dirname, join } from "node:path";
 import { hasAlerts } from "../core/apply/apply-alerts.ts";
 import { unlimitedRetention } from "../core/model/history.ts";
 import { digest } from "../core/state/digest.ts";
-import type { State } from "../core/state/state.ts";
 import { verifyBlock } from "../history/block.ts";
 import { SegmentFiles } from "../history/segment-files.ts";
 import { hex } from "../journal/format/base.ts";
@@ -114,11 +113,16 @@ function restoredMeta(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number)
 /** Opens the directory as startup would, which also creates the first segment, and verifies that its state matches the backup. */
 async function verifyRestored({ state: expected }: OpenedBackup, dataDir: string, progress: Progress): Promise<void> {
   const notices: string[] = [];
-  const readState = async (directory: OpenedDirectory): Promise<State> => directory.snapshot.state;
-  const onNotice = ({ kind }: { readonly kind: string }): void => void notices.push(kind);
-  const state = await withLockedDirectory({ dataDir, progress, onNotice }, readState);
-  state.recordCount = expected.recordCount;
-  if (notices.length === 0 && digest(state) === digest(expected)) return;
+  const readDigest = async ({ snapshot: { state } }: OpenedDirectory): Promise<string> => {
+    state.recordCount = expected.recordCount;
+    return digest(state);
+  };
+  const onNotice = ({ kind }: { readonly kind: string }): void => {
+    // Where the payloads are kept says nothing about the restored files.
+    if (!kind.startsWith("spill-")) notices.push(kind);
+  };
+  const actual = await withLockedDirectory({ dataDir, progress, onNotice }, readDigest);
+  if (notices.length === 0 && actual === digest(expected)) return;
   const problem =
     notices.length === 0
       ? "the restored state doesn't match the backup"

@@ -299,7 +299,7 @@ export class Engine implements LogWriterListener {
   #perform(action: EngineAction): void {
     switch (action) {
       case "becomeLeader":
-        this.#becomeLeader();
+        this.logWriter.whileReadable(() => this.#becomeLeader());
         break;
       case "openScheduler":
         this.scheduler.open();
@@ -703,7 +703,11 @@ export class Engine implements LogWriterListener {
     if (this.#cancelWake !== undefined && this.#wakeAtMonotonicMs <= atMs + 0.5) return;
     this.#cancelWake?.();
     this.#wakeAtMonotonicMs = atMs;
-    this.#cancelWake = this.clock.wakeAfter(Math.ceil(delayMs), () => this.#wake(), this.#options.keepAlive);
+    this.#cancelWake = this.clock.wakeAfter(
+      Math.ceil(delayMs),
+      () => this.logWriter.whileReadable(() => this.#wake()),
+      this.#options.keepAlive,
+    );
   }
 
   #checkIdle(): void {

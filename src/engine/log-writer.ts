@@ -90,6 +90,21 @@ export class LogWriter implements LogSink {
   open(log: Log, listener: LogWriterListener): void {
     this.#log = log;
     this.#listener = listener;
+    if (this.state.spill !== undefined) this.state.spill.onFailed = (error) => this.failed(error);
+  }
+
+  /**
+   * Runs `work`, which may read payloads and has no caller to throw to. If one is unreadable, `work` is abandoned, and so is all later work,
+   * since the state may be half changed. Returns whether it completed. `Spill.onFailed` then stops the engine.
+   */
+  whileReadable(work: () => void): boolean {
+    const { spill } = this.state;
+    try {
+      if (spill?.failure === undefined) work();
+    } catch (error) {
+      if (spill?.failure === undefined) throw error;
+    }
+    return spill?.failure === undefined;
   }
 
   /** Set once the log has failed or closed, and can no longer commit anything. */
@@ -133,7 +148,7 @@ export class LogWriter implements LogSink {
     if (this.#isFlushQueued) return;
     this.#isFlushQueued = true;
     queueMicrotask(() => {
-      this.#listener?.beforeFlush();
+      this.whileReadable(() => this.#listener?.beforeFlush());
       this.#isFlushQueued = false;
       this.#flush();
     });
@@ -243,7 +258,7 @@ export class LogWriter implements LogSink {
     try {
       // Never write an entry that replay would reject, including replay by an older cluster member.
       checkEntry(entry, "an entry proposed by this process", format);
-      unavailableError = this.#failure ?? this.#tryPropose(entry);
+      unavailableError = this.#failure ?? this.state.spill?.failure ?? this.#tryPropose(entry);
     } catch (cause) {
       if (isKronError(cause, "KRON_DATA_VERSION")) return cause;
       return new KronError("KRON_PAYLOAD_INVALID", `Cannot write this change to the log: ${messageOf(cause)}`, {
@@ -289,18 +304,26 @@ export class LogWriter implements LogSink {
   }
 
   committed(index: number, term: number, entry: Entry): void {
-    const settles = this.#inFlight.get(entry);
+    const settles = this.#inFlight.get(entry) ?? [];
     this.#inFlight.delete(entry);
     if (entry === this.#sampledEntry) {
       this.writeMs = this.#clock.monotonicMs() - this.#sampledSinceMs;
       this.#sampledEntry = undefined;
     }
-    const applied = apply(this.state, index, term, entry);
-    // Settle callers first, so that a timer has its callback by the time the scheduler looks at it.
-    if (settles !== undefined) {
-      for (let i = 0; i < settles.length; i++) settles[i]?.(applied.outcomes[i], undefined);
-    }
-    this.#listener?.applied(entry, applied);
+
+    let settledCount = 0;
+    const isApplied = this.whileReadable(() => {
+      const applied = apply(this.state, index, term, entry);
+      // Settle callers first, so that a timer has its callback by the time the scheduler looks at it.
+      for (; settledCount < settles.length; settledCount++)
+        settles[settledCount]?.(applied.outcomes[settledCount], undefined);
+      this.#listener?.applied(entry, applied);
+    });
+    if (isApplied) return;
+
+    const message = "The change was written, but Kron stopped before it could tell the result";
+    const error = new KronError("KRON_OUTCOME_UNKNOWN", message, { cause: this.state.spill?.failure });
+    for (const settle of settles.slice(settledCount)) settle?.(undefined, error);
   }
 
   settled(): void {
@@ -309,7 +332,7 @@ export class LogWriter implements LogSink {
       this.#listener?.writable(true);
     }
     this.#proposeRetries();
-    this.#listener?.settled();
+    this.whileReadable(() => this.#listener?.settled());
   }
 
   rejected(entries: readonly Entry[], error: KronError): void {

@@ -135,9 +135,13 @@ class BytePool {
 
   addValue(value: unknown): number {
     const { bytes, start, end } = packValue(value);
-    const at = this.reserve(end - start);
-    this.bytes.set(bytes.subarray(start, end), at);
-    return this.add(at + end - start);
+    return this.addEncoded(bytes.subarray(start, end));
+  }
+
+  addEncoded(bytes: Uint8Array): number {
+    const at = this.reserve(bytes.length);
+    this.bytes.set(bytes, at);
+    return this.add(at + bytes.length);
   }
 
   text(number: number): string {
@@ -345,6 +349,8 @@ export class OpenBlock {
     includesLarge: boolean,
   ): number {
     if (ownPayload !== null) return ownPayload === noPayload ? 0 : this.#values.addValue(ownPayload);
+    const encoded = includesLarge ? payloads.peekLarge(timerIndex) : undefined;
+    if (encoded !== undefined) return this.#values.addEncoded(encoded);
     if (payloads.hasLarge(timerIndex)) return includesLarge ? this.#values.addValue(payloads.get(timerIndex)) : 0;
     const end = payloads.copyInto(timerIndex, payloadView);
     return end === 0 ? 0 : this.#values.addShort(payloadView, end);

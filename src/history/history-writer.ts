@@ -14,7 +14,7 @@ import type { Series, Summary } from "./summary.ts";
 const compressionConcurrency = 3;
 /** Above this backlog, the engine waits for the history. See `HistorySource.catchingUp`. */
 export const maxLagBytes = 4 << 20;
-/** If the archive keeps failing until this much is buffered, we discard rows, with dead runs going last. */
+/** If the archive keeps failing until this much is in memory, we discard rows, with dead runs going last. */
 const maxWaitingBytes = 128 << 20;
 
 /** Writes the history for the process that holds the log. */
@@ -42,6 +42,10 @@ export class HistoryWriter implements CheckpointedHistory {
     history.recent.blockBytes = blockBytesFor(history.retention.bytes);
     history.recent.onBlockClosed = () => this.#wake();
     if (history.recent.waiting.length > 0) this.#wake();
+  }
+
+  get addedBytes(): number {
+    return this.#history.recent.closedBytes;
   }
 
   closeBlocks(): void {
@@ -179,9 +183,9 @@ export class HistoryWriter implements CheckpointedHistory {
 
   #limitMemory(cause: unknown): void {
     const { recent } = this.#history;
-    if (recent.waitingBytes <= maxWaitingBytes) return;
+    if (recent.residentBytes <= maxWaitingBytes) return;
     recent.remove(({ header }: Block) => header.series !== "dead");
-    if (recent.waitingBytes > maxWaitingBytes / 2) recent.remove(() => true);
+    if (recent.residentBytes > maxWaitingBytes / 2) recent.remove(() => true);
     this.#report({ kind: "history-lost", cause });
   }
 }

@@ -219,6 +219,8 @@ export class History implements HistorySource {
     for (const block of waiting.toReversed()) {
       const { header } = block;
       if (header.series !== series || header.firstSeq >= below) continue;
+      // It has moved to the archive since, along with all the older ones.
+      if (!recent.waiting.includes(block)) break;
       const terms = filter.terms.length > 0 ? termsOf(block.bytes, header) : undefined;
       const isCandidate = mayMatch(header, filter) && filter.terms.every((term) => terms?.includes(term));
       yield advancePast(header.firstSeq, header.minMs, isCandidate ? decodeBlockRows(block) : undefined);

@@ -1,15 +1,15 @@
-/** The history rows that exist only in memory: an open block per series, and the closed blocks that are waiting to be written. */
+/** The history rows that aren't in the archive yet: an open block per series, and the closed blocks that are waiting to be written. */
 
 import type { HistoryRow, HistorySink } from "../core/model/history.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { State } from "../core/state/state.ts";
-import { type Block, deflateBlockSync, minBlockBytes, OpenBlock, trustedBlock } from "./block.ts";
+import { type Block, minBlockBytes, OpenBlock, trustedBlock } from "./block.ts";
 import { type Series, seriesNames } from "./summary.ts";
 
 /** A timer that runs more often than this belongs to the `busy` series. */
 const busyIntervalMs = 30 * 60_000;
-/** Above this backlog, new blocks are compressed synchronously. Replay produces them faster than the thread pool can compress them. */
-const maxUncompressedBytes = 8 << 20;
+/** Waiting blocks beyond this are spilled. Nothing writes them during a replay or an offline change, and they include payloads. */
+const maxResidentBytes = 8 << 20;
 
 /** Receives a state's new history rows. */
 export class RecentBlocks implements HistorySink {
@@ -22,6 +22,11 @@ export class RecentBlocks implements HistorySink {
   blockBytes = minBlockBytes;
   /** The earliest finish time of any row added so far. */
   oldestMs = Number.POSITIVE_INFINITY;
+  /** The total size of the blocks closed so far. */
+  closedBytes = 0;
+  /** The size of the waiting blocks that are in memory. */
+  residentBytes = 0;
+  readonly #spillHandles = new Map<Block, number>();
   readonly #open: { [Name in Series]?: OpenBlock } = {};
   /** The sequence number of the last row in a closed block, per series. */
   readonly #lastClosedSeqs: { [Name in Series]?: number } = {};
@@ -40,7 +45,7 @@ export class RecentBlocks implements HistorySink {
     return recent;
   }
 
-  /** Oldest first. The array is replaced, not mutated, on every change. */
+  /** Oldest first. The array is replaced, not mutated, on every change. A block's bytes can only be read while it's waiting. */
   get waiting(): readonly Block[] {
     return this.#waiting;
   }
@@ -73,8 +78,16 @@ export class RecentBlocks implements HistorySink {
 
   /** Removes waiting blocks that have been written or discarded. */
   remove(shouldRemove: (block: Block) => boolean): void {
-    this.#waiting = this.#waiting.filter((block) => !shouldRemove(block));
-    this.#waitingBytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    const removed = new Set(this.#waiting.filter(shouldRemove));
+    this.#waiting = this.#waiting.filter((block) => !removed.has(block));
+
+    for (const block of removed) {
+      const handle = this.#spillHandles.get(block);
+      this.#spillHandles.delete(block);
+      this.#waitingBytes -= block.header.bytes;
+      if (handle === undefined) this.residentBytes -= block.header.bytes;
+      else this.state.spill?.free(handle);
+    }
   }
 
   #openBlock(series: Series): OpenBlock {
@@ -86,12 +99,32 @@ export class RecentBlocks implements HistorySink {
   #close(series: Series): void {
     const bytes = this.#open[series]?.close();
     if (bytes === undefined) return;
-    const block =
-      this.#waitingBytes > maxUncompressedBytes ? deflateBlockSync(trustedBlock(bytes)) : trustedBlock(bytes);
+
+    const block = this.#store(trustedBlock(bytes));
     this.#lastClosedSeqs[series] = block.header.lastSeq;
     this.#waiting = [...this.#waiting, block];
-    this.#waitingBytes += block.bytes.length;
+    this.#waitingBytes += bytes.length;
+    this.closedBytes += bytes.length;
     this.onBlockClosed();
+  }
+
+  /** Returns `block`, or a stand-in that reads it from the spill. */
+  #store(block: Block): Block {
+    const { spill } = this.state;
+    const handle = this.residentBytes > maxResidentBytes ? spill?.write(block.bytes) : undefined;
+    if (spill === undefined || handle === undefined) {
+      this.residentBytes += block.bytes.length;
+      return block;
+    }
+
+    const spilled = {
+      header: block.header,
+      get bytes() {
+        return Buffer.from(spill.read(handle));
+      },
+    };
+    this.#spillHandles.set(spilled, handle);
+    return spilled;
   }
 }
 

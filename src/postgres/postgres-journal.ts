@@ -103,7 +103,9 @@ export class PostgresJournal implements RuntimeJournal {
     const leaderTerm = await table.acquire(exitedEpoch, address);
     if (leaderTerm === undefined) throw storeLockedError();
     const lease = new LeaderLease(table, clock, leaderTerm.epoch, acquiredAtMs);
+    let followed: StandbyState | undefined;
     const abandon = async (): Promise<void> => {
+      followed?.state.close();
       // If this process was suspended in the meantime, the failure came from reading the next leader's entries and snapshots.
       const isSuperseded = await table.head().then(
         ({ epoch }) => epoch !== leaderTerm.epoch,
@@ -119,7 +121,9 @@ export class PostgresJournal implements RuntimeJournal {
         for (const pathOf of [snapshotPath, olderSnapshotPath]) removeIfExists(disk, pathOf(directory, kind));
       }
       const newest = await findSnapshot(table);
-      const standbyState = await usableStandbyState(table, await standby?.finish(), newest, disk);
+      followed = await standby?.finish();
+      const standbyState = await usableStandbyState(table, followed, newest, disk);
+      if (standbyState === undefined) followed?.state.close();
       const storedSnapshot = standbyState === undefined ? newest : standbyState.storedSnapshot;
       if (storedSnapshot !== undefined) {
         const path = snapshotPath(directory, storedSnapshot.kind);
@@ -218,6 +222,11 @@ export class PostgresJournal implements RuntimeJournal {
     const skipped = numbersToSkip(leaderTerm, engine.data.recordCount);
     snapshots.recordSkipped(skipped);
     engine.open({ log, runtimeId, skipped, notLeaderError });
+
+    // Step down instead of failing, since the next leader loads the state afresh, even if that's this process.
+    const { spill } = engine.data;
+    if (spill !== undefined) spill.onFailed = (error) => this.lease.lose(error.message);
+
     if (this.lease.lost === undefined) lead();
   }
 

@@ -4,14 +4,14 @@ import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { apply } from "../core/apply/apply.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
-import { State } from "../core/state/state.ts";
+import type { State } from "../core/state/state.ts";
 import { History, type HistoryDeps } from "../history/history.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
 import { nodeDisk as disk } from "../journal/fs/node-disk.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { snapshotPath } from "../snapshot/backends/snapshot-files.ts";
-import { type LoadedSnapshot, readSnapshot } from "../snapshot/read-snapshot.ts";
+import { closeSnapshot, emptySnapshot, type LoadedSnapshot, readSnapshot } from "../snapshot/read-snapshot.ts";
 import { systemClock } from "../system/system.ts";
 import { type Query, throwStoreError } from "./database.ts";
 import type { StoreNode } from "./store-node.ts";
@@ -23,7 +23,7 @@ import { downloadSnapshot, findSnapshot } from "./tables/snapshots.ts";
 /** The store as of its last entry. */
 export interface StoreReadResult {
   readonly state: State;
-  /** The snapshot that the replay started from. The caller closes its file. */
+  /** The snapshot that the replay started from. The caller must close it. */
   readonly snapshot: LoadedSnapshot;
   /** Where that file was downloaded to. It's deleted when the node is closed. */
   readonly snapshotDir: string;
@@ -43,7 +43,7 @@ export async function readStoreState(node: StoreNode, createReplay = replayWithH
     const storedSnapshot = await findSnapshot(table, query);
     const firstIndex = (storedSnapshot?.seq ?? 0) + 1;
     const snapshotDir = mkdtempSync(join(node.directory, "snapshot-"));
-    let snapshot: LoadedSnapshot = { state: new State(), file: undefined, cause: undefined };
+    let snapshot: LoadedSnapshot = emptySnapshot();
     if (storedSnapshot !== undefined) {
       await downloadSnapshot(table, storedSnapshot, disk, snapshotPath(snapshotDir, storedSnapshot.kind), query);
       const context = { directory: snapshotDir, disk, clock: systemClock() };
@@ -57,7 +57,7 @@ export async function readStoreState(node: StoreNode, createReplay = replayWithH
       const journalResult = { verdict: { kind: "clean" }, skipped: undefined, uuid, ...range, ...size } as const;
       return { state, snapshot, snapshotDir, journalResult, hasLeader };
     } catch (error) {
-      await snapshot.file?.backend.close();
+      await closeSnapshot(snapshot);
       throw error;
     }
   });

@@ -9,13 +9,14 @@
 import { join } from "node:path";
 import { apply } from "../core/apply/apply.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
-import { defaultStateLimits, State } from "../core/state/state.ts";
+import { defaultStateLimits, type State } from "../core/state/state.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
 import { ignoreErrors, removeIfExists } from "../journal/fs/files.ts";
 import { nodeDisk as disk } from "../journal/fs/node-disk.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { openBackend } from "../snapshot/backends/open-backend.ts";
 import { loadState } from "../snapshot/choose-snapshot.ts";
+import { createState } from "../snapshot/spill-files.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
 import { readLastSeqs } from "./tables/history-table.ts";
 import type { LogTable } from "./tables/log-table.ts";
@@ -92,7 +93,7 @@ export class Standby {
     return hasOtherStandby ? headStartMs : 0;
   }
 
-  /** Stops following the log. Resolves to the state so far if this process is the standby. */
+  /** Stops following the log. Resolves to the state so far if this process is the standby. The caller must close it. */
   async finish(): Promise<StandbyState | undefined> {
     this.#following?.abort.abort();
     return this.#following?.result;
@@ -126,13 +127,29 @@ export class Standby {
   }
 
   async #follow(signal: AbortSignal): Promise<StandbyState | undefined> {
-    const { table, id, clock } = this.#deps;
+    const { table, id } = this.#deps;
     if (!(await this.#replaceStandby("", id))) {
       this.#hasOtherStandby = true;
       return undefined;
     }
     const storedSnapshot = await findSnapshot(table);
     const state = await this.#load(storedSnapshot);
+    let result: StandbyState | undefined;
+    try {
+      result = await this.#applyEntries(state, storedSnapshot, signal);
+      return result;
+    } finally {
+      if (result === undefined) state.close();
+    }
+  }
+
+  /** Follows the log until `signal` is aborted. Resolves to undefined if the state is no longer needed. */
+  async #applyEntries(
+    state: State,
+    storedSnapshot: StoredSnapshot | undefined,
+    signal: AbortSignal,
+  ): Promise<StandbyState | undefined> {
+    const { table, clock } = this.#deps;
     const recent = RecentBlocks.of(state);
     const onEntry: OnEntry = (index, term, entry) => apply(state, index, term, checkEntry(entry, `index ${index}`));
     const shouldContinue = (): boolean => !this.#isClosed;
@@ -142,6 +159,7 @@ export class Standby {
       from = cursor;
       bytes += bytesRead;
       await sleep(clock, pollMs, signal);
+      if (this.#isClosed || state.spill?.failure !== undefined) return undefined;
       if (signal.aborted) return { storedSnapshot, path: this.#path, state, cursor, bytes };
       if (!(await this.#isStandby())) return undefined;
       if (recent.waiting.length === 0) continue;
@@ -153,16 +171,13 @@ export class Standby {
 
   async #load(storedSnapshot: StoredSnapshot | undefined): Promise<State> {
     const { table, clock } = this.#deps;
-    if (storedSnapshot === undefined) return new State();
+    if (storedSnapshot === undefined) return createState();
     removeIfExists(disk, this.#path);
     await downloadSnapshot(table, storedSnapshot, disk, this.#path);
     const backend = await openBackend(this.#path, storedSnapshot.kind, { disk, clock });
     try {
-      return loadState(backend, defaultStateLimits, {
-        uuid: undefined,
-        firstIndex: storedSnapshot.seq + 1,
-        hasSegments: true,
-      }).state;
+      const journal = { uuid: undefined, firstIndex: storedSnapshot.seq + 1, hasSegments: true };
+      return (await loadState(backend, defaultStateLimits, journal)).state;
     } finally {
       await backend.close();
     }

@@ -13,7 +13,7 @@
 import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import type { Socket } from "node:net";
-import { hostname, tmpdir } from "node:os";
+import { hostname } from "node:os";
 import { dirname, join, sep } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
 import { formatAddress, type NetworkAddress } from "../core/options/option-parser.ts";
@@ -26,6 +26,7 @@ import { ignoreErrors } from "../journal/fs/files.ts";
 import { identifyProcess, isStillRunning, readBootId } from "../journal/fs/lock.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { scratchDirectory } from "../system/disk-space.ts";
 import { randomId } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
 import { Database, requirePrimarySql, type ThreadConnection, throwStoreError } from "./database.ts";
@@ -491,20 +492,20 @@ function createDirectory(): string {
   const { pid, startTicks } = identifyProcess(process.pid);
   ignoreErrors(removeAbandoned);
   try {
-    return mkdtempSync(join(tmpdir(), `${directoryPrefix}${pid}-${startTicks}-`));
+    return mkdtempSync(join(scratchDirectory(), `${directoryPrefix}${pid}-${startTicks}-`));
   } catch (cause) {
-    const message = `Cannot write to the temp directory ${tmpdir()}: ${codeOf(cause)}`;
+    const message = `Cannot write to the temp directory ${scratchDirectory()}: ${codeOf(cause)}`;
     const hint =
-      "Mount a writable volume there, such as a tmpfs or an emptyDir, or point TMPDIR somewhere else. It doesn't need to be persistent";
+      "Mount a writable volume there, such as an emptyDir, or point TMPDIR somewhere else. It doesn't need to be persistent";
     throw new KronError("KRON_DIR_UNUSABLE", message, { cause, hint });
   }
 }
 
 function removeAbandoned(): void {
-  for (const name of readdirSync(tmpdir())) {
+  for (const name of readdirSync(scratchDirectory())) {
     if (!name.startsWith(directoryPrefix)) continue;
     const [pid, startTicks] = name.slice(directoryPrefix.length).split("-").map(Number);
     if (pid === undefined || startTicks === undefined || isStillRunning({ pid, startTicks })) continue;
-    ignoreErrors(() => rmSync(join(tmpdir(), name), { recursive: true, force: true }));
+    ignoreErrors(() => rmSync(join(scratchDirectory(), name), { recursive: true, force: true }));
   }
 }

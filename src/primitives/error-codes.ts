@@ -222,10 +222,11 @@ export const ERROR_CODES = {
    */
   KRON_JOURNAL_CORRUPT: "acknowledged data in the journal is damaged",
   /**
-   * - **When**: The disk returned an error from fsync. Kron enters the `failed` state, rejects all changes, and emits an `error` event.
+   * - **When**: The disk returned an error from fsync, or couldn't read back a waiting payload. Kron enters the `failed` state, rejects all
+   *   changes, and emits an `error` event.
    * - **What to do**: Check the disk and the system log, then restart. Synced changes are safe.
    */
-  KRON_JOURNAL_FAILED: "a sync to disk failed, so Kron has stopped",
+  KRON_JOURNAL_FAILED: "the disk failed, so Kron has stopped",
   /**
    * - **When**: A `task` attempt fails because its worker crashed, hung, or lost its connection. The run is retried if its retry policy
    *   allows it. When the worker notices, it aborts the handler's `signal` with this code.

@@ -6,7 +6,7 @@
 
 import { encodeDefinition } from "../core/model/definition-codec.ts";
 import type { Run } from "../core/model/run.ts";
-import { type FrozenChanges, timersPerPage } from "../core/state/changes.ts";
+import type { Capture, FrozenChanges } from "../core/state/changes.ts";
 import type { DefinitionChanges } from "../core/state/definition-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packCopy } from "../journal/format/codec.ts";
@@ -32,6 +32,8 @@ const pageBytes = 4_096;
 
 /** The part of the history that checkpoints use. Its rows can be rebuilt from the journal only until their entries are dropped. */
 export interface CheckpointedHistory {
+  /** The size of the rows added since the snapshot was loaded. A replay has to rebuild those since the last checkpoint. Default: 0. */
+  readonly addedBytes?: number;
   /** Called at the checkpoint's index, so that recovery can truncate the history to that point. */
   closeBlocks(): void;
   /** Resolves once the first `count` rows are durable. */
@@ -107,12 +109,10 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
 function freeze(context: CheckpointContext, serial: number, pages: PageWriter): FrozenState {
   const { state, uuid, clock } = context;
   const { timers, definitions, runs } = state;
+  if (state.spill?.failure !== undefined) throw state.spill.failure;
+
   const auxiliary = freezeAuxiliaryState(state);
-  const changes = state.changes.freeze(
-    (page) => pages.write(page),
-    (run) => pages.capture(run),
-  );
-  pages.begin(changes);
+  const changes = state.changes.freeze(pages);
   context.history?.closeBlocks();
   const meta: SnapshotMeta = {
     format: state.format,
@@ -175,21 +175,29 @@ async function writePages(
 ): Promise<void> {
   progress?.begin("writing the snapshot", "pages", changes.pages.length);
   for (const page of changes.pages) {
-    if (state.changes.isFrozen(page)) pages.write(page);
+    if (state.changes.release(page)) pages.page(page);
     pages.throwIfFailed();
     progress?.add(1, "pages");
     if (slice.spend(pageBytes)) await slice.next();
   }
+
+  for (const timerIndex of changes.largePayloads) {
+    if (state.changes.releaseLargePayload(timerIndex)) pages.largePayload(timerIndex);
+    pages.throwIfFailed();
+    if (slice.spend(keyBytes + state.timers.payloads.bytesOf(timerIndex))) await slice.next();
+  }
 }
 
-/** Writes each frozen page once: either when the checkpoint reaches it, or just before `apply` changes it. */
-class PageWriter {
+/**
+ * Writes each frozen page and payload once: either when the checkpoint reaches it, or just before `apply` changes it. Errors are deferred to
+ * `throwIfFailed`, because throwing would abort `apply`.
+ */
+class PageWriter implements Capture {
   readonly #state: State;
   readonly #batch: SnapshotBatch;
   readonly #bytes = new ByteWriter();
   readonly #encoder: PageEncoder;
   readonly backlogs: RunBacklogs;
-  #largePayloads: ReadonlySet<number> = new Set();
   #failure: unknown;
 
   constructor(state: State, batch: SnapshotBatch, backlogs: RunBacklogs) {
@@ -199,28 +207,26 @@ class PageWriter {
     this.#encoder = new PageEncoder(state, this.#bytes, backlogs);
   }
 
-  /** Must be called before the first page is written. */
-  begin(changes: FrozenChanges): void {
-    this.#largePayloads = changes.largePayloads;
+  page(page: number): void {
+    this.#try(() => {
+      this.#bytes.clear();
+      this.#encoder.encode(page);
+      const bytes = this.#bytes.bytes();
+      if (!this.backlogs.deferPage(page, bytes)) this.#batch.put(pageKeyOf(page), bytes);
+    });
   }
 
-  /** Writes a frozen page. Errors are deferred to `throwIfFailed`, because throwing here would abort `apply`. */
-  write(page: number): void {
-    try {
-      this.#write(page);
-    } catch (error) {
-      this.#failure ??= error;
-    }
-    this.#state.changes.release(page);
+  largePayload(timerIndex: number): void {
+    this.#try(() => {
+      const { payloads } = this.#state.timers;
+      const key = payloadKeyOf(timerIndex);
+      if (!payloads.hasLarge(timerIndex)) this.#batch.remove(key);
+      else this.#batch.put(key, payloads.peekLarge(timerIndex) ?? packCopy(payloads.get(timerIndex)));
+    });
   }
 
-  /** Call before a run changes. Errors are deferred to `throwIfFailed`. */
-  capture(run: Run): void {
-    try {
-      this.backlogs.capture(run);
-    } catch (error) {
-      this.#failure ??= error;
-    }
+  run(run: Run): void {
+    this.#try(() => this.backlogs.capture(run));
   }
 
   /** Throws the first deferred error, if any. */
@@ -228,19 +234,11 @@ class PageWriter {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  #write(page: number): void {
-    const large = new Set<number>();
-    this.#bytes.clear();
-    this.#encoder.encode(page, (timerIndex, bytes) => {
-      large.add(timerIndex);
-      // An unchanged payload is already in the snapshot.
-      if (this.#largePayloads.has(timerIndex)) this.#batch.put(payloadKeyOf(timerIndex), bytes);
-    });
-    const bytes = this.#bytes.bytes();
-    if (!this.backlogs.deferPage(page, bytes)) this.#batch.put(pageKeyOf(page), bytes);
-    const end = Math.min((page + 1) * timersPerPage, this.#state.timers.indexCount);
-    for (let timerIndex = page * timersPerPage; timerIndex < end; timerIndex++) {
-      if (this.#largePayloads.has(timerIndex) && !large.has(timerIndex)) this.#batch.remove(payloadKeyOf(timerIndex));
+  #try(write: () => void): void {
+    try {
+      write();
+    } catch (error) {
+      this.#failure ??= error;
     }
   }
 }

@@ -1,7 +1,7 @@
 /** Chooses which snapshot generation to load, using `sourceTable`. Startup and read-only commands share these rules. */
 
 import { rejectNewerVersion } from "../core/model/record-shape.ts";
-import { State, type StateLimits } from "../core/state/state.ts";
+import type { State, StateLimits } from "../core/state/state.ts";
 import type { Base, Damage } from "../journal/format/base.ts";
 import { readJournal } from "../journal/reader.ts";
 import { decide, type FactsOf, sourceTable } from "../journal/recovery-table.ts";
@@ -10,6 +10,7 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { backendKinds } from "./backends/snapshot-files.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { loadSnapshot, readMeta } from "./load.ts";
+import { createState, type SpillOptions } from "./spill-files.ts";
 
 /** A summary of the journal in the snapshot's directory. */
 export interface JournalSummary {
@@ -145,23 +146,30 @@ export function isSnapshotCorrupt(error: unknown): boolean {
 }
 
 /**
- * Loads the snapshot's state. Throws `KRON_SNAPSHOT_CORRUPT` if it's damaged, or if it's empty but the journal's first entries have been
- * dropped. Also throws `KRON_SNAPSHOT_FOREIGN` if it belongs to another journal, and `KRON_DATA_VERSION`.
+ * Loads the snapshot's state, which the caller must close. Rejects with `KRON_SNAPSHOT_CORRUPT` if it's damaged, or if it's empty but the
+ * journal's first entries have been dropped, with `KRON_SNAPSHOT_FOREIGN` if it belongs to another journal, or with `KRON_DATA_VERSION`.
  */
-export function loadState(
+export async function loadState(
   backend: SnapshotBackend | undefined,
   limits: StateLimits | undefined,
   journal: JournalSummary,
-): LoadedState {
-  const state = journal.state ?? new State(limits);
+  spill?: SpillOptions,
+): Promise<LoadedState> {
+  const state = journal.state ?? createState(limits, spill);
   const meta = backend === undefined ? undefined : readMeta(backend);
   if (backend === undefined || meta === undefined) {
     if (journal.firstIndex > 1) throw missingSnapshotError(journal.firstIndex - 1);
     return { state, meta: undefined };
   }
+
   checkJournalId(meta, journal);
-  if (journal.state === undefined) loadSnapshot(backend, meta, state);
-  return { state, meta };
+  try {
+    if (journal.state === undefined) await loadSnapshot(backend, meta, state);
+    return { state, meta };
+  } catch (error) {
+    state.close();
+    throw error;
+  }
 }
 
 /** Whether the journal continues from a snapshot. It doesn't if the segments in between have been dropped. */

@@ -20,6 +20,10 @@ export type SnapshotNotice =
       readonly cause: unknown;
       readonly rebuiltFrom: "older-snapshot" | "journal";
     }
+  /** Payloads can't be moved to disk, so they stay in memory. Not reported again until a write has succeeded. */
+  | { readonly kind: "spill-failed"; readonly cause: unknown }
+  /** Payloads are being moved to a directory that's in memory itself. Reported once. */
+  | { readonly kind: "spill-in-memory"; readonly directory: string }
   /** A history block is damaged, so its rows are omitted. Reported once. */
   | { readonly kind: "history-damaged"; readonly series: string; readonly firstSeq: number }
   /** History rows were discarded because they couldn't be written for so long that they used too much memory. */

@@ -65,7 +65,7 @@ export function findUsableOlderSnapshot(
   });
 }
 
-/** Loads the state from an inspected file. See `loadState` for errors. */
+/** Loads the state from an inspected file. The caller must close it. See `loadState` for errors. */
 export async function loadInspected(
   { path, kind }: InspectedSnapshot,
   context: ReadSnapshotOptions,
@@ -73,7 +73,7 @@ export async function loadInspected(
 ): Promise<{ readonly state: State; readonly meta: SnapshotMeta | undefined }> {
   const backend = await openForReading(path, kind, context);
   try {
-    return loadState(backend, context.limits, journal);
+    return await loadState(backend, context.limits, journal);
   } finally {
     await backend.close();
   }
@@ -92,11 +92,12 @@ async function inspectFile(
 ): Promise<InspectedSnapshot> {
   const file = { path, kind, generation, fileBytes: context.disk.stat(path)?.bytes ?? 0 };
   let meta: SnapshotMeta | undefined;
+  let state: State | undefined;
   let backend: SnapshotBackend | undefined;
   try {
     backend = await openForReading(path, kind, context);
     meta = readMeta(backend);
-    const { state } = loadState(backend, context.limits, journal);
+    ({ state } = await loadState(backend, context.limits, journal));
     if (meta === undefined) return { ...file, error: undefined, meta, digest: undefined };
     const verified = { values: 0, bytes: 0 };
     backend.visit(allKeys, (key, value) => {
@@ -109,6 +110,7 @@ async function inspectFile(
     if (!isSnapshotCorrupt(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
     return { ...file, error, meta, digest: undefined };
   } finally {
+    state?.close();
     await backend?.close();
   }
 }

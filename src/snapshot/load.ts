@@ -6,15 +6,18 @@ import { timersPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";
 import { unpackValue } from "../journal/format/codec.ts";
 import type { SnapshotBackend } from "../ports.ts";
+import { systemClock } from "../system/system.ts";
+import { TimeSlice } from "../system/time-slice.ts";
+import { visitInSlices } from "./backends/snapshot-files.ts";
 import { loadTombstones, restoreAuxiliaryState } from "./codec/auxiliary-codec.ts";
 import { ByteReader } from "./codec/byte-codec.ts";
 import {
   auxiliaryStateKey,
   definitionsAndPages,
   isDefinitionKey,
+  keyRangeOf,
   metaKey,
   numberOfKey,
-  payloadKeyOf,
 } from "./codec/keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./codec/meta.ts";
 import { PageDecoder, restorePayload } from "./codec/page-codec.ts";
@@ -27,10 +30,11 @@ export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
 }
 
 /**
- * Loads the snapshot described by `meta` into a fresh `state`. Throws `KRON_SNAPSHOT_CORRUPT`, or an error from decoding a definition.
- * After a failure, the state is unusable.
+ * Loads the snapshot described by `meta` into a fresh `state`, in time slices. Rejects with `KRON_SNAPSHOT_CORRUPT`, or an error from
+ * decoding a definition. After a failure, the state is unusable.
  */
-export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): void {
+export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): Promise<void> {
+  const slice = new TimeSlice(systemClock());
   // The format determines how the rest is decoded.
   state.format = meta.format;
 
@@ -43,20 +47,19 @@ export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state
     run: (run) => runs.push(run),
   });
   let page = 0;
-  backend.visit(definitionsAndPages, (key, value) => {
+  await visitInSlices(backend, definitionsAndPages, slice, (key, value) => {
     if (isDefinitionKey(key)) {
       state.definitions.restore(numberOfKey(key), decodeDefinition(unpackValue(value, 0, value.length)));
-      return true;
+      return;
     }
     if (numberOfKey(key) !== page || state.timers.indexCount !== page * timersPerPage)
       throw incompleteSnapshotError(`page ${page}`);
     pages.decode(page, new ByteReader(value, `page ${page}`));
     page += 1;
-    return true;
   });
   if (!state.timers.linkRestored()) throw incompleteSnapshotError("a unique ID for every timer");
   if (state.definitions.size !== meta.definitionCount) throw incompleteSnapshotError("a definition");
-  for (const timerIndex of largePayloadIndexes) loadPayload(backend, state, timerIndex);
+  await loadPayloads(backend, state, largePayloadIndexes, slice);
   for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
     state.evictable.add(timerIndex, evictableSince);
   restoreAuxiliaryState(state, meta, backend.get(auxiliaryStateKey));
@@ -77,10 +80,24 @@ function addRun(state: State, run: Run): void {
   worker.runningCount += 1;
 }
 
-function loadPayload(backend: SnapshotBackend, state: State, timerIndex: number): void {
-  const bytes = backend.get(payloadKeyOf(timerIndex));
-  if (bytes === undefined) throw incompleteSnapshotError(`the payload for timer index ${timerIndex}`);
-  restorePayload(state, timerIndex, unpackValue(bytes, 0, bytes.length), true);
+/** `timerIndexes` must be in ascending order, like the keys. */
+async function loadPayloads(
+  backend: SnapshotBackend,
+  state: State,
+  timerIndexes: readonly number[],
+  slice: TimeSlice,
+): Promise<void> {
+  let count = 0;
+  await visitInSlices(backend, keyRangeOf("payload"), slice, (key, value) => {
+    const timerIndex = numberOfKey(key);
+    if (timerIndex !== timerIndexes[count]) return;
+
+    if (!state.timers.payloads.restoreLarge(timerIndex, value))
+      restorePayload(state, timerIndex, unpackValue(value, 0, value.length), true);
+    count += 1;
+  });
+
+  if (count < timerIndexes.length) throw incompleteSnapshotError(`the payload for timer index ${timerIndexes[count]}`);
 }
 
 function restoreDefinitionRefCounts(state: State): void {

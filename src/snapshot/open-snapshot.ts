@@ -39,6 +39,9 @@ export interface OpenedSnapshot {
   readonly members: Uint8Array | undefined;
   readonly index: number;
   readonly recordCount: number;
+  readonly writtenAtMs?: number;
+  /** Closes the backend and the state. */
+  close(): Promise<void>;
 }
 
 /**
@@ -53,12 +56,12 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalSum
     disk,
     newest: async () => {
       const opened = await open(context, journal);
-      return { opened, base: opened.base, close: () => opened.backend.close() };
+      return { opened, base: opened.base, close: opened.close };
     },
     older: async (kind: SnapshotBackend["kind"]) => {
-      const { baseOf, readOlder } = await loadSnapshotReader();
-      const older = await readOlder({ directory, disk, clock, limits }, kind, journal);
-      await older?.file?.backend.close();
+      const { baseOf, closeSnapshot, readOlder } = await loadSnapshotReader();
+      const older = await readOlder({ directory, disk, clock, limits, spill: context }, kind, journal);
+      await closeSnapshot(older);
       return older && { opened: kind, base: baseOf(older), close: () => undefined };
     },
   };
@@ -93,7 +96,7 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });
   try {
-    return toOpenedSnapshot(backend, loadState(backend, limits, journal));
+    return toOpenedSnapshot(backend, await loadState(backend, limits, journal, context));
   } catch (error) {
     await backend.close();
     throw error;
@@ -101,10 +104,12 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
 }
 
 function toOpenedSnapshot(backend: SnapshotBackend, { state, meta }: LoadedState): OpenedSnapshot {
+  const close = (): Promise<void> => backend.close().finally(() => state.close());
   if (meta === undefined)
-    return { backend, state, base: undefined, serial: 0, members: undefined, index: 0, recordCount: 0 };
-  const { appliedIndex: index, appliedTerm: term, uuid, serial, recordCount, members } = meta;
-  return { backend, state, base: { index, term, uuid }, serial, members, index, recordCount };
+    return { backend, state, base: undefined, serial: 0, members: undefined, index: 0, recordCount: 0, close };
+
+  const { appliedIndex: index, appliedTerm: term, uuid, serial, recordCount, members, writtenAtMs } = meta;
+  return { backend, state, base: { index, term, uuid }, serial, members, index, recordCount, writtenAtMs, close };
 }
 
 function quarantineNewest(context: SnapshotContext, cause: unknown, rebuiltFrom: "older-snapshot" | "journal"): void {

@@ -11,6 +11,7 @@ import { olderSnapshotPath } from "./backends/snapshot-files.ts";
 import { chooseGeneration, type Generation, isContinuedBy, type JournalSummary, loadState } from "./choose-snapshot.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
+import { createState, type SpillOptions } from "./spill-files.ts";
 
 /** Options for reading a snapshot. */
 export interface ReadSnapshotOptions {
@@ -19,6 +20,7 @@ export interface ReadSnapshotOptions {
   readonly clock: Clock;
   /** Defaults to `State`'s own limits. */
   readonly limits?: StateLimits | undefined;
+  readonly spill?: SpillOptions;
 }
 
 /** An open snapshot file and its metadata. */
@@ -28,11 +30,11 @@ export interface SnapshotFile {
   readonly meta: SnapshotMeta;
 }
 
-/** The result of `readSnapshot`. */
+/** The result of `readSnapshot`. The caller must pass it to `closeSnapshot`. */
 export interface LoadedSnapshot {
   /** Empty if there's no usable snapshot. */
   readonly state: State;
-  /** The file that the state came from. The caller must close its `backend`. */
+  /** The file that the state came from. */
   readonly file: SnapshotFile | undefined;
   /** Why the newest snapshot wasn't used. Undefined if it was, or if there's no snapshot at all. */
   readonly cause: unknown;
@@ -67,8 +69,19 @@ export async function readSnapshot(context: ReadSnapshotOptions, journal: Journa
   return { ...opened, cause: choice.cause };
 }
 
+/** Returns the starting point for a replay from entry 1. */
+export function emptySnapshot(): LoadedSnapshot {
+  return { state: createState(), file: undefined, cause: undefined };
+}
+
+/** Closes a snapshot's state and its file. */
+export async function closeSnapshot(snapshot: LoadedSnapshot | undefined): Promise<void> {
+  snapshot?.state.close();
+  await snapshot?.file?.backend.close();
+}
+
 function generationOf(opened: LoadedSnapshot): Generation<LoadedSnapshot> {
-  return { opened, base: baseOf(opened), close: () => opened.file?.backend.close() };
+  return { opened, base: baseOf(opened), close: () => closeSnapshot(opened) };
 }
 
 /** Returns the position that the journal continues from, or undefined if there's no snapshot. */
@@ -96,7 +109,7 @@ export async function readOlder(
   if (!context.disk.exists(path)) return undefined;
   const older = await load(await openForReading(path, kind, context), "older", context, journal);
   if (isContinuedBy(older.file?.meta, journal)) return older;
-  await older.file?.backend.close();
+  await closeSnapshot(older);
   return undefined;
 }
 
@@ -104,11 +117,11 @@ export async function readOlder(
 async function load(
   backend: SnapshotBackend | undefined,
   generation: SnapshotFile["generation"],
-  { limits }: ReadSnapshotOptions,
+  { limits, spill }: ReadSnapshotOptions,
   journal: JournalSummary,
 ): Promise<LoadedSnapshot> {
   try {
-    const { state, meta } = loadState(backend, limits, journal);
+    const { state, meta } = await loadState(backend, limits, journal, spill);
     if (backend !== undefined && meta !== undefined) {
       return { state, file: { backend, generation, meta }, cause: undefined };
     }

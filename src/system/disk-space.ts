@@ -1,6 +1,7 @@
-/** Free disk space. */
+/** Free disk space, and where to put large temporary files. */
 
 import { accessSync, constants, statfsSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { codeOf } from "../primitives/errors.ts";
 
 /** A file system's capacity, in bytes. */
@@ -19,6 +20,31 @@ export function diskSpace(directory: string): DiskSpace | undefined {
   } catch {
     // Some network file systems don't support this.
     return undefined;
+  }
+}
+
+/** Linux's numbers for tmpfs and ramfs. */
+const memoryFileSystems: readonly number[] = [0x01021994, 0x858458f6];
+
+/** Whether the files in `directory` are known to take memory rather than disk space. */
+export function isInMemory(directory: string): boolean {
+  try {
+    return process.platform === "linux" && memoryFileSystems.includes(statfsSync(directory).type);
+  } catch {
+    return false;
+  }
+}
+
+/** Returns the system's temp directory, or `/var/tmp` if `TMPDIR` isn't set and only the latter is on a disk. */
+export function scratchDirectory(): string {
+  const fallback = "/var/tmp";
+  if (process.env.TMPDIR || !isInMemory(tmpdir()) || isInMemory(fallback)) return tmpdir();
+
+  try {
+    accessSync(fallback, constants.W_OK);
+    return fallback;
+  } catch {
+    return tmpdir();
   }
 }
 

@@ -13,9 +13,11 @@ import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { type CheckpointContext, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
+import { createState } from "../../src/snapshot/spill-files.ts";
 import { fc } from "../support/fast-check.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
 import { Draw, RandomRecords } from "../support/random-records.ts";
+import { SimDisk } from "../support/sim-disk.ts";
 import { definitionOf, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 
@@ -38,7 +40,8 @@ function fastClock(nowMs = 1_000) {
 }
 
 class Fixture {
-  readonly state = new State(limits);
+  /** Spills every large payload. It's compared with states that spill none. */
+  readonly state = createState(limits, { budgetBytes: 0, disk: new SimDisk(), directory: "/data" });
   readonly store = new MemorySnapshots();
   readonly log: Entry[] = [];
   readonly digests: string[] = [digest(this.state)];
@@ -92,10 +95,10 @@ class Fixture {
     return await done;
   }
 
-  load(): State {
+  async load(): Promise<State> {
     const state = new State(limits);
     const meta = readMeta(this.store);
-    if (meta !== undefined) loadSnapshot(this.store, meta, state);
+    if (meta !== undefined) await loadSnapshot(this.store, meta, state);
     return state;
   }
 }
@@ -113,7 +116,7 @@ test("removes an unused definition that a failed checkpoint had already committe
   store.write = write;
   state.definitions.release(number);
   assert.ok(await fixture.checkpoint(() => undefined));
-  assert.is(fixture.load().definitions.size, 0);
+  assert.is((await fixture.load()).definitions.size, 0);
 });
 
 test("a snapshot matches the state at its index despite concurrent changes", async () => {
@@ -129,7 +132,7 @@ test("a snapshot matches the state at its index despite concurrent changes", asy
         fixture.store.failCommit = fault === 1;
         await fixture.checkpoint(() => fixture.step(draw));
         fixture.store.failAfter = Number.POSITIVE_INFINITY;
-        const loaded = fixture.load();
+        const loaded = await fixture.load();
         assert.equal(checkState(loaded), []);
         assert.is(digest(loaded), fixture.digests[loaded.appliedIndex]);
         // Replaying the remaining entries reaches the same state as the original.
@@ -158,7 +161,7 @@ test("a finished timer stays consistent in the snapshot when it's triggered mid-
   });
   assert.ok(isWritten);
   assert.not.ok(fixture.state.evictable.has(199));
-  assert.equal(checkState(fixture.load()), []);
+  assert.equal(checkState(await fixture.load()), []);
 });
 
 test("yields between a timer's runs, and saves each run as it was when the checkpoint started", async () => {
@@ -174,7 +177,7 @@ test("yields between a timer's runs, and saves each run as it was when the check
     if (run !== undefined) fixture.apply([3, [Kind.RUN_STARTED, run, 1]]);
   });
   assert.ok(isWritten && turns >= 300, `took ${turns} event loop iterations`);
-  const loaded = fixture.load();
+  const loaded = await fixture.load();
   assert.is(loaded.runs.size, 300);
   assert.is(digest(loaded), fixture.digests[loaded.appliedIndex]);
 });

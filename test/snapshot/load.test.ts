@@ -1,3 +1,4 @@
+import { rejects } from "node:assert/strict";
 import * as assert from "uvu/assert";
 import { maxTimerIdBytes } from "../../src/core/model/ids.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
@@ -62,18 +63,18 @@ async function storeOf(state: State): Promise<MemorySnapshots> {
   return store;
 }
 
-function load(store: MemorySnapshots): State {
+async function load(store: MemorySnapshots): Promise<State> {
   const state = new State({ maxEvictable: 1 });
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
-  loadSnapshot(store, meta, state);
+  await loadSnapshot(store, meta, state);
   return state;
 }
 
 test("round-trips timers, runs, payloads, and the next free timer index", async () => {
   const lab = createBusyLab();
   const store = await storeOf(lab.state);
-  const loaded = load(store);
+  const loaded = await load(store);
   assert.is(digest(loaded), digest(lab.state));
   assert.equal([...loaded.runs.values()].at(-2)?.failures?.[0]?.termination, "process-killed");
   assert.is([...loaded.runs.values()].at(-1)?.interruptions, 1);
@@ -89,7 +90,7 @@ test("round-trips a full request table whose keys hold the longest IDs", async (
   const { state } = createBusyLab();
   const id = "x".repeat(maxTimerIdBytes);
   for (let n = 0; n < 16_384; n++) state.requests.add(`schedule ${id}\n${n}`, { atMs: state.atMs, runs: [] });
-  assert.equal([...load(await storeOf(state)).requests.entries()], [...state.requests.entries()]);
+  assert.equal([...(await load(await storeOf(state))).requests.entries()], [...state.requests.entries()]);
 });
 
 test("round-trips cancelled, snoozed and reopenable runs", async () => {
@@ -109,10 +110,10 @@ test("round-trips cancelled, snoozed and reopenable runs", async () => {
   for (const record of changes) {
     assert.is.not(lab.do(record).kind, "rejected");
     await writeCheckpoint(contextOf(lab.state, store), 0);
-    assert.is(digest(load(store)), digest(lab.state));
+    assert.is(digest(await load(store)), digest(lab.state));
   }
-  assert.equal([...load(store).runs.values()], [...lab.state.runs.values()]);
-  assert.equal(load(store).runs.get(aborted.id)?.cancellation, { reason: "replaced", abort: true });
+  assert.equal([...(await load(store)).runs.values()], [...lab.state.runs.values()]);
+  assert.equal((await load(store)).runs.get(aborted.id)?.cancellation, { reason: "replaced", abort: true });
 });
 
 test("the next checkpoint relocates payloads that another process stored differently", async () => {
@@ -121,13 +122,13 @@ test("the next checkpoint relocates payloads that another process stored differe
   lab.create("grown", definitionOf(), 11_000, "small");
   const store = await storeOf(lab.state);
   await store.write(async (batch) => batch.put(payloadKeyOf(0), packCopy("small")));
-  const loaded = load(store);
+  const loaded = await load(store);
   assert.is(loaded.timers.payload(0), "small");
   restorePayload(loaded, 1, "y".repeat(5_000), false);
   await writeCheckpoint(contextOf(loaded, store), 0);
   assert.is(store.get(payloadKeyOf(0)), undefined);
-  assert.is(digest(load(store)), digest(loaded));
-  assert.is(load(store).changes.pageCount, 0);
+  assert.is(digest(await load(store)), digest(loaded));
+  assert.is((await load(store)).changes.pageCount, 0);
 });
 
 test("restores the clock history, including timers that ran early", async () => {
@@ -143,7 +144,7 @@ test("restores the clock history, including timers that ran early", async () => 
   lab.entry([Kind.CLOCK_DISTRUSTED, 7, 5_000_000]);
   lab.create("provisional", definitionOf(), 12_000);
   const store = await storeOf(lab.state);
-  const loaded = load(store);
+  const loaded = await load(store);
   assert.is(digest(loaded), digest(lab.state));
   assert.equal(loaded.clockHistory.spans, lab.state.clockHistory.spans);
   assert.equal(loaded.untrustedClock, lab.state.untrustedClock);
@@ -157,7 +158,7 @@ test("raising the format makes the next checkpoint rewrite every page", async ()
   lab.entry([Kind.FORMAT_RAISED, 2]);
   assert.is(lab.state.changes.pageCount, Math.ceil(lab.state.timers.indexCount / timersPerPage));
   await writeCheckpoint(contextOf(lab.state, store), 1);
-  assert.is(digest(load(store)), digest(lab.state));
+  assert.is(digest(await load(store)), digest(lab.state));
 
   lab.entry([Kind.FORMAT_RAISED, 2]);
   assert.is(lab.state.changes.pageCount, 0);
@@ -173,7 +174,7 @@ test("detects any missing value other than the metadata", async () => {
     if (key === "01") continue;
     const store = new MemorySnapshots();
     for (const [other, value] of intact.values) if (other !== key) store.values.set(other, value);
-    assert.throws(
+    await rejects(
       () => load(store),
       (error: unknown) => isKronError(error, "KRON_SNAPSHOT_CORRUPT"),
       key,
@@ -196,7 +197,7 @@ test("corrupted bytes either load or throw a KronError", async () => {
     value[random.int(0, value.length - 1)] = random.int(0, 255);
     store.values.set(key, value.subarray(0, cut));
     try {
-      load(store);
+      await load(store);
     } catch (error) {
       if (!isKronError(error)) throw error;
     }
@@ -228,20 +229,20 @@ test("rejects malformed pages", async () => {
   const store = await storeOf(new State());
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
-  const assertRejected = (page: readonly number[], message: RegExp): void => {
+  const assertRejected = async (page: readonly number[], message: RegExp): Promise<void> => {
     store.values.set("2000000000", Uint8Array.from(page));
-    assert.throws(
+    await rejects(
       () => loadSnapshot(store, { ...meta, timerIndexCount: 1 }, new State()),
       (error: unknown) => isKronError(error, "KRON_SNAPSHOT_CORRUPT") && message.test(error.message),
     );
   };
-  assertRejected([1, 0, 1, 2], /a free list entry/);
-  assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
-  assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
-  assertRejected([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
-  assertRejected([2], /unknown version/);
-  for (const flags of [2, 33]) assertRejected([1, flags], /unknown row type/);
-  assertRejected([1, 1, 0, 0, 0, 0, 0], /invalid length/);
+  await assertRejected([1, 0, 1, 2], /a free list entry/);
+  await assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
+  await assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
+  await assertRejected([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
+  await assertRejected([2], /unknown version/);
+  for (const flags of [2, 33]) await assertRejected([1, flags], /unknown row type/);
+  await assertRejected([1, 1, 0, 0, 0, 0, 0], /invalid length/);
 });
 
 test.run();

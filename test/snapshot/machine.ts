@@ -126,7 +126,7 @@ export class Machine implements LogSink {
       return new Machine(options, journal, snapshot, replayed, notices);
     } catch (error) {
       locked.abandon();
-      await snapshot?.backend.close();
+      await snapshot?.close();
       throw toOpenError(error, directory);
     }
   }
@@ -160,7 +160,7 @@ export class Machine implements LogSink {
 
   async close(): Promise<void> {
     await this.checkpointer.abandon();
-    await this.snapshot.backend.close();
+    await this.snapshot.close();
     await this.#tickUntil(this.journal.close());
   }
 

@@ -49,7 +49,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
       warnOfMissingTargets(context, state);
     });
   } finally {
-    await backup.store.close();
+    await backup.close();
   }
 }
 

@@ -14,6 +14,7 @@ import { HistoryTable } from "../../postgres/tables/history-table.ts";
 import { assert } from "../../primitives/assert.ts";
 import { messageOf } from "../../primitives/errors.ts";
 import { inspectSnapshots } from "../../snapshot/inspect-snapshots.ts";
+import { closeSnapshot } from "../../snapshot/read-snapshot.ts";
 import { systemClock } from "../../system/system.ts";
 import { systemZones } from "../../system/zone-source.ts";
 import { presenceOf } from "../presence.ts";
@@ -39,7 +40,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
       }
     };
   });
-  await snapshot.file?.backend.close();
+  await closeSnapshot(snapshot);
   assert(verifier !== undefined, "the log was replayed");
   const baseIndex = journalResult.firstIndex - 1;
   let start: StartupPrediction = {
@@ -86,8 +87,8 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
 
 async function countMissingRows(node: StoreNode): Promise<number> {
   const { state, snapshot } = await readStoreState(node);
-  await snapshot.file?.backend.close();
   const history = historyOfStore(node.table, { state, retention: unlimitedRetention, clock: systemClock() });
   await history.verify();
+  await closeSnapshot(snapshot);
   return history.missingRows;
 }

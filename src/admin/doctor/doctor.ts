@@ -14,7 +14,7 @@ import { rejectNewerVersion } from "../../core/model/record-shape.ts";
 import { findPending, type Pending } from "../../core/plan/pending.ts";
 import { distrustedUntilMs, formatUntrustedClockWarning, untrustedClockHint } from "../../core/state/clock-history.ts";
 import { digest } from "../../core/state/digest.ts";
-import { State } from "../../core/state/state.ts";
+import type { State } from "../../core/state/state.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { type HistoryInspection, inspectHistory } from "../../history/archive.ts";
 import { listHistory } from "../../history/history-files.ts";
@@ -44,6 +44,8 @@ import {
   loadInspected,
 } from "../../snapshot/inspect-snapshots.ts";
 import type { ReadSnapshotOptions } from "../../snapshot/read-snapshot.ts";
+import { closeSnapshot } from "../../snapshot/read-snapshot.ts";
+import { createState } from "../../snapshot/spill-files.ts";
 import { type DiskSpace, diskSpace } from "../../system/disk-space.ts";
 import { systemClock } from "../../system/system.ts";
 import { systemZones } from "../../system/zone-source.ts";
@@ -57,6 +59,7 @@ export const maxPendingListed = 100;
 
 /** Everything that `kron doctor` found. */
 export interface DoctorResult {
+  /** Already closed, since the report has no payloads. */
   readonly state: State;
   readonly runtime: RuntimePresence;
   readonly journalResult: JournalReadResult;
@@ -96,7 +99,11 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
     const origin = await loadReplayStart(readOptions, journalInfo, source);
     const setup = { origin, verifier: new LogVerifier(origin.state, recurrenceOf), report: new Report() };
     beginJournalProgress(progress, directory, disk, origin.base);
-    return { ...setup, ...replay(readOptions, setup.verifier, { base: origin.base, newest }, setup.report) };
+    try {
+      return { ...setup, ...replay(readOptions, setup.verifier, { base: origin.base, newest }, setup.report) };
+    } finally {
+      origin.state.close();
+    }
   };
   const [oldest, ...later] = replaySources(journalInfo, snapshots);
   let verified = await verifyFrom(oldest);
@@ -185,7 +192,7 @@ async function loadReplayStart(
   journalInfo: JournalInfo,
   snapshot: InspectedSnapshot | undefined,
 ): Promise<ReplayStart> {
-  if (snapshot === undefined) return { state: new State(), meta: undefined, base: emptyBase(journalInfo) };
+  if (snapshot === undefined) return { state: createState(), meta: undefined, base: emptyBase(journalInfo) };
   const { state, meta } = await loadInspected(snapshot, options, journalInfo);
   const base = meta === undefined ? undefined : { index: meta.appliedIndex, term: meta.appliedTerm, uuid: meta.uuid };
   return { state, meta, base };
@@ -276,9 +283,9 @@ function reportSkipped(skipped: SkippedDamage | undefined, isRedundancyLost: boo
 async function countMissingByReplay(directory: string, disk: Disk): Promise<number> {
   const clock = systemClock();
   const { state, snapshot } = await readDirectory(directory, disk, clock, { withHistory: true });
-  await snapshot.file?.backend.close();
   const history = historyOfFiles(directory, disk, { state, retention: unlimitedRetention, clock });
   await history.verify();
+  await closeSnapshot(snapshot);
   return history.missingRows;
 }
 

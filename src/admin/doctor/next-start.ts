@@ -6,7 +6,7 @@ import { hex, type JournalInfo, type SkippedDamage } from "../../journal/format/
 import { type JournalReadResult, readJournal } from "../../journal/reader.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import type { InspectedSnapshot } from "../../snapshot/inspect-snapshots.ts";
-import { baseOf, type ReadSnapshotOptions, readSnapshot } from "../../snapshot/read-snapshot.ts";
+import { baseOf, closeSnapshot, type ReadSnapshotOptions, readSnapshot } from "../../snapshot/read-snapshot.ts";
 
 /** The predicted outcome of the next startup. */
 export type StartupPrediction =
@@ -51,7 +51,7 @@ export async function predictStartup(
   const { directory, disk } = options;
   try {
     const snapshot = await readSnapshot(options, journalInfo);
-    await snapshot.file?.backend.close();
+    await closeSnapshot(snapshot);
     const base = baseOf(snapshot);
     const baseIndex = base?.index ?? 0;
     const journalResult =

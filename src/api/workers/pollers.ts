@@ -133,7 +133,7 @@ export class Pollers {
   #onJobsWaiting(task: string): void {
     if (!this.#waiters.has(task)) return;
     // Defer, because the engine is in the middle of an operation.
-    if (this.#signaledTasks.size === 0) queueMicrotask(() => this.#serve());
+    if (this.#signaledTasks.size === 0) queueMicrotask(() => this.#engine.logWriter.whileReadable(() => this.#serve()));
     this.#signaledTasks.add(task);
   }
 
@@ -202,7 +202,7 @@ export class Pollers {
 
   /** Called once the log has committed or rejected every claim. */
   #onClaimsSettled(poll: Poll, { runs, rejection, error }: ClaimBatchResult): void {
-    if (runs.length > 0) {
+    if (runs.length > 0 && error?.code !== "KRON_OUTCOME_UNKNOWN") {
       if (poll.signal.aborted) this.#release(runs);
       poll.resolve(poll.signal.aborted ? [] : runs.map((run) => createClaim(this.#engine, run)));
     } else if (rejection?.originalRuns !== undefined) {

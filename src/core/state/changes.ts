@@ -7,6 +7,8 @@
  *
  *     clean ──touch──▶ dirty ──freeze──▶ frozen ──release──▶ clean
  *                                          │ touch: captured first, and dirty again
+ *
+ * Large payloads go through the same states one by one, since a page's worth could be more than a hundred megabytes.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -20,19 +22,26 @@ const clean = 0;
 const dirty = 1;
 const frozen = 2;
 
-/** Writes a frozen page. Called just before the page changes, if it hasn't been written yet. */
-export type CapturePage = (page: number) => void;
+/** Writes frozen data that's about to change. It must not throw. */
+export interface Capture {
+  page(page: number): void;
+  largePayload?(timerIndex: number): void;
+  /** Called before any live run changes, after its page has been captured. */
+  run?(run: Run): void;
+}
 
-/** Called before a live run changes, after its page has been captured. */
-export type CaptureRun = (run: Run) => void;
+/** The changes that one checkpoint has to write. */
+export interface FrozenChanges {
+  readonly pages: readonly number[];
+  /** The timers whose large payloads were set or removed. */
+  readonly largePayloads: readonly number[];
+}
 
 /** Dirty marks for pages, and for data stored outside of them. */
 export class Changes {
-  readonly #marks = byteColumn();
-  #pages: number[] = [];
-  #largePayloads = new Set<number>();
-  #capture: CapturePage | undefined;
-  #captureRun: CaptureRun | undefined;
+  readonly #pages = new Marks();
+  readonly #largePayloads = new Marks();
+  #capture: Capture | undefined;
 
   /** Called before each change to a timer, so that data derived from it can be refreshed later. It must not read the state. */
   observer: ((timerIndex: number) => void) | undefined;
@@ -41,22 +50,23 @@ export class Changes {
   touch(timerIndex: number, run?: Run): void {
     this.#touchPage(timerIndex);
     this.observer?.(timerIndex);
-    if (run !== undefined) this.#captureRun?.(run);
+
+    const capture = this.#capture;
+    if (capture === undefined) return;
+    if (this.#largePayloads.release(timerIndex)) capture.largePayload?.(timerIndex);
+    if (run !== undefined) capture.run?.(run);
   }
 
   /** Call before changing how every page is encoded. */
   touchAll(timerIndexCount: number, runs: Iterable<Run>): void {
     for (let timerIndex = 0; timerIndex < timerIndexCount; timerIndex += timersPerPage) this.#touchPage(timerIndex);
-    for (const run of runs) this.#captureRun?.(run);
+    for (const run of runs) this.#capture?.run?.(run);
   }
 
   #touchPage(timerIndex: number): void {
     const page = timerIndex >>> pageShift;
-    const mark = this.#marks.get(page);
-    if (mark === dirty) return;
-    if (mark === frozen) this.#capture?.(page);
-    this.#pages.push(page);
-    this.#marks.set(page, dirty);
+    if (this.#capture !== undefined && this.#pages.release(page)) this.#capture.page(page);
+    this.#pages.add(page);
   }
 
   /** Call after `touch` when a large payload is set or removed. */
@@ -66,49 +76,66 @@ export class Changes {
 
   /** How many pages have changed since the last `freeze`. */
   get pageCount(): number {
-    return this.#pages.length;
+    return this.#pages.dirtyCount;
   }
 
-  /**
-   * Freezes the dirty pages. `capture` is called with each frozen page before it changes again. Returns the pages to write and release, and
-   * the timers whose large payloads changed.
-   */
-  freeze(capture: CapturePage, captureRun?: CaptureRun): FrozenChanges {
+  /** How many large payloads have. */
+  get largePayloadCount(): number {
+    return this.#largePayloads.dirtyCount;
+  }
+
+  /** Freezes whatever is dirty, and returns it to be released and written. Anything that changes before then goes to `capture`. */
+  freeze(capture: Capture): FrozenChanges {
     assert(this.#capture === undefined, "one checkpoint runs at a time");
-    const frozenChanges: FrozenChanges = { pages: this.#pages, largePayloads: this.#largePayloads };
-    this.#pages = [];
-    this.#largePayloads = new Set();
     this.#capture = capture;
-    this.#captureRun = captureRun;
-    for (const page of frozenChanges.pages) this.#marks.set(page, frozen);
-    return frozenChanges;
+    return { pages: this.#pages.freeze(), largePayloads: this.#largePayloads.freeze() };
   }
 
-  /** Whether the page is frozen and not yet written. */
-  isFrozen(page: number): boolean {
-    return this.#marks.get(page) === frozen;
+  /** Returns whether the page was still frozen, in which case the caller must write it now. */
+  release(page: number): boolean {
+    return this.#pages.release(page);
   }
 
-  /** Call once a frozen page has been written. */
-  release(page: number): void {
-    if (this.isFrozen(page)) this.#marks.set(page, clean);
+  /** Like `release`, for a timer's large payload. */
+  releaseLargePayload(timerIndex: number): boolean {
+    return this.#largePayloads.release(timerIndex);
   }
 
   /** Ends the checkpoint. Unless `isWritten`, everything that was frozen becomes dirty again. */
-  thaw(frozenChanges: FrozenChanges, isWritten: boolean): void {
+  thaw({ pages, largePayloads }: FrozenChanges, isWritten: boolean): void {
     this.#capture = undefined;
-    this.#captureRun = undefined;
     if (isWritten) return;
-    for (const page of frozenChanges.pages) {
-      if (this.#marks.get(page) !== dirty) this.#pages.push(page);
-      this.#marks.set(page, dirty);
-    }
-    for (const timerIndex of frozenChanges.largePayloads) this.#largePayloads.add(timerIndex);
+
+    for (const page of pages) this.#pages.add(page);
+    for (const timerIndex of largePayloads) this.#largePayloads.add(timerIndex);
   }
 }
 
-/** The changes that one checkpoint has to write. */
-export interface FrozenChanges {
-  readonly pages: readonly number[];
-  readonly largePayloads: ReadonlySet<number>;
+/** Whether each of a set of numbered items is clean, dirty, or frozen. */
+class Marks {
+  readonly #marks = byteColumn();
+  #dirty: number[] = [];
+
+  get dirtyCount(): number {
+    return this.#dirty.length;
+  }
+
+  add(item: number): void {
+    if (this.#marks.get(item) === dirty) return;
+    this.#marks.set(item, dirty);
+    this.#dirty.push(item);
+  }
+
+  freeze(): readonly number[] {
+    const items = this.#dirty;
+    this.#dirty = [];
+    for (const item of items) this.#marks.set(item, frozen);
+    return items;
+  }
+
+  release(item: number): boolean {
+    if (this.#marks.get(item) !== frozen) return false;
+    this.#marks.set(item, clean);
+    return true;
+  }
 }

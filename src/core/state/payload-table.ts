@@ -1,16 +1,19 @@
 /**
  * Payloads by timer index. A million jobs may be waiting, so small payloads are packed into a slab rather than stored as objects. That
- * takes a third of the memory, and leaves nothing for the garbage collector to visit. Other payloads are stored as is.
+ * takes a third of the memory, and leaves nothing for the garbage collector to visit. Other payloads go to `LargePayloads`, or are
+ * stored as is if there's no spill.
  *
  *     entry   index:24, payload     msgpack, with common property names replaced by numbers
  *
  * The packed bytes never leave the process, so their layout can change at any time.
  */
 
-import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
-import { checkPayload } from "../model/payload.ts";
+import { copyBytes, readUtf8, sameBytes, viewOf, writeUtf8 } from "../../primitives/bytes.ts";
+import { loggedPayloadBytes } from "../model/payload.ts";
 import { wordColumn } from "./column.ts";
 import { IdSlab } from "./id-slab.ts";
+import { LargePayloads } from "./large-payloads.ts";
+import type { Spill } from "./spill.ts";
 
 const indexBytes = 3;
 /** How many property names to intern. Most payloads share the same few. */
@@ -70,6 +73,45 @@ export class PayloadTable {
   /** For each name, the name that followed it last time. */
   readonly #nextName: number[] = Array.from({ length: maxInternedNames }, () => 0);
   #lastName = 0;
+  readonly #spill: Spill | undefined;
+  readonly #large: LargePayloads;
+  /** The size of the payloads that aren't in `#large`. */
+  #otherBytes = 0;
+
+  constructor(spill?: Spill) {
+    this.#spill = spill;
+    this.#large = new LargePayloads(spill);
+  }
+
+  /** The sum of `bytesOf` for every payload. */
+  get totalBytes(): number {
+    return this.#otherBytes + this.#large.bytes;
+  }
+
+  /** The part of `totalBytes` that can be spilled. */
+  get largeBytes(): number {
+    return this.#large.bytes;
+  }
+
+  /** The approximate memory that the payloads take. */
+  get residentBytes(): number {
+    return this.#otherBytes + this.#large.residentBytes;
+  }
+
+  /** Returns a large payload's msgpack, which is valid until the next read, or undefined if it isn't stored that way. */
+  peekLarge(timerIndex: number): Uint8Array | undefined {
+    return this.#large.peek(timerIndex);
+  }
+
+  /** Like `restore`, for a payload that's clearly large. */
+  restoreLarge(timerIndex: number, bytes: Uint8Array): boolean {
+    if (this.#spill === undefined || bytes.length <= packed.byteLength) return false;
+    const end = this.#copy(viewOf(bytes), 0, bytes.length);
+    if (end >= 0 && end <= maxSlabEntryBytes) return false;
+
+    this.#large.add(timerIndex, bytes);
+    return true;
+  }
 
   has(timerIndex: number): boolean {
     return this.#positions.get(timerIndex) !== 0 || this.hasLarge(timerIndex);
@@ -77,6 +119,9 @@ export class PayloadTable {
 
   /** Returns the payload, or undefined if there's none. A packed payload is decoded again on every call. */
   get(timerIndex: number): unknown {
+    const large = this.#large.get(timerIndex);
+    if (large !== undefined) return this.#spill?.decode(large);
+
     const position = this.#positions.get(timerIndex);
     if (position === 0) return this.#unpacked.size === 0 ? undefined : this.#unpacked.get(timerIndex);
     const from = this.#slab.offsetAt(position) + indexBytes;
@@ -85,14 +130,15 @@ export class PayloadTable {
 
   /** Whether the timer has a payload that isn't packed. Snapshots store these under separate keys. */
   hasLarge(timerIndex: number): boolean {
-    return this.#unpacked.size > 0 && this.#unpacked.has(timerIndex);
+    return this.#large.bytesOf(timerIndex) > 0 || (this.#unpacked.size > 0 && this.#unpacked.has(timerIndex));
   }
 
   /** Returns a payload's approximate size in bytes. */
   bytesOf(timerIndex: number): number {
     const position = this.#positions.get(timerIndex);
     if (position !== 0) return this.#slab.lengthAt(position);
-    return this.#unpacked.has(timerIndex) ? checkPayload(this.#unpacked.get(timerIndex), "payload") : 0;
+    if (!this.#unpacked.has(timerIndex)) return this.#large.bytesOf(timerIndex);
+    return loggedPayloadBytes(this.#unpacked.get(timerIndex), Number.POSITIVE_INFINITY);
   }
 
   /**
@@ -134,7 +180,13 @@ export class PayloadTable {
   set(timerIndex: number, payload: unknown): void {
     this.delete(timerIndex);
     if (payload === null || payload === undefined) return;
-    if (!this.#store(timerIndex, this.#pack(payload, indexBytes, 0))) this.#unpacked.set(timerIndex, payload);
+    if (this.#store(timerIndex, this.#pack(payload, indexBytes, 0))) return;
+
+    if (this.#spill !== undefined) this.#large.add(timerIndex, this.#spill.encode(payload));
+    else {
+      this.#unpacked.set(timerIndex, payload);
+      this.#otherBytes += this.bytesOf(timerIndex);
+    }
   }
 
   /**
@@ -151,10 +203,13 @@ export class PayloadTable {
     if (end < 0 || end > maxSlabEntryBytes) return false;
     for (let i = 0; i < indexBytes; i++) packed.setUint8(i, timerIndex >>> (8 * i));
     this.#positions.set(timerIndex, this.#slab.put(packed, 0, end));
+    this.#otherBytes += end;
     return true;
   }
 
   delete(timerIndex: number): void {
+    this.#large.delete(timerIndex);
+    this.#otherBytes -= this.bytesOf(timerIndex);
     if (this.#unpacked.size > 0) this.#unpacked.delete(timerIndex);
     const position = this.#positions.get(timerIndex);
     if (position === 0) return;

@@ -14,6 +14,7 @@ import { DefinitionTable } from "./definition-table.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { QueueTable } from "./queue-table.ts";
 import { Restarts } from "./restarts.ts";
+import type { Spill } from "./spill.ts";
 import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
 import type { Token } from "./tokens.ts";
@@ -34,6 +35,8 @@ export const defaultStateLimits: StateLimits = { maxEvictable: 10_000 };
 /** The replicated state, as of `appliedIndex`. */
 export class State {
   readonly limits: StateLimits;
+  /** Holds what doesn't fit in memory. Without one, everything stays in memory. It isn't part of the replicated state. */
+  readonly spill: Spill | undefined;
   readonly definitions = new DefinitionTable();
   readonly timers: TimerTable;
   readonly runs = new RunTable();
@@ -76,9 +79,15 @@ export class State {
   /** That runtime's process (see `formatProcess`), or "" if unknown. */
   process = "";
 
-  constructor(limits: StateLimits = defaultStateLimits) {
+  constructor(limits: StateLimits = defaultStateLimits, spill?: Spill) {
     this.limits = limits;
-    this.timers = new TimerTable(limits.maxTimers === undefined ? {} : { maxTimers: limits.maxTimers });
+    this.spill = spill;
+    this.timers = new TimerTable(limits.maxTimers === undefined ? {} : { maxTimers: limits.maxTimers }, spill);
+  }
+
+  /** Releases the spill. Afterward, only large payloads and unwritten history rows can no longer be read. */
+  close(): void {
+    this.spill?.close();
   }
 
   /** Covers all tenants, because an evicted job's tenant is only in the history. */

@@ -18,6 +18,7 @@ import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { GroupTable } from "./group-table.ts";
 import { IdTable } from "./id-table.ts";
 import { PayloadTable } from "./payload-table.ts";
+import type { Spill } from "./spill.ts";
 
 const maxIndexes = 2 ** 24;
 /** An index is reused at most this many times, which keeps references within the safe integer range. */
@@ -94,7 +95,7 @@ export class TimerTable {
   readonly #generation = wordColumn();
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
-  readonly payloads = new PayloadTable();
+  readonly payloads: PayloadTable;
   /** The most recent error from each timer's finished runs. Cleared when a run succeeds on its first attempt. */
   readonly lastErrors = new Map<number, LoggedError>();
   /** The trace context of the call that scheduled a one-time timer, until its run inherits it. See `setTraceparent`. */
@@ -110,7 +111,8 @@ export class TimerTable {
   /** The public columns. Snapshots store them in the order they're declared above. */
   readonly #columns: readonly Column[] = Object.values(this).filter((field) => field instanceof Column);
 
-  constructor(limits: TimerTableLimits = {}) {
+  constructor(limits: TimerTableLimits = {}, spill?: Spill) {
+    this.payloads = new PayloadTable(spill);
     this.#maxTimers = limits.maxTimers ?? maxIndexes;
     this.#maxGeneration = limits.maxGeneration ?? maxGeneration;
     assert(this.#maxTimers <= maxIndexes && this.#maxGeneration <= maxGeneration, "references fit in a safe integer");

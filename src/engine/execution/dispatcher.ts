@@ -61,7 +61,7 @@ export class Dispatcher {
       ...deps,
       canBuffer: deps.mayPrefetch,
       hasTimerSlot: (run) => this.#hasTimerSlot(run),
-      dispatch: (run, monotonicMs) => this.#start(run, monotonicMs),
+      dispatch: (run, monotonicMs) => deps.logWriter.whileReadable(() => this.#start(run, monotonicMs)),
     });
   }
 

@@ -199,7 +199,7 @@ export class EngineHost {
     } catch (error) {
       await opened.runners.close();
       await snapshots.abandon();
-      await snapshot.backend.close();
+      await snapshot.close();
       await journal.close();
       throw error;
     }
@@ -409,7 +409,7 @@ export class EngineHost {
     await tryStep(() => journal.drain());
     const shouldCheckpoint = engine.state !== "failed" && journal.isRemote !== true;
     await tryStep(() => (shouldCheckpoint ? snapshots.close() : snapshots.abandon()));
-    await tryStep(() => snapshot.backend.close());
+    await tryStep(() => snapshot.close());
     await tryStep(() => journal.close());
     this.#stopWatching?.();
     if (isFirst) {
@@ -561,6 +561,9 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "drop-failed": "Cannot delete an old journal segment. Kron will retry",
   "snapshot-in-plain-file": "LMDB doesn't work on this system, so snapshots are stored in a plain file",
   "snapshot-quarantined": "Set aside a damaged snapshot. Nothing was lost",
+  "spill-failed": "Cannot move waiting payloads to disk, so they're staying in memory. Nothing was lost",
+  "spill-in-memory":
+    "Waiting payloads are taking up memory, because this directory is in RAM. Point dataDir, or TMPDIR with PostgreSQL, at a disk",
   "history-damaged":
     "Some history is damaged and won't be shown. No timers were lost. Run `kron doctor` and check the disk",
   "history-lost": "Some history was lost because writes kept failing. No timers were lost",

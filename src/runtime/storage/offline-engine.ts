@@ -9,7 +9,7 @@ import type { QueryContext } from "../../api/handlers/reads.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import type { Entry } from "../../core/model/record.ts";
-import { State } from "../../core/state/state.ts";
+import type { State } from "../../core/state/state.ts";
 import { Commands, type ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import { Engine, type EngineOptions } from "../../engine/engine.ts";
@@ -18,6 +18,7 @@ import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Clock, Log } from "../../ports.ts";
 import type { StoreNode } from "../../postgres/store-node.ts";
+import { createState } from "../../snapshot/spill-files.ts";
 import { systemClock } from "../../system/system.ts";
 import type { TimerCalls } from "../runtime.ts";
 import { historyOfFiles, readDirectory } from "./read-directory.ts";
@@ -70,7 +71,8 @@ export class InMemoryCopy implements TimerCalls {
   }
 
   async close(): Promise<void> {
-    await this.#loaded?.catch(noop);
+    const context = await this.#loaded?.catch(() => undefined);
+    context?.engine.data.close();
     await this.#node?.close();
   }
 
@@ -99,7 +101,7 @@ export class InMemoryCopy implements TimerCalls {
     const stored = disk.exists(directory)
       ? await readDirectory(directory, disk, systemClock(), { withHistory: true })
       : undefined;
-    const state = stored?.state ?? new State();
+    const state = stored?.state ?? createState();
     await stored?.snapshot.file?.backend.close();
     return this.#createEngine(state, historyOfFiles(directory, disk, { state, retention, clock }));
   }

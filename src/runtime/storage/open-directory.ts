@@ -149,7 +149,7 @@ export class DirectoryOpener<Journal> {
   /** Closes whatever has been opened, and rejects with `error`. A file system error is wrapped in a `KronError`. */
   async abandon(error: unknown): Promise<never> {
     try {
-      await this.#snapshot?.backend.close();
+      await this.#snapshot?.close();
     } finally {
       await this.#log?.abandon();
     }

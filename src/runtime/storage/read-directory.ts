@@ -6,7 +6,7 @@ import type { Applied } from "../../core/apply/applied.ts";
 import { apply } from "../../core/apply/apply.ts";
 import type { Entry } from "../../core/model/record.ts";
 import { checkEntry } from "../../core/model/record-shape.ts";
-import { State } from "../../core/state/state.ts";
+import type { State } from "../../core/state/state.ts";
 import { History, type HistoryDeps } from "../../history/history.ts";
 import { RecentBlocks } from "../../history/recent-blocks.ts";
 import { SegmentFiles } from "../../history/segment-files.ts";
@@ -19,6 +19,8 @@ import { backendKinds } from "../../snapshot/backends/snapshot-files.ts";
 import { isSnapshotCorrupt } from "../../snapshot/choose-snapshot.ts";
 import {
   baseOf,
+  closeSnapshot,
+  emptySnapshot,
   type LoadedSnapshot,
   type ReadSnapshotOptions,
   readOlder,
@@ -29,7 +31,7 @@ import {
 export interface DirectoryReadResult {
   /** The snapshot's state, with the later journal entries applied. */
   readonly state: State;
-  /** The snapshot that the replay started from. The caller must close its backend. */
+  /** The snapshot that the replay started from. The caller must close it. */
   readonly snapshot: LoadedSnapshot;
   /** The part of the journal after the snapshot. */
   readonly journalResult: JournalReadResult;
@@ -76,7 +78,7 @@ export async function readDirectory(
     // The journal already started there before we chose the snapshot, so this is a real gap and not a race.
     if (tries === 1 || verdict.firstIndex === journalInfo.firstIndex)
       return { ...result, journalResult: withGap(result.journalResult, verdict.firstIndex, base) };
-    await snapshot.file?.backend.close();
+    await closeSnapshot(snapshot);
   }
 }
 
@@ -102,12 +104,12 @@ export async function readFromOlderSnapshot(
     for (const kind of backendKinds) snapshot ??= await readOlder(context, kind, journalInfo).catch(ignoreUnusable);
   }
   if (snapshot === undefined && journalInfo.firstIndex > 1) return undefined;
-  snapshot ??= { state: new State(), file: undefined, cause: undefined };
+  snapshot ??= emptySnapshot();
   const result = await replayAfter(context, snapshot, baseOf(snapshot) ?? emptyBase(journalInfo), options);
   const { kind } = result.journalResult.verdict;
   // The latest snapshot may already cover the damaged entries.
   if (kind !== "dropped" && kind !== "corrupt") return result;
-  await snapshot.file?.backend.close();
+  await closeSnapshot(snapshot);
   return undefined;
 }
 
@@ -125,7 +127,7 @@ function ignoreUnusable(error: unknown): undefined {
 /** Returns the entry that the next start will replay from, or undefined for the start of the journal. Rejects like `readSnapshot`. */
 export async function readReplayBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
   const snapshot = await readSnapshot({ directory, disk, clock }, readJournalInfo(directory, disk));
-  await snapshot.file?.backend.close();
+  await closeSnapshot(snapshot);
   return baseOf(snapshot);
 }
 
@@ -160,7 +162,7 @@ async function replayAfter(
       journalResult: { ...journalResult, verdict: { kind: "dropped", firstIndex: firstIndexAfterGap } },
     };
   } catch (error) {
-    await snapshot.file?.backend.close();
+    await closeSnapshot(snapshot);
     throw error;
   }
 }

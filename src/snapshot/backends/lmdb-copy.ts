@@ -7,12 +7,12 @@
 
 import { constants, mkdtempSync, rmSync } from "node:fs";
 import { copyFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ignoreErrors } from "../../journal/fs/files.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Disk } from "../../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import { scratchDirectory } from "../../system/disk-space.ts";
 import { readError } from "../errors.ts";
 import type { Database } from "./lmdb-database.ts";
 import { readHeader } from "./lmdb-header.ts";
@@ -31,7 +31,7 @@ export async function mapPrivateCopy(disk: Disk, path: string): Promise<Mapping>
   let directory: string | undefined;
   const removeCopy = (): void => ignoreErrors(() => directory && rmSync(directory, { recursive: true, force: true }));
   try {
-    directory = mkdtempSync(join(tmpdir(), "kron-read-"));
+    directory = mkdtempSync(join(scratchDirectory(), "kron-read-"));
     const copy = join(directory, "kron.snapshot");
     await copyBetweenCommits(disk, path, copy);
     await verifyLmdb(nodeDisk, copy, path);

@@ -17,7 +17,7 @@ import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
 import { maxCopiedBytes } from "../../core/state/payload-table.ts";
 import type { State } from "../../core/state/state.ts";
-import { packCopy, packValue } from "../../journal/format/codec.ts";
+import { packValue } from "../../journal/format/codec.ts";
 import { assert } from "../../primitives/assert.ts";
 import { lowestBit } from "../../primitives/bit-set.ts";
 import { copyBytes, readUtf8, utf8Length, writeUtf8 } from "../../primitives/bytes.ts";
@@ -56,16 +56,13 @@ export class PageEncoder {
     assert(this.#numbers.length <= maxNumberFields, "every numeric field has a presence bit");
   }
 
-  /**
-   * Appends a page to the writer. Large payloads go to `onLargePayload` to be stored under their own keys, so they aren't rewritten every
-   * time their timer runs.
-   */
-  encode(page: number, onLargePayload: (timerIndex: number, bytes: Uint8Array) => void): void {
+  /** Appends a page to the writer. Large payloads have their own keys, so that they aren't rewritten every time their timer runs. */
+  encode(page: number): void {
     const { timers } = this.#state;
     this.#writer.byte(pageVersion);
     const end = Math.min((page + 1) * timersPerPage, timers.indexCount);
     for (let timerIndex = page * timersPerPage; timerIndex < end; timerIndex++) {
-      if (timers.has(timerIndex)) this.#encodeTimer(timerIndex, onLargePayload);
+      if (timers.has(timerIndex)) this.#encodeTimer(timerIndex);
       else this.#encodeEmpty(timerIndex);
     }
   }
@@ -77,13 +74,12 @@ export class PageEncoder {
     this.#writer.number(timers.freePosition(timerIndex));
   }
 
-  #encodeTimer(timerIndex: number, onLargePayload: (timerIndex: number, bytes: Uint8Array) => void): void {
+  #encodeTimer(timerIndex: number): void {
     const { timers, evictable, runs } = this.#state;
     const writer = this.#writer;
     const numbers = this.#numbers;
     timers.copyNumbers(timerIndex, numbers);
     const isLarge = timers.payloads.hasLarge(timerIndex);
-    if (isLarge) onLargePayload(timerIndex, packCopy(timers.payload(timerIndex)));
     const hasSmall = !isLarge && timers.payloads.has(timerIndex);
     const retries = timers.retryNumbers(timerIndex);
     const error = timers.lastErrors.get(timerIndex);

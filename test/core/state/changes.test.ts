@@ -4,7 +4,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("dirty page tracking");
 
-const noop = (): void => undefined;
+const noop = { page: (): void => undefined };
 
 test("a page is marked dirty once, however many of its timers change", () => {
   const changes = new Changes();
@@ -20,10 +20,7 @@ test("a frozen page is copied once before it's modified, unless it's already bee
   const changes = new Changes();
   for (const page of [0, 1, 2]) changes.touch(page * timersPerPage);
   const captured: number[] = [];
-  const frozen = changes.freeze((page) => {
-    captured.push(page);
-    changes.release(page);
-  });
+  const frozen = changes.freeze({ page: (page) => captured.push(page) });
   changes.release(0);
   changes.touch(0);
   changes.touch(timersPerPage);
@@ -31,19 +28,29 @@ test("a frozen page is copied once before it's modified, unless it's already bee
   changes.touch(9 * timersPerPage);
   assert.equal(captured, [1]);
   assert.equal(
-    [0, 1, 2, 9].map((page) => changes.isFrozen(page)),
+    [0, 1, 2, 9].map((page) => changes.release(page)),
     [false, false, true, false],
   );
-  changes.release(2);
   changes.thaw(frozen, true);
   assert.equal(changes.freeze(noop).pages, [0, 1, 9]);
+});
+
+test("a frozen payload is only copied when its own timer changes", () => {
+  const changes = new Changes();
+  for (const timerIndex of [0, 1]) changes.touchLargePayload(timerIndex);
+  const captured: number[] = [];
+  changes.freeze({ ...noop, largePayload: (timerIndex) => captured.push(timerIndex) });
+
+  for (const timerIndex of [1, 1, 2]) changes.touch(timerIndex);
+
+  assert.equal([captured, changes.releaseLargePayload(0), changes.releaseLargePayload(1)], [[1], true, false]);
 });
 
 test("a failed checkpoint marks its pages dirty again, without duplicates", () => {
   const changes = new Changes();
   for (const page of [0, 1, 2]) changes.touch(page * timersPerPage);
   changes.touchLargePayload(7);
-  const frozen = changes.freeze((page) => changes.release(page));
+  const frozen = changes.freeze(noop);
   changes.release(1);
   changes.touch(0);
   changes.touchLargePayload(8);

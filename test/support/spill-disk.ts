@@ -1,0 +1,40 @@
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import type { Disk, FileHandle } from "../../src/ports.ts";
+
+/** The real disk, with faults that only affect spill files. */
+export class SpillDisk {
+  fault: "write" | "read" | "damage" | undefined;
+  readonly #open = new Set<FileHandle>();
+
+  readonly disk: Disk = {
+    ...nodeDisk,
+    openWrite: (path, options) => {
+      const file = nodeDisk.openWrite(path, options);
+      if (path.includes("kron.spill-")) this.#open.add(file);
+      return file;
+    },
+    close: (file) => {
+      this.#open.delete(file);
+      nodeDisk.close(file);
+    },
+    write: (file, from, position) => {
+      if (this.#faultOf(file) === "write") throw Object.assign(new Error("No space left"), { code: "ENOSPC" });
+      return nodeDisk.write(file, from, position);
+    },
+    read: (file, into, position) => {
+      if (this.#faultOf(file) === "read") throw Object.assign(new Error("I/O error"), { code: "EIO" });
+      const count = nodeDisk.read(file, into, position);
+      if (this.#faultOf(file) === "damage") into[0] = ~(into[0] ?? 0);
+      return count;
+    },
+  };
+
+  /** How many spill files are open. */
+  get openCount(): number {
+    return this.#open.size;
+  }
+
+  #faultOf(file: FileHandle): SpillDisk["fault"] {
+    return this.#open.has(file) ? this.fault : undefined;
+  }
+}
