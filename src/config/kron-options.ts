@@ -121,11 +121,14 @@ export interface KronOptions {
   readonly disk?: Disk | undefined;
 }
 
-/** Kron writes a checkpoint as soon as any of these limits is reached. */
+/**
+ * Kron writes a checkpoint as soon as any of these limits is reached. If that would rewrite a large snapshot for comparatively few changes,
+ * `size` and `every` wait for more, for up to a day.
+ */
 export interface CheckpointOptions {
   /** Records written since the last checkpoint, at least 1. Default: 3,000,000. */
   readonly records?: number | undefined;
-  /** Journal growth since the last checkpoint, at least 64 KiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
+  /** Journal or history growth since the last checkpoint, at least 64 KiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
   readonly size?: SizeInput | undefined;
   /** Time since the first change after the last checkpoint, at least 1 ms. Default: 10 minutes. */
   readonly every?: DurationInput | undefined;

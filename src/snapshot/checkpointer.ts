@@ -7,6 +7,9 @@
  *                dropped ─────┘
  *
  * Because we retain the older generation and every segment after it, a single damaged snapshot loses no acknowledged data.
+ *
+ * A checkpoint that would rewrite a large snapshot waits until the changes are in proportion to it, as Redis does with its append-only file.
+ * Total writes then stay linear while a backlog grows or drains.
  */
 
 import { doubledMs } from "../core/model/retry.ts";
@@ -16,6 +19,7 @@ import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { lazily } from "../system/process/package-files.ts";
 import { maxWaitMs } from "../system/system.ts";
+import { maxPlainBytes } from "./backends/open-backend.ts";
 import type { CheckpointedHistory } from "./checkpoint.ts";
 import type { ReportSnapshotNotice } from "./errors.ts";
 
@@ -59,8 +63,17 @@ interface LastCheckpoint {
   readonly serial: number;
   readonly index: number;
   readonly recordCount: number;
+  readonly writtenAtMs?: number;
 }
 
+/** A rewrite waits for changes of at least this fraction of the snapshot's size. */
+const minChangedFraction = 1 / 16;
+/** It never waits for longer than this, so that freed space is eventually returned. */
+const maxPostponedMs = 86_400_000;
+/** The rough size of a small record in the journal. */
+const recordBytes = 32;
+/** What changing a payload in place may cost beyond its size: one of the backend's pages. */
+const payloadOverheadBytes = 4_096;
 const minRetryDelayMs = 5_000;
 const maxRetryDelayMs = 600_000;
 /** The shortest wait before pruning by age again, and the delay after a failure. */
@@ -73,6 +86,8 @@ export class Checkpointer {
   #lastIndex: number;
   #lastRecords: number;
   #lastBytes = 0;
+  #lastHistoryBytes = 0;
+  #lastWrittenAtMs: number;
   #running: Promise<void> | undefined;
   #cancelWake: CancelWait | undefined;
   #cancelRetry: CancelWait | undefined;
@@ -94,6 +109,7 @@ export class Checkpointer {
     this.#serial = last.serial;
     this.#lastIndex = last.index;
     this.#lastRecords = last.recordCount;
+    this.#lastWrittenAtMs = last.writtenAtMs ?? 0;
     if (context.history !== undefined) context.history.onFull = () => this.pruneHistory();
   }
 
@@ -188,11 +204,12 @@ export class Checkpointer {
     this.#cancelRetry = clock.wakeAfter(waitMs, () => this.reclaimSpace(), false);
   }
 
-  /** Writes a final checkpoint and closes the history. A failed checkpoint is reported, not thrown. */
+  /** Writes a final checkpoint, if that's worthwhile, and closes the history. A failed checkpoint is reported, not thrown. */
   async close(): Promise<void> {
     this.#stop();
     await this.#running?.catch(() => undefined);
-    if (this.#context.state.appliedIndex > this.#lastIndex) await this.#checkpointInBackground(false);
+    if (this.#context.state.appliedIndex > this.#lastIndex && this.#isWorthwhile())
+      await this.#checkpointInBackground(false);
     await this.#context.history?.close();
   }
 
@@ -219,18 +236,41 @@ export class Checkpointer {
   }
 
   #isDue(): boolean {
-    const { state, journal, triggers } = this.#context;
+    const { state, triggers } = this.#context;
     return (
       this.#mustReplaceOlderSnapshot ||
       state.recordCount - this.#lastRecords >= triggers.records ||
-      journal.writtenBytes - this.#lastBytes >= triggers.bytes
+      (this.#replayBytes >= triggers.bytes && this.#isWorthwhile())
     );
+  }
+
+  /** How much a replay would have to read or rebuild. A drain adds little to the journal, but copies every payload to the history. */
+  get #replayBytes(): number {
+    const { journal, history } = this.#context;
+    return Math.max(journal.writtenBytes - this.#lastBytes, (history?.addedBytes ?? 0) - this.#lastHistoryBytes);
+  }
+
+  #isWorthwhile(): boolean {
+    const { state, backend, clock } = this.#context;
+    if (backend.bytes < maxPlainBytes || this.#mustReplaceOlderSnapshot) return true;
+    if (Math.abs(clock.nowMs() - this.#lastWrittenAtMs) >= maxPostponedMs) return true;
+
+    // The journal doesn't count what was written before this process started.
+    const changedBytes = Math.max(this.#replayBytes, recordBytes * (state.recordCount - this.#lastRecords));
+    const updateBytes = changedBytes + payloadOverheadBytes * state.changes.largePayloadCount;
+    if (updateBytes < (backend.maxUpdateBytes ?? 0)) return true;
+
+    // A large payload is about as quick to replay as to load, so there's no hurry to save it.
+    const payloadBytes = Math.min(backend.bytes, state.timers.payloads.largeBytes);
+    return changedBytes >= Math.max(payloadBytes, minChangedFraction * backend.bytes);
   }
 
   #onWake(): void {
     this.#cancelWake = undefined;
-    if (this.#running === undefined && this.#context.clock.monotonicMs() >= this.#notBeforeMs)
-      void this.#checkpointInBackground(false);
+    if (this.#running !== undefined || this.#context.clock.monotonicMs() < this.#notBeforeMs) return;
+
+    if (this.#isWorthwhile()) void this.#checkpointInBackground(false);
+    else this.onApplied();
   }
 
   async #checkpointInBackground(isCompacting: boolean): Promise<void> {
@@ -266,6 +306,7 @@ export class Checkpointer {
     const { state, backend, journal, clock, history, triggers, progress, logger } = this.#context;
     const startedAtMs = clock.monotonicMs();
     const bytes = journal.writtenBytes;
+    const historyBytes = history?.addedBytes ?? 0;
     const context = {
       state,
       backend,
@@ -290,6 +331,8 @@ export class Checkpointer {
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
     this.#lastBytes = bytes;
+    this.#lastHistoryBytes = historyBytes;
+    this.#lastWrittenAtMs = meta.writtenAtMs;
     if (!isCompacting && !this.#mustReplaceOlderSnapshot) this.#resetBackoff();
     for (const listener of this.#listeners) listener();
     const isCopyRequired = isCompacting || this.#mustReplaceOlderSnapshot || journal.isCompactionDue?.() === true;

@@ -72,6 +72,7 @@ class Fixture extends StateLab {
 class CopyRecordingBackend extends MemorySnapshots {
   readonly copies: string[] = [];
   failCopy = false;
+  maxUpdateBytes = 0;
 
   override async copyTo(path?: string): Promise<void> {
     if (this.failCopy) throw failure();
@@ -345,6 +346,69 @@ test("reclaimSpace() backs off and reports once if there's room for the checkpoi
   assert.equal([fixture.dropped, fixture.notices.length], [[], 1]);
   await advance(5_000);
   assert.equal(fixture.dropped, [4]);
+});
+
+/** Returns a fixture whose snapshot is too large to rewrite lightly. */
+async function createLargeFixture(): Promise<Fixture> {
+  const fixture = new Fixture({ records: 1_000, bytes: 1_000, everyMs: 3_600_000 });
+  fixture.store.values.set("ff", new Uint8Array(16 << 20));
+  fixture.change();
+  await fixture.checkpointer.checkpoint();
+  return fixture;
+}
+
+test("a small change only rewrites a large snapshot after a day, and not at shutdown", async () => {
+  const fixture = await createLargeFixture();
+  fixture.change();
+
+  for (const [hours, written] of [
+    [23, 1],
+    [2, 2],
+  ] as const) {
+    await fixture.clock.advance(hours * 3_600_000);
+    await fixture.idle();
+    assert.is(fixture.written, written);
+  }
+
+  fixture.change();
+  await fixture.checkpointer.close();
+  assert.is(fixture.written, 2);
+});
+
+test("a small change isn't postponed if the backend can make it in place", async () => {
+  const fixture = await createLargeFixture();
+  fixture.store.maxUpdateBytes = 1 << 20;
+  fixture.change();
+
+  await fixture.checkpointer.close();
+
+  assert.is(fixture.written, 2);
+});
+
+test("a rewrite waits until the journal has grown by as much as the payloads that it would copy", async () => {
+  const fixture = await createLargeFixture();
+  const payloadBytes = 4 << 20;
+  fixture.change();
+  Object.defineProperty(fixture.state.timers.payloads, "largeBytes", { value: payloadBytes });
+
+  for (const writtenBytes of [payloadBytes - 1, payloadBytes]) {
+    fixture.journal.writtenBytes = writtenBytes;
+    fixture.checkpointer.onApplied();
+    assert.is(fixture.checkpointer.isBusy, writtenBytes === payloadBytes);
+  }
+  await fixture.idle();
+});
+
+test("history counts toward the byte threshold", async () => {
+  const done = (): Promise<void> => Promise.resolve();
+  const stubs = { closeBlocks: done, flush: done, acceptMissingRows: done, onFull: done, close: done };
+  const fixture = new Fixture(undefined, { ...stubs, addedBytes: 1_000, prune: async () => Number.POSITIVE_INFINITY });
+
+  for (let round = 0; round < 2; round++) {
+    fixture.change();
+    await fixture.idle();
+    assert.is(fixture.written, 1);
+  }
 });
 
 test.run();
