@@ -50,6 +50,12 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
     if (done % 250 === 0) await runtime.checkpoint();
   }
   await runtime.shutdown();
+
+  // The last checkpoint may have been copied, which leaves no entries between the snapshots. Add a few segments of them.
+  const filler = new Kron({ dataDir, snapshot, logger: quiet, segmentSize: 65_536, history: { count: 100_000 } });
+  await filler.start();
+  for (const length of [60_000, 60_001, 1_000]) await filler.update("flaky", { payload: "p".repeat(length) });
+  await filler.shutdown();
   return dataDir;
 }
 
