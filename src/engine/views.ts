@@ -105,7 +105,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     fencingToken: run.token,
     leaseEndsAtMs: worker && clock.nowMs() + Math.round(remainingMs),
     progress: copyPayload(metadata?.progress),
-    failures: (run.failures ?? []).map(viewFailure),
+    failures: (run.failures?.list() ?? []).map(viewFailure),
     ...viewDiagnostics(run, metadata),
   };
 }
@@ -181,7 +181,7 @@ function unfinishedRunInfoOf(state: State, timerIndex: number): UnfinishedRunInf
   for (const run of state.runs.ofTimer(timerIndex)) {
     if (isBackingOff(run)) retryAtMs = Math.min(retryAtMs, run.retryAtMs);
     else if (run.state === "retrying") scheduledAtMs = Math.min(scheduledAtMs ?? run.retryAtMs, run.retryAtMs);
-    const last = run.failures?.at(-1);
+    const last = run.failures?.latest();
     if (last !== undefined) error = errorInfo(last.error);
   }
   return { retryAtMs: Number.isFinite(retryAtMs) ? retryAtMs : undefined, scheduledAtMs, error };

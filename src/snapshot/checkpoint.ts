@@ -251,6 +251,8 @@ const runBytes = 256;
 
 /** One timer's live runs, to be spliced into its encoded page at offset `at`. */
 interface Backlog {
+  /** The state's format when the page was encoded. */
+  readonly format: number;
   readonly at: number;
   /** Sorted by ID. */
   readonly runs: readonly Run[];
@@ -279,8 +281,8 @@ class RunBacklogs implements BacklogSink {
   }
 
   /** Defers a timer's runs, which belong at offset `at` in the page being encoded. */
-  add(timerIndex: number, runs: readonly Run[], at: number): void {
-    const backlog = { at, runs, captured: new Map<Run, Uint8Array>(), next: 0 };
+  add(timerIndex: number, runs: readonly Run[], at: number, format: number): void {
+    const backlog = { format, at, runs, captured: new Map<Run, Uint8Array>(), next: 0 };
     this.#currentBacklogs.push(backlog);
     this.#byTimerIndex.set(timerIndex, backlog);
   }
@@ -299,7 +301,7 @@ class RunBacklogs implements BacklogSink {
     if (backlog === undefined || backlog.captured.has(run)) return;
     const { runs, next } = backlog;
     const isUnwritten = next < runs.length && run.id >= (runs[next] as Run).id && run.id <= (runs.at(-1) as Run).id;
-    if (isUnwritten) backlog.captured.set(run, Uint8Array.from(packRun(run)));
+    if (isUnwritten) backlog.captured.set(run, Uint8Array.from(packRun(run, backlog.format)));
   }
 
   /** Splices in the deferred runs and writes the pages. */
@@ -311,7 +313,7 @@ class RunBacklogs implements BacklogSink {
         writer.raw(bytes, from, backlog.at);
         from = backlog.at;
         for (const run of backlog.runs) {
-          writer.block(backlog.captured.get(run) ?? packRun(run));
+          writer.block(backlog.captured.get(run) ?? packRun(run, backlog.format));
           backlog.next += 1;
           if (slice.spend(runBytes)) await slice.next();
         }

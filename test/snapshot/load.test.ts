@@ -76,7 +76,7 @@ test("round-trips timers, runs, payloads, and the next free timer index", async 
   const store = await storeOf(lab.state);
   const loaded = await load(store);
   assert.is(digest(loaded), digest(lab.state));
-  assert.equal([...loaded.runs.values()].at(-2)?.failures?.[0]?.termination, "process-killed");
+  assert.equal([...loaded.runs.values()].at(-2)?.failures?.list()[0]?.termination, "process-killed");
   assert.is([...loaded.runs.values()].at(-1)?.interruptions, 1);
   assert.is(loaded.changes.pageCount, 0);
   assert.equal(

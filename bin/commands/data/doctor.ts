@@ -482,7 +482,7 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
   const pause = run.state === "running" ? undefined : explainPause(pendingContext, run.timerIndex);
   if (pause !== undefined) return pause;
   if (run.state === "retrying") {
-    const result = run.failures?.at(-1)?.outcome === "LOST" ? "was interrupted" : "failed";
+    const result = run.failures?.latest().outcome === "LOST" ? "was interrupted" : "failed";
     const due = formatTimeInline(run.retryAtMs, zone, nowMs);
     const next = isBackingOff(run)
       ? `attempt ${run.attempt} ${result}; the next is due ${due}`

@@ -75,7 +75,13 @@ export class Ledger {
     for (const run of state.runs.ofTimer(timerIndex)) {
       if (run.startedAtMs === 0) continue;
       hasStarted = true;
-      this.#addAttempts(run, run.metadata, run.failures ?? [], createdAtMs, isBackingOff(run) ? pendingUntilMs : 0);
+      this.#addAttempts(
+        run,
+        run.metadata,
+        run.failures?.list() ?? [],
+        createdAtMs,
+        isBackingOff(run) ? pendingUntilMs : 0,
+      );
     }
     if (phase !== "waiting" && phase !== "retrying") return;
     const tally = this.#tallyAt(Math.max(pendingUntilMs, createdAtMs));

@@ -333,7 +333,7 @@ class UnfinishedCollector {
     const tags = data.tagsOf(timerIndex);
     if (!hasTags(tags, filter.tags)) return undefined;
     const payload = payloadOfRun(run?.payload, data.timers.payload(timerIndex));
-    const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures ?? [] };
+    const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures?.list() ?? [] };
     const group = data.timers.groups.get(timerIndex);
     const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, group, tags, payload, detail };
     if (!matcher.matchesText(searchable)) return undefined;

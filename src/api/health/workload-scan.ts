@@ -53,6 +53,8 @@ class ErrorTally {
 interface Draft {
   readonly workload: Workload;
   deadErrors?: ErrorTally;
+  /** Failures before this time are too old for the sample, so they needn't be unpacked. */
+  oldestSampledMs?: number | undefined;
   retryErrors?: ErrorTally;
   /** The reference of the oldest waiting job. */
   oldestWaiting?: number;
@@ -203,13 +205,12 @@ export class WorkloadScan {
 
   #visitRun(run: Run, task: Draft | undefined, isJob: boolean): void {
     const { timerIndex, startedAtMs, failures } = run;
-    const firstFailure = failures?.find(({ outcome }) => outcome !== "CANCELLED");
     if (task !== undefined)
-      task.workload.lastActiveMs = Math.max(task.workload.lastActiveMs, startedAtMs, failures?.at(-1)?.endedAtMs ?? 0);
-    if (firstFailure !== undefined && !run.isSnoozed && !this.#state.isJobPaused(timerIndex)) {
-      const isStuck = this.nowMs - firstFailure.endedAtMs >= thresholds.stuckRetryMs;
+      task.workload.lastActiveMs = Math.max(task.workload.lastActiveMs, startedAtMs, failures?.latest().endedAtMs ?? 0);
+    if (failures !== null && !run.isSnoozed && !this.#state.isJobPaused(timerIndex)) {
+      const isStuck = this.nowMs - failures.firstEndedAtMs >= thresholds.stuckRetryMs;
       const draft = task ?? (isStuck ? this.#timerOf(timerIndex, "retry-storms") : undefined);
-      if (draft !== undefined) this.#addRetrying(draft, run, firstFailure.endedAtMs, isStuck);
+      if (draft !== undefined) this.#addRetrying(draft, run, failures.firstEndedAtMs, isStuck);
     }
     if (run.state !== "running" || !this.#engine.isInService || this.#engine.dispatcher.prefetch.has(run)) return;
     const trendFromMs = this.nowMs - thresholds.backlogTrendMs;
@@ -269,11 +270,16 @@ export class WorkloadScan {
     retrying.sinceMs = Math.min(retrying.sinceMs, sinceMs);
     if (isStuck) retrying.stuckSinceMs = Math.max(retrying.stuckSinceMs, sinceMs);
     if (group !== retrying.group) retrying.group = undefined;
-    for (const { endedAtMs } of run.failures ?? []) retrying.failedAtMs.push(endedAtMs);
-    if (retrying.failedAtMs.length > 2 * thresholds.maxSample)
+    for (const { endedAtMs } of run.failures?.newestFirst() ?? []) {
+      if (endedAtMs < (draft.oldestSampledMs ?? 0)) break;
+      retrying.failedAtMs.push(endedAtMs);
+    }
+    if (retrying.failedAtMs.length > 2 * thresholds.maxSample) {
       retrying.failedAtMs = retrying.failedAtMs.sort((a, b) => b - a).slice(0, thresholds.maxSample);
+      draft.oldestSampledMs = retrying.failedAtMs.at(-1);
+    }
     draft.retryErrors ??= new ErrorTally();
-    draft.retryErrors.add(run.failures?.at(-1)?.error);
+    draft.retryErrors.add(run.failures?.latest().error);
   }
 
   #tenantOf(tenant: Tenant): TenantDraft {

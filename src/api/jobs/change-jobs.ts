@@ -306,7 +306,7 @@ function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: JobSta
   // A finished job that's enqueued again keeps its creation time, but its delay counts from the new request.
   const isDelayed = data.definitionOf(timerIndex).schedule.kind === "after";
   const requestedAtMs = Math.max(timers.createdAtMs.get(timerIndex), isDelayed ? timers.anchorMs.get(timerIndex) : 0);
-  const endedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), run?.failures?.at(-1)?.endedAtMs ?? 0);
+  const endedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), run?.failures?.latest().endedAtMs ?? 0);
   const dismissedAtMs = state === "dismissed" ? timers.dismissedAtMs.get(timerIndex) : 0;
   const changedAtMs = Math.max(requestedAtMs, run?.isManual ? run.dueAtMs : 0, endedAtMs, dismissedAtMs);
   // In these states, `atMs` is a future due time.

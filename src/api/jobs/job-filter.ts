@@ -243,7 +243,7 @@ export function currentRunOf({ runs }: State, timerIndex: number): Run | undefin
 
 /** Returns the error from a timer's latest failed attempt. */
 export function lastErrorOf(state: State, timerIndex: number): LoggedError | undefined {
-  return currentRunOf(state, timerIndex)?.failures?.at(-1)?.error ?? state.timers.lastErrors.get(timerIndex);
+  return currentRunOf(state, timerIndex)?.failures?.latest().error ?? state.timers.lastErrors.get(timerIndex);
 }
 
 /** A job's place in its list. Lower sorts first. */

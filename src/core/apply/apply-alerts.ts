@@ -92,7 +92,7 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
   state.alerts.slowRuns.delete(run.id);
   if (record[0] === Kind.RUN_SUCCEEDED) onSuccess(context, run, durationUsOf(record));
   else if (run.cancellation === undefined) {
-    onRunDead(context, run, run.failures?.at(-1)?.error as LoggedError);
+    onRunDead(context, run, run.failures?.latest().error as LoggedError);
   }
 }
 

@@ -6,6 +6,7 @@
 
 import { assert, unreachable } from "../../primitives/assert.ts";
 import type { TimerDefinition } from "../model/definition.ts";
+import { Failures } from "../model/failures.ts";
 import type { HistoryDetail } from "../model/history.ts";
 import { type AttemptOutcome, isFinishedStatus, Status } from "../model/outcome.ts";
 import {
@@ -22,7 +23,7 @@ import {
   type RunTriggered,
 } from "../model/record.ts";
 import { maxInterruptionsOf } from "../model/retry.ts";
-import { attemptLimitOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
+import { attemptLimitOf, type Run } from "../model/run.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
@@ -344,7 +345,7 @@ function succeed(state: State, atMs: number, record: RunSucceeded, applied: Appl
 
 function successDetail(run: Run, result: unknown, resultOmittedReason: string | null): HistoryDetail {
   return {
-    ...(run.failures !== null && { failures: run.failures }),
+    ...(run.failures !== null && { failures: run.failures.list() }),
     ...(result !== null && { result }),
     ...(resultOmittedReason !== null && { resultOmittedReason }),
   };
@@ -363,11 +364,10 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   const { timers } = state;
   state.changes.touch(run.timerIndex, run);
-  run.failures ??= [];
   const worker = state.workers.displayIdOf(run.worker) ?? null;
   const outcome = failureOutcomes[kind];
   const attemptToken = worker === null ? 0 : token;
-  run.failures.push({
+  run.failures = Failures.append(run.failures, {
     attempt: run.attempt,
     outcome,
     endedAtMs: atMs,
@@ -378,7 +378,6 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     token: attemptToken,
     ...(run.process !== "" && { process: run.process }),
   });
-  if (run.failures.length > maxStoredFailures) run.failures.splice(retainedFirstFailures, 1);
   run.interruptions += interrupted;
   if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs });
   const { retry } = state.definitionOf(run.timerIndex);
@@ -386,7 +385,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     interrupted === 1 ? run.interruptions <= maxInterruptionsOf(retry) : run.attempt < attemptLimitOf(run, retry);
   if (retryAtMs === 0 || !mayRetry) {
     timers.deadCount.add(run.timerIndex, 1);
-    const detail = { failures: run.failures };
+    const detail = { failures: run.failures.list() };
     return finishRun(state, atMs, run, { outcome: "DEAD", durationUs, nextAtMs, detail }, applied);
   }
   timers.recordRetry(run.timerIndex, atMs);

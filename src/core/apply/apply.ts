@@ -6,6 +6,7 @@
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
+import { Failures } from "../model/failures.ts";
 import { requireFormat } from "../model/format.ts";
 import { isStorableId } from "../model/ids.ts";
 import { Status } from "../model/outcome.ts";
@@ -440,6 +441,7 @@ function advanceRetry(state: State, atMs: number, record: RunRetryAdvanced): Run
   if (retryAtMs === undefined) return run;
   // Times in the future are how `rewindRecords` recognizes a run that still needs correcting.
   run.startedAtMs = Math.min(atMs, run.startedAtMs);
-  run.failures &&= run.failures.map((failure) => ({ ...failure, endedAtMs: Math.min(atMs, failure.endedAtMs) }));
+  const attempts = run.failures?.list() ?? [];
+  run.failures = Failures.of(attempts.map((failure) => ({ ...failure, endedAtMs: Math.min(atMs, failure.endedAtMs) })));
   return run;
 }

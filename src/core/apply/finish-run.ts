@@ -130,7 +130,7 @@ export function finishCancelled(
 ): Run {
   assert(run.cancellation !== undefined, "only a cancelled run finishes as cancelled");
   const { durationUs = 0, nextAtMs = 0 } = attempt ?? {};
-  const failures = run.failures === null ? {} : { failures: run.failures };
+  const failures = run.failures === null ? {} : { failures: run.failures.list() };
   const detail = { reason: run.cancellation.reason, ...failures, ...attempt?.detail };
   return finishRun(state, atMs, run, { outcome: "CANCELLED", durationUs, nextAtMs, detail }, applied);
 }

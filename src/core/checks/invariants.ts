@@ -223,7 +223,8 @@ function checkNumbers(state: State, run: Run, problems: string[]): void {
 
 /** The run's state, attempt number, token, retry time, and failures must be consistent. */
 function checkAttempts(state: State, run: Run, problems: string[]): void {
-  const failed = run.failures?.length ?? 0;
+  const failures = run.failures?.list() ?? [];
+  const failed = failures.length;
   const totalFailed = Math.max(0, run.state === "running" ? run.attempt - 1 : run.attempt);
   const hasExpectedFailures = failed === Math.min(totalFailed, maxStoredFailures);
   const hasToken = run.token !== 0 && run.startedAtMs >= 0;
@@ -246,7 +247,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
     default:
       problems.push(`run ${run.id} is ${run.state} but still listed as live`);
   }
-  run.failures?.forEach((failure, index) => {
+  failures.forEach((failure, index) => {
     const isEarly = totalFailed <= maxStoredFailures || index < retainedFirstFailures;
     const expected = isEarly ? index + 1 : totalFailed - maxStoredFailures + index + 1;
     if (failure.attempt !== expected) problems.push(`run ${run.id} has failures out of order`);

@@ -1,6 +1,7 @@
 /** A live run, from the record that creates it until it has an outcome. */
 
 import { formatInstant } from "../time/instant.ts";
+import type { Failures } from "./failures.ts";
 import type { AttemptOutcome, RunOutcome, Termination } from "./outcome.ts";
 import { type CancelReason, Kind, type LoggedError, type LogRecord } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
@@ -72,7 +73,7 @@ export interface Run {
   /** How many attempts were interrupted. These don't count toward `maxAttempts`. */
   interruptions: number;
   /** The first 4 and last 16 unsuccessful attempts, or null if there are none. */
-  failures: AttemptRecord[] | null;
+  failures: Failures | null;
   /** The process that runs or ran this attempt (see `formatProcess`), or "" if unknown. */
   process: string;
   /** What delayed the first attempt, as a `waitCode`. 0 means nothing did. */

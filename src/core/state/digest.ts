@@ -92,10 +92,10 @@ function hashRun(hasher: Hasher, run: Run): void {
   hasher.number(run.worker);
   hasher.number(run.interruptions);
   hasher.value([run.payload, run.process, run.waitedFor, run.metadata, run.isSnoozed, run.cancellation]);
-  hashFailures(hasher, run.failures);
+  hashFailures(hasher, run.failures?.list());
 }
 
-function hashFailures(hasher: Hasher, failures: readonly AttemptRecord[] | null | undefined): void {
+function hashFailures(hasher: Hasher, failures: readonly AttemptRecord[] | undefined): void {
   hasher.number(failures?.length ?? 0);
   for (const { attempt, outcome, endedAtMs, durationUs, error, worker, termination, process } of failures ?? []) {
     hasher.text(outcome);

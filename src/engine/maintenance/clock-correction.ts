@@ -38,7 +38,7 @@ export function* rewindRecords(
     ];
   }
   for (const run of runs.values()) {
-    const delayedAtMs = Math.max(run.startedAtMs, run.failures?.at(-1)?.endedAtMs ?? 0);
+    const delayedAtMs = Math.max(run.startedAtMs, run.failures?.latest().endedAtMs ?? 0);
     if (run.state !== "retrying" || delayedAtMs <= nowMs + clockToleranceMs) continue;
     yield [Kind.RUN_RETRY_ADVANCED, run.id, nowMs + Math.max(0, run.retryAtMs - erroneousSpan.toMs)];
   }

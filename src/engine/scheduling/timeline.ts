@@ -263,7 +263,7 @@ export class Timeline {
 
   /** A retry or snooze goes to the back of its lane, but an interrupted run keeps its place. */
   #addRunToLane(run: Run): void {
-    const goesToBack = run.state === "retrying" && (run.isSnoozed || run.failures?.at(-1)?.outcome !== "LOST");
+    const goesToBack = run.state === "retrying" && (run.isSnoozed || run.failures?.latest().outcome !== "LOST");
     this.#addToLane(run.timerIndex, run, goesToBack ? run.retryAtMs : run.scheduledAtMs);
   }
 

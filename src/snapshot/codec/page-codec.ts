@@ -10,6 +10,7 @@
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
+import { type Attachment, Failures } from "../../core/model/failures.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/model/outcome.ts";
 import type { CancelReason, LoggedError } from "../../core/model/record.ts";
@@ -38,7 +39,7 @@ const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
  */
 export interface BacklogSink {
   readonly maxRuns: number;
-  add(timerIndex: number, runs: readonly Run[], at: number): void;
+  add(timerIndex: number, runs: readonly Run[], at: number, format: number): void;
 }
 
 /** Encodes a state's timers as pages. */
@@ -75,7 +76,7 @@ export class PageEncoder {
   }
 
   #encodeTimer(timerIndex: number): void {
-    const { timers, evictable, runs } = this.#state;
+    const { timers, evictable, runs, format } = this.#state;
     const writer = this.#writer;
     const numbers = this.#numbers;
     timers.copyNumbers(timerIndex, numbers);
@@ -115,8 +116,8 @@ export class PageEncoder {
       else this.#block(error === undefined ? extras : [...extras, error]);
     }
     writer.number(liveRuns.length);
-    if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length);
-    else for (const run of liveRuns) writer.block(packRun(run));
+    if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length, format);
+    else for (const run of liveRuns) writer.block(packRun(run, format));
   }
 
   #encodeLabels(timerIndex: number): void {
@@ -272,12 +273,12 @@ const minRunFields = 12;
 const maxRunFields = 19;
 
 /** Encodes a live run. The result is valid until the next call. */
-export function packRun(run: Run): Uint8Array {
-  const { bytes, start, end } = packValue(encodeRun(run));
+export function packRun(run: Run, format: number): Uint8Array {
+  const { bytes, start, end } = packValue(encodeRun(run, format));
   return bytes.subarray(start, end);
 }
 
-function encodeRun(run: Run): unknown[] {
+function encodeRun(run: Run, format: number): unknown[] {
   const fields = [
     run.id,
     run.isManual,
@@ -290,7 +291,7 @@ function encodeRun(run: Run): unknown[] {
     run.token,
     run.startedAtMs,
     run.retryAtMs,
-    run.failures === null ? null : encodeFailures(run.failures),
+    run.failures === null ? null : encodeFailures(run.failures, format),
   ];
   const { process, waitedFor, metadata, isSnoozed, cancellation } = run;
   if (isSnoozed || cancellation !== undefined) {
@@ -337,9 +338,11 @@ function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[]
   };
 }
 
-/** Encodes a run's failed attempts as positional arrays. */
-function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
-  return failures.map(({ attempt, outcome, endedAtMs, durationUs, error, worker, termination, token, process }) => {
+function encodeFailures(failures: Failures, format: number): unknown[] {
+  if (format > 1) return [failures.text, ...failures.attachments];
+
+  return failures.list().map((failure) => {
+    const { attempt, outcome, endedAtMs, durationUs, error, worker, termination, token, process } = failure;
     const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, durationUs, error];
     if (process !== undefined) return [...fields, termination, worker, token, process];
     if (token !== 0) return [...fields, termination, worker, token];
@@ -349,8 +352,17 @@ function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
 }
 
 /** The inverse of `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
-function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
-  return asArray(value, undefined, reader).map((failure) => {
+function decodeFailures(value: unknown, reader: ByteReader): Failures | null {
+  const fields = asArray(value, undefined, reader);
+  const [text, ...attachments] = fields;
+  if (typeof text === "string") return new Failures(text, attachments as Attachment[]);
+
+  return Failures.of(decodeFormat1Failures(fields, reader));
+}
+
+/** Format 1 stored each attempt in full. */
+function decodeFormat1Failures(failures: readonly unknown[], reader: ByteReader): AttemptRecord[] {
+  return failures.map((failure) => {
     const [attempt, code, endedAtMs, durationUs, error, termination = null, worker = null, token = 0, process] =
       asArray(failure, 5, reader, 9);
     const outcome = attemptOutcomeOf(code as number);

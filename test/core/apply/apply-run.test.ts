@@ -277,12 +277,12 @@ test("records how an attempt was forcibly terminated, along with the error detai
   const error = boomWith({ signal: "SIGKILL" });
   lab.run([Kind.RUN_TIMED_OUT, failed.id, failed.token, 5, 30_000, 0, error, "process-killed"]);
   assert.equal(
-    failed.failures?.map(({ termination, error: [, , , , details] }) => [termination, details]),
+    failed.failures?.list().map(({ termination, error: [, , , , details] }) => [termination, details]),
     [["process-killed", { signal: "SIGKILL" }]],
   );
   lab.run([Kind.RUN_STARTED, failed.id, 2]);
   lab.fail(failed, 30_000);
-  assert.is(failed.failures?.[1]?.termination, null);
+  assert.is(failed.failures?.list()[1]?.termination, null);
   const cancelled = lab.due(timer, 12_000, 13_000);
   lab.run([Kind.RUN_CANCELLED, cancelled.id, "requested", 0, "thread-terminated"]);
   assert.equal(lab.history("a")[0]?.detail, { reason: "requested", termination: "thread-terminated" });

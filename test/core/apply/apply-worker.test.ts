@@ -140,7 +140,7 @@ test("RUN_LEASE_EXPIRED counts as a failure and records the attempt's worker", (
   lab.run([Kind.RUN_LEASE_EXPIRED, run.id, run.token, 5, 12_000, 0, boom]);
   assert.equal([run.state, run.retryAtMs], ["retrying", 12_000]);
   assert.equal(
-    run.failures?.map(({ outcome, worker: workerId }) => [outcome, workerId]),
+    run.failures?.list().map(({ outcome, worker: workerId }) => [outcome, workerId]),
     [["LOST", "w"]],
   );
   lab.run([Kind.RUN_CLAIMED, run.id, 2, worker]);

@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { Failures } from "../../../src/core/model/failures.ts";
 import { Status } from "../../../src/core/model/outcome.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
@@ -102,7 +103,7 @@ test("detects runs whose state contradicts their attempts", () => {
   assertDetects(/is finished but still listed as live/, ({ waiting }) => overwrite(waiting, { state: "finished" }));
   assertDetects(/failures out of order/, ({ retrying }) => {
     const failure = { attempt: 2, outcome: "FAILED", endedAtMs: 1, durationUs: 1, error: boom } as const;
-    overwrite(retrying, { failures: [failure] });
+    overwrite(retrying, { failures: Failures.of([{ ...failure, worker: null, token: 0, termination: null }]) });
   });
 });
 

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { Failures } from "../../../src/core/model/failures.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { AttemptRecord, Run } from "../../../src/core/model/run.ts";
 import { digest } from "../../../src/core/state/digest.ts";
@@ -55,9 +56,9 @@ test("depends on the order in which timers finished, since that determines evict
 
 function changeFailure(lab: StateLab, change: Partial<AttemptRecord>): void {
   const [run] = lab.state.runs.values();
-  const failure = run?.failures?.[0];
+  const failure = run?.failures?.list()[0];
   if (run === undefined || failure === undefined) throw new Error("Expected a run that has failed");
-  run.failures = [{ ...failure, ...change }];
+  run.failures = Failures.of([{ ...failure, ...change }]);
 }
 
 test("covers the log position, runtime, timers, definitions, and runs", () => {
@@ -82,7 +83,7 @@ test("covers the log position, runtime, timers, definitions, and runs", () => {
     (lab) => lab.state.definitions.retain(onceOf()),
     (lab) => (runOf(lab).retryAtMs += 1),
     (lab) => (runOf(lab).state = "running"),
-    (lab) => runOf(lab).failures?.pop(),
+    (lab) => Object.assign(runOf(lab), { failures: null }),
     (lab) => changeFailure(lab, { termination: "abandoned" }),
     (lab) => changeFailure(lab, { termination: "process-killed" }),
     (lab) => changeFailure(lab, { error: boomWith({ exitCode: 1 }) }),
