@@ -41,6 +41,8 @@ export {
 } from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
 export type {
+  BacklogResource,
+  BacklogUsage,
   Health,
   HealthCheck,
   HealthCheckName,

@@ -231,7 +231,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * doesn't request another run. See the [job lifecycle](docs/guide/lifecycle.md).
    *
    * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`, `KRON_ZONE_INVALID`,
-   * `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`
+   * `KRON_PAYLOAD_INVALID`, `KRON_QUEUE_FULL`, `KRON_TIMERS_FULL`
    * @example
    * ```ts
    * await kron.schedule("daily-report", { cron: "0 8 * * *", timezone: "America/New_York" }, sendReport);

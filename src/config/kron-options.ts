@@ -77,6 +77,11 @@ export interface KronOptions {
    * as many as fit in memory, at about 400 bytes plus the payload each.
    */
   readonly maxWaiting?: number | undefined;
+  /**
+   * The maximum total size of unfinished jobs' payloads, such as `"2GB"`. Beyond it, calls that add work reject with `KRON_QUEUE_FULL`.
+   * Default: as much as memory and the disk allow. See [Limit the backlog](docs/guide/queues.md#limit-the-backlog).
+   */
+  readonly maxBacklog?: number | string | undefined;
   /** How long to wait after startup for a timer's callback to be registered before marking the timer orphaned. Default: 5 seconds. */
   readonly orphanAfter?: DurationInput | undefined;
   /** Whether pending timers keep the process alive. Default: true. */
@@ -159,6 +164,7 @@ export interface KronSettings {
   /** Whether `concurrency` was given, in which case it also limits the queues that have their own. */
   readonly isConcurrencyCeiling: boolean;
   readonly maxWaiting: number;
+  readonly maxBacklogBytes: number;
   readonly orphanAfterMs: number;
   readonly keepAlive: boolean;
   readonly notify: DeclaredRules;
@@ -191,6 +197,7 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "profile",
   "concurrency",
   "maxWaiting",
+  "maxBacklog",
   "orphanAfter",
   "keepAlive",
   "notify",
@@ -240,6 +247,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
       raw.maxWaiting === undefined
         ? Number.POSITIVE_INFINITY
         : parseInteger(raw.maxWaiting, "maxWaiting", 1, maxWaitingLimit),
+    maxBacklogBytes: raw.maxBacklog === undefined ? Number.POSITIVE_INFINITY : parseSize(raw.maxBacklog, "maxBacklog"),
     orphanAfterMs: parseDuration(options.orphanAfter ?? 5_000, "orphanAfter", { minMs: 0 }),
     keepAlive: parseBoolean(raw.keepAlive ?? true, "keepAlive"),
     notify: { source: "application", rules: raw.notify === undefined ? undefined : parseNotify(raw.notify) },
@@ -352,6 +360,7 @@ export type RuntimeOptions = Pick<
   | "profile"
   | "concurrency"
   | "maxWaiting"
+  | "maxBacklog"
   | "notify"
   | "checkpoint"
   | "history"

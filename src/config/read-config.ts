@@ -124,7 +124,7 @@ export interface ValidatedConfig {
 }
 
 const runtimeNames: readonly (keyof RuntimeOptions)[] = [
-  ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting"] as const),
+  ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting", "maxBacklog"] as const),
   ...(["notify", "checkpoint", "history", "output", "threads", "snapshot", "segmentSize", "metrics"] as const),
 ];
 const configOnlyNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;

@@ -16,6 +16,7 @@ import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
 import { unreachable } from "../primitives/assert.ts";
 import type { KronError } from "../primitives/errors.ts";
+import { Admission, type BacklogLimits } from "./commands/admission.ts";
 import { KeyedMutex } from "./commands/keyed-mutex.ts";
 import { TaskDefaults } from "./commands/task-defaults.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
@@ -62,6 +63,8 @@ export interface EngineOptions
   readonly concurrency: number;
   /** Whether queues with their own `concurrency` count toward it too. By default, they don't. */
   readonly isConcurrencyCeiling?: boolean | undefined;
+  /** Default: no limits. */
+  readonly backlogLimits?: BacklogLimits | undefined;
   /** How long a timer can go without a callback before it's orphaned. */
   readonly orphanAfterMs: number;
   /** Returns the history, where evicted timers are looked up. Not called until the engine has its log. */
@@ -92,6 +95,7 @@ export class Engine implements LogWriterListener {
   readonly logWriter: LogWriter;
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
+  readonly admission: Admission;
   /** Orders the changes to each timer. */
   readonly locks = new KeyedMutex();
   /** Orders pauses, resumes, and queue updates. Otherwise a call would look like a no-op while the opposite one is in flight. */
@@ -157,8 +161,9 @@ export class Engine implements LogWriterListener {
       },
     });
     this.clockMonitor = new ClockMonitor(options.clock, this.logWriter, options.recurrences, options.logger);
-    this.output = new RunOutput(this.logWriter, options.clock);
-    this.results = new ResultRecorder(options.state, options.clock, this.output);
+    this.admission = new Admission(options.state, options.backlogLimits);
+    this.output = new RunOutput(this.logWriter, options.clock, this.admission);
+    this.results = new ResultRecorder(options.state, options.clock, this.output, this.admission);
     this.apps = new Apps({
       ...(options.processProbe ?? {
         realClock: options.clock,
@@ -213,6 +218,7 @@ export class Engine implements LogWriterListener {
       queues: this.queues,
       signals: this.signals,
       defaults: this.taskDefaults,
+      admission: this.admission,
       canRun: (timerIndex) => this.canRun(timerIndex),
       abandonedHandlers: () => [
         ...Array.from(this.dispatcher.abandonedHandlers, (handler) => [handler, 0] as const),

@@ -320,14 +320,13 @@ export const ERROR_CODES = {
   KRON_PROPOSAL_DROPPED:
     "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
-   * - **When**: `trigger()` finds that `maxWaiting` of the timer's runs are already waiting for a slot, an earlier run, or a retry. The
-   *   limit is one unless `overlap` is `"allow"` or `"replace"`. You also get this code if 10,000 or more runs are waiting in total
-   *   while the process is using over 80% of Node's heap limit, if there are too many tokens, paused tenants, or paused or overridden
-   *   queues, or if there are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can
-   *   retry.
-   * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting`, or `node --max-old-space-size`.
+   * - **When**: A call would take the [backlog](docs/guide/queues.md#limit-the-backlog) past `maxBacklog`, or past what memory or the
+   *   disk can hold, as `details.resource` says. Or `trigger()` finds that `maxWaiting` of the timer's runs are already waiting; that limit
+   *   is one unless `overlap` is `"allow"` or `"replace"`. You also get this code if there are too many tokens, paused tenants, paused or
+   *   overridden queues, or [concurrent dashboard queries](docs/operations/dashboard.md#performance). The call had no effect.
+   * - **What to do**: Try again once some work has finished. If it keeps happening, raise `concurrency` or the limit, or clear a queue.
    */
-  KRON_QUEUE_FULL: "too many runs are waiting",
+  KRON_QUEUE_FULL: "too much work is waiting",
   /**
    * - **When**: You inspect or change a queue that no process has defined, and that isn't the name of a task with a handler or with jobs.
    * - **What to do**: Check the spelling. `kron.queues()` and `kron queue list` show every queue.

@@ -43,6 +43,7 @@ test("validateConfig() accepts runtime and config-only options", () => {
     profile: "edge",
     concurrency: 2,
     maxWaiting: 5,
+    maxBacklog: "2GB",
     checkpoint: { every: "5m" },
     history: { count: 5 },
     output: { runs: 3 },
@@ -55,7 +56,7 @@ test("validateConfig() accepts runtime and config-only options", () => {
     drain: "5s",
     timers: undefined,
   });
-  assert.is(Object.keys(runtime).length, 12);
+  assert.is(Object.keys(runtime).length, 13);
   assert.equal([drainMs, logLevel, name, timezone], [5_000, "warn", "main", "Europe/Riga"]);
   const empty = check(undefined);
   assert.equal([empty.drainMs, empty.logLevel, empty.timezone, empty.timers], [10_000, undefined, undefined, []]);

@@ -71,6 +71,28 @@ const listTables = async (database: PgPool): Promise<string[]> => {
 const untilEmpty = (schema: string): Promise<unknown> =>
   until(async () => (await pool.query(`select 1 from ${schema}.outbox`)).rows.length === 0, "an empty outbox");
 
+test("jobs wait in the table, in order, while the backlog is full", async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema }, maxBacklog: 1_500 });
+  const countRows = async (where: string) =>
+    (await pool.query(`select 1 from ${schema}.outbox where ${where}`)).rows.length;
+  await kron.queue("note").pause();
+  await kron.enqueue("note", "a".repeat(1_000));
+
+  await inTransaction("commit", async (tx) => {
+    await kron.within(tx).enqueue("note", "b".repeat(1_000), { id: "same", unique: "waiting" });
+    await kron.within(tx).enqueue("note", "newest", { id: "same", unique: "waiting" });
+    await kron.within(tx).enqueue("note", "c".repeat(2_000));
+  });
+  await until(async () => (await countRows("error is not null")) === 1, "the job that can never fit is rejected");
+  is(await countRows("error is null"), 2);
+
+  await kron.queue("note").resume();
+  await until(async () => (await countRows("error is null")) === 0, "the other jobs are taken");
+  await until(() => payloads.at(-1) === "newest", "the newest payload has run last");
+  await kron.shutdown();
+});
+
 test("a virtual clock picks up committed jobs before it advances, including jobs enqueued by handlers", async () => {
   const clock = new VirtualClock(0);
   const kron = createKron({ clock, outbox: { url: server.url, schema: newSchema() } });

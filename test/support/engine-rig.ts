@@ -11,6 +11,7 @@ import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/optio
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
+import type { BacklogLimits } from "../../src/engine/commands/admission.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
@@ -47,7 +48,7 @@ export interface RigOptions {
   readonly maxWaiting?: number;
   /** Overrides for the rig's logger methods. */
   readonly logger?: Partial<Logger>;
-  readonly isHeapFull?: () => boolean;
+  readonly backlogLimits?: BacklogLimits;
   readonly start?: string;
   readonly idleTurns?: number;
   readonly limits?: Partial<StateLimits>;
@@ -179,6 +180,7 @@ export class EngineRig {
       logger,
       concurrency,
       isConcurrencyCeiling: this.#options.concurrency !== undefined,
+      backlogLimits: this.#options.backlogLimits,
       orphanAfterMs,
       ...(this.#options.hasNames === true && { process: `rig@host:${this.#boots + 1}` }),
       history: () => this.runHistory,
@@ -213,7 +215,7 @@ export class EngineRig {
       targets,
       callbacks,
       processClock: clock,
-      commands: new Commands(engine, maxWaiting, this.#options.isHeapFull),
+      commands: new Commands(engine, maxWaiting),
     });
   }
 

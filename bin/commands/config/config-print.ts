@@ -26,6 +26,7 @@ const defaults: Readonly<Record<string, unknown>> = {
   profile: "standard",
   concurrency: 64,
   maxWaiting: "limited by memory",
+  maxBacklog: "limited by memory and disk",
   snapshot: "auto",
   timezone: "UTC",
   logLevel: "info",

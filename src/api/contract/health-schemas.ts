@@ -39,6 +39,9 @@ const issue = object({
   by: optional(string("Who paused the queue")),
   names: optional(array(string(), "The processes or nodes involved")),
   freeBytes: optional(integer()),
+  resource: optional(string("What limits the backlog: `payloads`, `heap`, `memory` or `disk`")),
+  usedBytes: optional(integer()),
+  limitBytes: optional(integer()),
   rule: optional(integer("The position of a failing `notify` rule")),
 });
 

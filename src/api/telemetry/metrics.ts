@@ -69,7 +69,12 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
   const pause = engine.data.pauses.of(tenant || null);
   return [
     ...(tenant === undefined
-      ? [...engineMetrics(stats.read()), channelMetric(engine), ...clusterMetrics(context.cluster?.()?.view())]
+      ? [
+          ...engineMetrics(stats.read()),
+          ...backlogMetrics(engine),
+          channelMetric(engine),
+          ...clusterMetrics(context.cluster?.()?.view()),
+        ]
       : []),
     gauge("kron_paused", "Whether all timers and jobs are paused.", pause !== undefined),
     gauge("kron_timers_failing", "Recurring timers whose last run is dead.", failing.size),
@@ -106,6 +111,19 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
     gauge("kron_journal_pending_entries", "Entries waiting to be written to disk.", journal.pendingEntries),
     gauge("kron_journal_pending_bytes", "Bytes waiting to be written to disk.", journal.pendingBytes),
     gauge("kron_journal_writable", "Whether the disk accepts writes.", journal.isWritable),
+  ];
+}
+
+function backlogMetrics({ admission }: Engine): Metric[] {
+  const samplesOf = (field: "usedBytes" | "limitBytes"): Sample[] =>
+    admission
+      .usage()
+      .map((usage) => ({ labels: { resource: usage.resource }, value: usage[field] }))
+      .filter(({ value }) => Number.isFinite(value));
+
+  return [
+    gauge("kron_backlog_bytes", "What unfinished jobs need: payloads, heap, memory, and disk.", samplesOf("usedBytes")),
+    gauge("kron_backlog_limit_bytes", "The size at which new jobs are rejected.", samplesOf("limitBytes")),
   ];
 }
 

@@ -73,14 +73,14 @@ export function addPendingRun(job: TimerChange, dueMs: number, isCoalesced = fal
  * Call when a run is released. A request with `unique: "waiting"` may have superseded it because it looked like it was running, when it
  * was only prefetched. If so, the run takes that request's place, as if it had been waiting all along: new payload, same place in line.
  */
-export function absorbCoalescedRun({ timers }: State, run: Run): void {
+export function absorbCoalescedRun({ timers, runs }: State, run: Run): void {
   const { timerIndex, cancellation } = run;
   // Any later request that moves or replaces the pending run also changes its rank.
   const isPending = timers.nextAtMs.get(timerIndex) !== 0 && timers.rank.get(timerIndex) === cancellation?.coalescedBy;
   if (!isPending || hasStarted(run)) return;
   timers.nextAtMs.set(timerIndex, 0);
   run.cancellation = undefined;
-  run.payload = null;
+  runs.update(run, { payload: null });
 }
 
 /** Changes when the pending run's next attempt is due. A run that's due and stays due keeps its place in line. */
@@ -168,6 +168,6 @@ export function pinPayload(state: State, timerIndex: number): void {
   const payload = state.timers.payload(timerIndex) ?? noPayload;
   for (const run of state.runs.ofTimer(timerIndex)) {
     state.changes.touch(timerIndex, run);
-    run.payload ??= payload;
+    if (run.payload === null) state.runs.update(run, { payload });
   }
 }

@@ -367,7 +367,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   const worker = state.workers.displayIdOf(run.worker) ?? null;
   const outcome = failureOutcomes[kind];
   const attemptToken = worker === null ? 0 : token;
-  run.failures = Failures.append(run.failures, {
+  const failures = Failures.append(run.failures, {
     attempt: run.attempt,
     outcome,
     endedAtMs: atMs,
@@ -378,6 +378,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     token: attemptToken,
     ...(run.process !== "" && { process: run.process }),
   });
+  state.runs.update(run, { failures });
   run.interruptions += interrupted;
   if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs });
   const { retry } = state.definitionOf(run.timerIndex);
@@ -385,7 +386,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     interrupted === 1 ? run.interruptions <= maxInterruptionsOf(retry) : run.attempt < attemptLimitOf(run, retry);
   if (retryAtMs === 0 || !mayRetry) {
     timers.deadCount.add(run.timerIndex, 1);
-    const detail = { failures: run.failures.list() };
+    const detail = { failures: failures.list() };
     return finishRun(state, atMs, run, { outcome: "DEAD", durationUs, nextAtMs, detail }, applied);
   }
   timers.recordRetry(run.timerIndex, atMs);

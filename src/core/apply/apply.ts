@@ -423,11 +423,13 @@ function appendRunLog(state: State, record: RunLogged): Accepted | Rejection {
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
   state.changes.touch(run.timerIndex, run);
-  run.metadata = {
+  const hasLog = lines.length > 0 || (droppedCount > 0 && state.format > 1);
+  const metadata = {
     ...run.metadata,
-    ...(lines.length > 0 && { log: appendLog(run.metadata?.log, { lines, droppedCount }) }),
+    ...(hasLog && { log: appendLog(run.metadata?.log, { lines, droppedCount }) }),
     ...(progress !== null && { progress }),
   };
+  state.runs.update(run, { metadata });
   return accepted;
 }
 
@@ -442,6 +444,7 @@ function advanceRetry(state: State, atMs: number, record: RunRetryAdvanced): Run
   // Times in the future are how `rewindRecords` recognizes a run that still needs correcting.
   run.startedAtMs = Math.min(atMs, run.startedAtMs);
   const attempts = run.failures?.list() ?? [];
-  run.failures = Failures.of(attempts.map((failure) => ({ ...failure, endedAtMs: Math.min(atMs, failure.endedAtMs) })));
+  const rewound = attempts.map((attempt) => ({ ...attempt, endedAtMs: Math.min(atMs, attempt.endedAtMs) }));
+  state.runs.update(run, { failures: Failures.of(rewound) });
   return run;
 }

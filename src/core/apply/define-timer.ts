@@ -19,6 +19,7 @@ export function setPayload(state: State, timerIndex: number, payload: unknown): 
   const { payloads, revision } = state.timers;
   const hadLarge = payloads.hasLarge(timerIndex);
   payloads.set(timerIndex, payload);
+  state.evictable.recount(timerIndex);
   revision.set(timerIndex, state.recordCount);
   if (hadLarge || payloads.hasLarge(timerIndex)) state.changes.touchLargePayload(timerIndex);
 }

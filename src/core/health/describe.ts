@@ -3,6 +3,7 @@
 import { unreachable } from "../../primitives/assert.ts";
 import { formatBytes, formatCount } from "../../text/format.ts";
 import { formatDurationLabel, formatList, formatRoughDuration, pluralize } from "../../text/prose.ts";
+import { backlogAdvice, describeBacklog } from "./describe-backlog.ts";
 import type { Health, HealthCheck, HealthCheckName, IssueDetails, IssueSubject, ResolvedIssue } from "./health.ts";
 
 /** An issue's display text. It includes user data, such as task names, so escape it for display. */
@@ -207,6 +208,13 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: `Only ${formatBytes(issue.freeBytes)} is free, which may not be enough for the next checkpoint.`,
         nextStep: "Free up space.",
       };
+    case "backlog-limit":
+      return {
+        label: "Backlog limit",
+        title: `The backlog is at ${Math.round((100 * issue.usedBytes) / issue.limitBytes)}% of its limit`,
+        cause: `${describeBacklog(issue)}. At the limit, new jobs are rejected.`,
+        nextStep: `${backlogAdvice(issue)}.`,
+      };
     case "node-down":
       return {
         label: "Node down",
@@ -260,6 +268,7 @@ export function describeResolved(issue: ResolvedIssue): string {
     "no-leader": "Kron found a leader",
     "disk-full": "Writes resumed",
     "disk-low": "Disk space was freed",
+    "backlog-limit": "The backlog had room again",
     "node-down": "A node outage ended",
     "process-unresponsive": "A process outage ended",
     "notifications-failing": "Notifications recovered",

@@ -2,7 +2,7 @@
 
 import type { Tenant } from "../model/ids.ts";
 import { asSeenBy } from "../policy/queue.ts";
-import type { HealthCheckName, IssueSubject } from "./health.ts";
+import type { BacklogUsage, HealthCheckName, IssueSubject } from "./health.ts";
 
 /** Everything that the rules need, for all tenants or for one. */
 export interface HealthFacts {
@@ -30,6 +30,8 @@ export interface RuntimeFacts {
   readonly isDiskFull: boolean;
   /** Set if the disk is nearly full. */
   readonly lowFreeBytes?: number | undefined;
+  /** The resource that the backlog is closest to using up. */
+  readonly backlog?: BacklogUsage | undefined;
   readonly downNodes: readonly { readonly name: string; readonly sinceMs: number | undefined }[];
   readonly unresponsive: readonly UnresponsiveProcess[];
   readonly failingRules: readonly { readonly rule: number; readonly sinceMs: number }[];

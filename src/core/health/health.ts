@@ -130,9 +130,21 @@ export type IssueDetails =
   | { readonly kind: "tenant-issues"; readonly count: number }
   | { readonly kind: "stopped" | "no-leader" | "disk-full" }
   | { readonly kind: "disk-low"; readonly freeBytes: number }
+  /** Unfinished jobs use over half of what Kron allows them. The issue is critical from 95%, and at the limit, new jobs are rejected. */
+  | ({ readonly kind: "backlog-limit" } & BacklogUsage)
   | { readonly kind: "node-down" | "process-unresponsive"; readonly names: readonly string[] }
   /** Deliveries are failing for the `notify` rule at this 1-based position. */
   | { readonly kind: "notifications-failing"; readonly rule: number };
+
+/** What limits the backlog: the `maxBacklog` option (`payloads`), Node's heap, the machine's or container's memory, or the disk. */
+export type BacklogResource = "payloads" | "heap" | "memory" | "disk";
+
+/** How much of a resource the unfinished jobs and timers need, and how much they may have. */
+export interface BacklogUsage {
+  readonly resource: BacklogResource;
+  readonly usedBytes: number;
+  readonly limitBytes: number;
+}
 
 /** Something that needs attention. */
 export type HealthIssue = IssueSubject &

@@ -341,7 +341,7 @@ function checkMissedRuns({ workloads, runtime }: RuleInput): RuleResult {
 }
 
 function checkRuntime({ runtime, nowMs, openSinceMs }: RuleInput): RuleResult {
-  const { role, isDiskFull, lowFreeBytes, downNodes, unresponsive, failingRules } = runtime;
+  const { role, isDiskFull, lowFreeBytes, backlog, downNodes, unresponsive, failingRules } = runtime;
   const findings: Finding[] = [];
   const add = (severity: HealthSeverity, details: IssueDetails, sinceMs?: number, tenant: Tenant = null): void => {
     const subject = { ...details, tenant };
@@ -351,6 +351,10 @@ function checkRuntime({ runtime, nowMs, openSinceMs }: RuleInput): RuleResult {
   else if (role === "no-leader") add("critical", { kind: "no-leader" });
   if (isDiskFull) add("critical", { kind: "disk-full" });
   else if (lowFreeBytes !== undefined) add("warning", { kind: "disk-low", freeBytes: lowFreeBytes });
+  if (backlog !== undefined && backlog.usedBytes >= thresholds.largeBacklogShare * backlog.limitBytes) {
+    const isFull = backlog.usedBytes >= thresholds.fullBacklogShare * backlog.limitBytes;
+    add(isFull ? "critical" : "warning", { kind: "backlog-limit", ...backlog });
+  }
   if (role === "leading") {
     for (const { name, sinceMs } of downNodes) add("warning", { kind: "node-down", names: [name] }, sinceMs);
     for (const { name, sinceMs, tenant } of unresponsive)

@@ -20,4 +20,7 @@ export const thresholds = {
   noProcessMs: minuteMs,
   failingNotificationsMs: minuteMs,
   droppedDeadJobsMs: 7 * dayMs,
+  /** The fractions of a limit at which the backlog's size is a warning, and critical. */
+  largeBacklogShare: 0.5,
+  fullBacklogShare: 0.95,
 } as const;

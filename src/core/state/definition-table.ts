@@ -7,6 +7,9 @@ import { assert } from "../../primitives/assert.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { decodeDefinition, definitionKey } from "../model/definition-codec.ts";
 
+/** The memory that a definition takes, besides its text. */
+const definitionBytes = 1_024;
+
 interface InternedDefinition {
   readonly number: number;
   readonly definition: TimerDefinition;
@@ -38,6 +41,7 @@ export class DefinitionTable {
   #rebootCount = 0;
   #taskCount = 0;
   #alertCount = 0;
+  #keyChars = 0;
 
   /** Returns the number of the definition with this key, or 0 if there's none. */
   numberOf(key: string): number {
@@ -88,6 +92,7 @@ export class DefinitionTable {
   #insert(entry: InternedDefinition): InternedDefinition {
     this.#byNumber.set(entry.number, entry);
     this.#byKey.set(entry.key, entry);
+    this.#keyChars += entry.key.length;
     this.#byDefinition.set(entry.definition, entry);
     if (isReboot(entry.definition)) this.#rebootCount += 1;
     if (entry.definition.target.kind === "task") this.#taskCount += 1;
@@ -103,6 +108,7 @@ export class DefinitionTable {
     this.#latest = undefined;
     this.#byNumber.delete(number);
     this.#byKey.delete(entry.key);
+    this.#keyChars -= entry.key.length;
     this.#byDefinition.delete(entry.definition);
     if (isReboot(entry.definition)) this.#rebootCount -= 1;
     if (entry.definition.target.kind === "task") this.#taskCount -= 1;
@@ -172,6 +178,11 @@ export class DefinitionTable {
   /** The most recently assigned number. */
   get lastNumber(): number {
     return this.#lastNumber;
+  }
+
+  /** The approximate memory that the definitions take. A key repeats its definition's text. */
+  get bytes(): number {
+    return this.size * definitionBytes + 2 * this.#keyChars;
   }
 
   get size(): number {

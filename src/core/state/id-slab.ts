@@ -36,7 +36,8 @@ export class IdSlab {
   #end = firstOffset;
 
   get bytes(): number {
-    return this.#blocks.reduce((sum, block) => sum + block.byteLength, 0);
+    const otherCount = this.#blocks.length - this.#released.length - 1;
+    return otherCount * blockBytes + this.#blockOf(this.#last).byteLength;
   }
 
   /** Stores `bytes[from..to)`, which must be 1 to 1,024 bytes, and returns the entry's position. */

@@ -1,10 +1,9 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
-import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
-import type { Run } from "../model/run.ts";
 import { maxQueueLimit } from "../policy/queue.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
@@ -15,6 +14,7 @@ import { type Pause, Pauses } from "./pauses.ts";
 import { QueueTable } from "./queue-table.ts";
 import { Restarts } from "./restarts.ts";
 import type { Spill } from "./spill.ts";
+import { RunTable } from "./run-table.ts";
 import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
 import type { Token } from "./tokens.ts";
@@ -55,7 +55,7 @@ export class State {
   /** The cluster nodes that the leader has lost contact with, by name, and when it recorded that. */
   readonly lostNodes = new Map<string, number>();
   readonly changes = new Changes();
-  readonly evictable = new EvictableTimers();
+  readonly evictable = new EvictableTimers((timerIndex) => this.timers.payloads.bytesOf(timerIndex));
   readonly tombstones = new Tombstones();
   /** The newest format that records and snapshots may use. See `format.ts`. */
   format = 1;
@@ -138,62 +138,6 @@ export class State {
   }
 }
 
-const noRuns: readonly Run[] = Object.freeze([]);
-const multiple = -1;
-
-/** The live runs. Only `apply` modifies this. */
-export class RunTable {
-  readonly #byId = new SortedIntMap<Run>();
-  /** Per timer index: the ID of its only run, 0 if it has none, or `multiple`. */
-  readonly #idByTimer = floatColumn();
-  readonly #multiple = new ChurnMap<number, ChurnSet<Run>>();
-
-  get size(): number {
-    return this.#byId.size;
-  }
-
-  get(id: number): Run | undefined {
-    return this.#byId.get(id);
-  }
-
-  has(id: number): boolean {
-    return this.#byId.get(id) !== undefined;
-  }
-
-  /** Iterates over all runs in creation order. */
-  values(): IterableIterator<Run> {
-    return this.#byId.values();
-  }
-
-  /** Returns a copy of one timer's runs, in creation order. */
-  ofTimer(timerIndex: number): readonly Run[] {
-    const id = this.#idByTimer.get(timerIndex);
-    if (id === 0) return noRuns;
-    return id === multiple ? [...(this.#multiple.get(timerIndex) as ChurnSet<Run>)] : [this.#byId.get(id) as Run];
-  }
-
-  add(run: Run): void {
-    const id = this.#idByTimer.get(run.timerIndex);
-    this.#byId.set(run.id, run);
-    this.#idByTimer.set(run.timerIndex, id === 0 ? run.id : multiple);
-    if (id === 0) return;
-    const runs = this.#multiple.get(run.timerIndex) ?? new ChurnSet<Run>();
-    if (id !== multiple) runs.add(this.#byId.get(id) as Run);
-    runs.add(run);
-    this.#multiple.set(run.timerIndex, runs);
-  }
-
-  remove(run: Run): void {
-    this.#byId.delete(run.id);
-    const runs = this.#multiple.get(run.timerIndex);
-    runs?.delete(run);
-    const isLast = runs === undefined ? this.#idByTimer.get(run.timerIndex) === run.id : runs.size === 0;
-    if (!isLast) return;
-    this.#multiple.delete(run.timerIndex);
-    this.#idByTimer.set(run.timerIndex, 0);
-  }
-}
-
 /**
  * The indexes of finished timers, in log order, each with the number of the record that finished it. The leader evicts the oldest ones
  * first.
@@ -210,6 +154,26 @@ export class EvictableTimers {
   #first = 0;
   #last = 0;
   #size = 0;
+  readonly #payloadBytesOf: (timerIndex: number) => number;
+  /** What each timer contributes to `payloadBytes`. */
+  readonly #countedBytes = wordColumn();
+  #payloadBytes = 0;
+
+  constructor(payloadBytesOf: (timerIndex: number) => number) {
+    this.#payloadBytesOf = payloadBytesOf;
+  }
+
+  /** The total size of these timers' payloads. */
+  get payloadBytes(): number {
+    return this.#payloadBytes;
+  }
+
+  /** Call after changing a timer's payload. */
+  recount(timerIndex: number): void {
+    const bytes = this.has(timerIndex) ? this.#payloadBytesOf(timerIndex) : 0;
+    this.#payloadBytes += bytes - this.#countedBytes.get(timerIndex);
+    this.#countedBytes.set(timerIndex, bytes);
+  }
 
   get size(): number {
     return this.#size;
@@ -233,6 +197,7 @@ export class EvictableTimers {
     else this.#next.set(this.#last - 1, timerIndex + 1);
     this.#last = timerIndex + 1;
     this.#size += 1;
+    this.recount(timerIndex);
   }
 
   /** Gives a timer an earlier record number. The list stays sorted, because that's the order it has when loaded from a snapshot. */
@@ -250,6 +215,7 @@ export class EvictableTimers {
     if (after === 0) this.#last = timerIndex + 1;
     else this.#previous.set(after - 1, timerIndex + 1);
     this.#size += 1;
+    this.recount(timerIndex);
   }
 
   delete(timerIndex: number): void {
@@ -263,6 +229,7 @@ export class EvictableTimers {
     this.#records.set(timerIndex, 0);
     this.#next.set(timerIndex, 0);
     this.#size -= 1;
+    this.recount(timerIndex);
   }
 
   /** The index of the most recently finished timer, or undefined if there's none. */

@@ -6,7 +6,6 @@ import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import {
   CancelMode,
   Kind,
@@ -32,6 +31,7 @@ import { isReboot } from "../../core/state/definition-table.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
+import { type Growth, payloadBytesOf } from "./admission.ts";
 import { findTimer, isEvicted } from "./find-timer.ts";
 import type { KeyedMutex } from "./keyed-mutex.ts";
 import {
@@ -104,10 +104,6 @@ interface PendingSchedule {
 /** How many times to retry a change that loses a race with another. */
 const maxConflictRetries = 16;
 
-/** Below this many waiting runs, a trigger is never rejected for lack of memory. */
-const minRunsForMemoryCheck = 10_000;
-const triggersPerCheck = 100;
-
 /** The callback for records that are only ever rejected along with their main change, whose caller gets the error. */
 const ignoreOutcome = (): void => undefined;
 
@@ -115,9 +111,6 @@ const ignoreOutcome = (): void => undefined;
 export class Commands {
   readonly #engine: Engine;
   readonly #maxWaiting: number;
-  readonly #isHeapFull: () => boolean;
-  #wasHeapFull = false;
-  #triggerCount = 0;
   readonly #locks: KeyedMutex;
   /** Each timer's latest waiting `schedule` call. */
   readonly #pendingSchedules = new ChurnMap<string, PendingSchedule>();
@@ -125,12 +118,11 @@ export class Commands {
   /** Indexes of timers that are held back because a change to them is waiting. */
   readonly #heldTimers = new Map<string, number>();
 
-  /** `maxWaiting` limits the waiting runs per timer. `isHeapFull` reports whether memory is nearly exhausted. */
-  constructor(engine: Engine, maxWaiting: number, isHeapFull = () => false) {
+  /** `maxWaiting` limits the waiting runs per timer. */
+  constructor(engine: Engine, maxWaiting: number) {
     this.#engine = engine;
     this.#locks = engine.locks;
     this.#maxWaiting = maxWaiting;
-    this.#isHeapFull = isHeapFull;
   }
 
   /**
@@ -258,8 +250,10 @@ export class Commands {
       (isOutboxUpdate ? checkOutboxRowChange(id, data.definitionOf(timerIndex), registration.definition) : undefined) ??
       (carriesPayload ? payloadInUseError(registration) : undefined) ??
       (tries < maxConflictRetries ? this.#engine.checkWritable() : tooManyConflictsError(id));
-    if (rejection !== undefined) {
-      reject(rejection);
+    // Rejecting a declaration could keep the app from starting, and so from draining its backlog.
+    const growth = rejection ?? this.#tryReserve(registration.isDeclared === true ? [] : [plan.change]);
+    if (isKronError(growth)) {
+      reject(growth);
       return false;
     }
     const { correction, missed, change, late } = plan;
@@ -267,6 +261,7 @@ export class Commands {
     if (!isNew)
       this.#engine.scheduler.timeline.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
+      this.#engine.admission.release(growth);
       if (!isNew) this.#engine.scheduler.timeline.endChange(timerIndex);
       if (outcome === undefined) {
         // The change failed, so any occurrence that was due still is.
@@ -383,7 +378,7 @@ export class Commands {
       const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { changed: false };
       this.#engine.requireWritable();
-      const settled = this.#propose(records, requestId);
+      const settled = this.#propose(records, this.#engine.admission.reserve(records), requestId);
       // Without this, a timer with a backlog would always start its next occurrence first.
       this.#engine.scheduler.timeline.beginChange(timerIndex);
       const outcome = await settled.finally(() => {
@@ -433,7 +428,7 @@ export class Commands {
   }
 
   async #triggerRecurring(call: TriggerCall): Promise<TriggerResult> {
-    const { id, payload, payloadBytes, requestId, by, traceparent } = call;
+    const { id, payload, requestId, by, traceparent } = call;
     for (let tries = 0; ; tries++) {
       // The original may have committed while a resend was waiting, and the overlap policy must not be applied against it.
       const originalRun = this.#originalResult(requestId)?.run;
@@ -446,10 +441,11 @@ export class Commands {
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(timerIndex);
       const record = triggerRecord(timer, payload, worker, by, traceparent);
+      const growth = this.#engine.admission.reserve([record]);
       if (startsNow) this.#engine.scheduler.starter.reserveSlot(record, timerIndex, worker);
       else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
         this.#engine.scheduler.occurrences.replaceRuns(timerIndex);
-      const outcome = await this.#engine.logWriter.submit(record, 64 + payloadBytes, requestId);
+      const outcome = await this.#propose([record], growth, requestId);
       if (outcome.kind === "rejected" && outcome.originalRuns?.[0] !== undefined) {
         return this.#triggerResult(id, outcome.originalRuns[0]);
       }
@@ -499,34 +495,28 @@ export class Commands {
         hint: "Raise maxWaiting or concurrency, or trigger fewer runs",
       });
     }
-    const waitingCount = data.runs.size - data.runningCount;
-    if (waitingCount >= minRunsForMemoryCheck && this.#isLowOnMemory()) {
-      throw new KronError(
-        "KRON_QUEUE_FULL",
-        `${waitingCount} runs are waiting, and the process is almost out of memory`,
-        {
-          hint: "Trigger fewer runs, raise concurrency, or give Node more memory with --max-old-space-size",
-        },
-      );
+  }
+
+  /** Like `Admission.reserve`, but returns the error. */
+  #tryReserve(records: readonly LogRecord[]): Growth | KronError {
+    try {
+      return this.#engine.admission.reserve(records);
+    } catch (error) {
+      if (!isKronError(error)) throw error;
+      return error;
     }
   }
 
-  /** While memory is plentiful, this only checks the heap every `triggersPerCheck` calls. */
-  #isLowOnMemory(): boolean {
-    this.#triggerCount += 1;
-    if (this.#wasHeapFull || this.#triggerCount % triggersPerCheck === 0) this.#wasHeapFull = this.#isHeapFull();
-    return this.#wasHeapFull;
-  }
-
-  /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. */
-  async #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
-    const { logWriter } = this.#engine;
+  /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. Releases `growth` once it settles. */
+  async #propose(records: readonly LogRecord[], growth: Growth, requestId?: string): Promise<Outcome> {
+    const { logWriter, admission } = this.#engine;
     const main = records.at(-1) as LogRecord;
     const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
-    const outcome = await logWriter.inSameEntry(undefined, () => {
+    const settled = logWriter.inSameEntry(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
-      return logWriter.submit(main, 64 + loggedPayloadBytes(payloadOf(main)), isRemoval ? undefined : requestId);
+      return logWriter.submit(main, 64 + payloadBytesOf(main), isRemoval ? undefined : requestId);
     });
+    const outcome = await settled.finally(() => admission.release(growth));
     if (outcome.kind !== "timer" || !isRemoval) return outcome;
     // The second step of `planRemove`. It carries the request ID, so that a resend after a crash between the steps completes the removal.
     const id = this.#timers.idOf(outcome.timerIndex);
@@ -569,11 +559,13 @@ export class Commands {
     const { data, scheduler } = this.#engine;
     const records = this.tryPlan(plan, nowMs);
     if ("kind" in records) return records;
+    const growth = this.#tryReserve(records);
+    if (isKronError(growth)) return rejected(growth.code, growth.message);
     const [first] = records;
     const timerIndex = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
     if (timerIndex !== undefined && data.definitionOf(timerIndex).overlap === "replace")
       scheduler.occurrences.replaceRuns(timerIndex);
-    return first === undefined ? undefined : this.#propose(records);
+    return first === undefined ? undefined : this.#propose(records, growth);
   }
 
   /** A dry run: returns the records that `plan` would write now, or the reason it would be rejected. */
@@ -656,13 +648,6 @@ export class Commands {
   get #timers() {
     return this.#engine.data.timers;
   }
-}
-
-function payloadOf(record: LogRecord): unknown {
-  const { 5: updated } = record[0] === Kind.TIMER_UPDATED ? record : [];
-  const { 3: triggered } = record[0] === Kind.RUN_TRIGGERED ? record : [];
-  const { 2: reopened } = record[0] === Kind.RUN_REOPENED ? record : [];
-  return updated ?? triggered ?? reopened ?? undefined;
 }
 
 /** If `worker` is set, it starts the first attempt immediately. Otherwise the run waits. */

@@ -123,8 +123,8 @@ export class Jobs {
 
   /**
    * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`,
-   * or as `updated` if it coalesces. The first job's `requestId` deduplicates the whole batch. Rejects with `KRON_ID_TAKEN`, or with
-   * `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
+   * or as `updated` if it coalesces. The first job's `requestId` deduplicates the whole batch. Rejects with `KRON_ID_TAKEN`,
+   * `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
     const { data, locks } = this.#engine;
@@ -192,8 +192,11 @@ export class Jobs {
       resolve(results);
       return;
     }
+    const batch = [...planned.values()];
+    const growth = this.#engine.admission.reserve(batch.map(({ record }) => record));
     this.#engine.pendingEnqueues += 1;
-    this.#propose([...planned.values()], requestId, (outcome, error) => {
+    this.#propose(batch, requestId, (outcome, error) => {
+      this.#engine.admission.release(growth);
       this.#engine.pendingEnqueues -= 1;
       if (outcome === undefined) reject(error);
       else if (outcome.kind !== "rejected") resolve(results);

@@ -1,5 +1,6 @@
 /** Builds the records for attempt results, including when to retry, the next due time, and the return value or error for the history. */
 
+import { errorPattern } from "../../core/apply/error-pattern.ts";
 import { maxDetailsBytes } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import { toLoggedPayload, toStoredResult } from "../../core/model/payload.ts";
@@ -24,6 +25,7 @@ import { attemptLimitOf, type Run } from "../../core/model/run.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
+import type { Admission } from "../commands/admission.ts";
 import type { RunOutput } from "./run-output.ts";
 
 /** Why an attempt was aborted. `lost` means that its app was disconnected from the engine, or that the engine gave up on it. */
@@ -69,8 +71,10 @@ export class ResultRecorder {
   readonly #state: State;
   readonly #clock: Clock;
   readonly #output: RunOutput;
+  readonly #admission: Admission;
 
-  constructor(state: State, clock: Clock, output: RunOutput) {
+  constructor(state: State, clock: Clock, output: RunOutput, admission: Admission) {
+    this.#admission = admission;
     this.#output = output;
     this.#state = state;
     this.#clock = clock;
@@ -128,13 +132,14 @@ export class ResultRecorder {
 
   /** Schedules a retry if the policy allows another attempt, and otherwise marks the run dead. A lost attempt counts as an interruption. */
   failure(run: Run, failure: Failure): RunFailed {
-    const { kind, token, durationUs, error, termination, isFinal } = failure;
+    const { kind, token, durationUs, termination, isFinal } = failure;
     this.#output.write(run);
     const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
-    const waitMs = isInterrupted ? this.#interruptionBackoffMs(run, failure) : this.#backoffMs(run, error);
+    const waitMs = isInterrupted ? this.#interruptionBackoffMs(run, failure) : this.#backoffMs(run, failure.error);
     const isLast = isFinal === true || waitMs === undefined;
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
+    const error = !isLast && this.#admission.runPressure > 1 ? abbreviate(failure.error) : failure.error;
     if (isInterrupted) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination ?? null, 1];
     if (termination === undefined) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error];
     return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination];
@@ -175,6 +180,12 @@ export class ResultRecorder {
     const finishedAtMs = Math.max(earliestMs, this.#clock.nowMs());
     return Math.max(finishedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.timerIndex) + 1);
   }
+}
+
+/** Leaves out everything that varies between attempts, so that a repeat of the error takes almost no memory. */
+function abbreviate([name, message, , code]: LoggedError): LoggedError {
+  // A single character outside Latin-1 would make V8 use two bytes for every character of the run's failures.
+  return [name, errorPattern(message).replaceAll("…", "..."), null, code];
 }
 
 /** Estimates an upper bound on a failure record's size. An error can have a long message, which its stack repeats. */

@@ -17,6 +17,7 @@ import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts
 import type { Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
+import type { Admission } from "../commands/admission.ts";
 import type { BlockedReason } from "../views.ts";
 import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
 import { type Lane, Lanes } from "./lanes.ts";
@@ -29,8 +30,11 @@ import { isTaskRoute, TaskRouter, type TaskRouterDeps } from "./task-router.ts";
 import { Timeline } from "./timeline.ts";
 import { WaitReasons } from "./wait-reasons.ts";
 
+const memoryDelay = "retrying jobs are using all of the available memory";
+
 /** The dependencies of `Scheduler`. */
 export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router"> {
+  readonly admission: Admission;
   readonly prefetch: PrefetchBuffer;
   readonly orphanDeadlines: OrphanDeadlines;
   /** See `ClockMonitor.isInSync`. */
@@ -96,6 +100,7 @@ export class Scheduler implements SchedulerParts {
   pump(nowMs: number): void {
     if (!this.#canStart()) return;
     this.slots.refresh();
+    this.timeline.checkMemory();
     this.waitReasons.setTime(nowMs);
     if (this.#nextResumeAtMs() <= nowMs) this.#resume();
     const monotonicMs = this.#deps.clock.monotonicMs();
@@ -232,6 +237,7 @@ export class Scheduler implements SchedulerParts {
 
   /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */
   delayedBy(timerIndex: number): string | undefined {
+    if (this.#isDue(timerIndex) && this.timeline.isHeldForMemory(timerIndex)) return memoryDelay;
     return describeDelay(this, this.#state.pauseOf(timerIndex), this.#dueLaneOf(timerIndex));
   }
 

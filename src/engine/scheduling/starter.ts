@@ -206,8 +206,8 @@ export class Starter {
     const { target, jitterMs } = definition;
     const { 1: id, 4: dueMs, 7: group } = created;
     const isOnTime = jitterMs === 0 && dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
-    const isFirst =
-      mayStart && this.#lastWaitingJob === undefined && this.#canStart() && this.#timeline.nextDueMs > nowMs;
+    const areOthersWaiting = this.#lastWaitingJob !== undefined || this.#timeline.isMemoryFull;
+    const isFirst = mayStart && !areOthersWaiting && this.#canStart() && this.#timeline.nextDueMs > nowMs;
     if (isOnTime && isFirst && target.kind === "task" && this.next(this.#parts.tasks.local) === undefined) {
       const address = { route: target.task, tenant: tenantOf(id), group: group || undefined, isNotification: false };
       const queue = this.#parts.lanes.queueAt(address);

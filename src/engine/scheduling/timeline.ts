@@ -28,6 +28,9 @@ const minSuspectStepMs = 3_600_000;
 /** Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from the lane earlier. */
 const runRankOffset = -(2 ** 53);
 
+/** Held jobs are let go once `Admission.runPressure` drops to this. Rearming them is slow, so it mustn't happen after every run. */
+const resumePressure = 0.9;
+
 /** Bit flags for why a timer is in `#inFlight`. */
 const InFlight = {
   /** A record for its due occurrences has been proposed. */
@@ -54,11 +57,17 @@ export class Timeline {
   readonly #inFlight = byteColumn();
   /** The most recent forward clock step, which may turn out to be a mistake. */
   #suspectStep: Span | undefined;
+  #isMemoryFull = false;
 
   constructor(deps: SchedulerDeps, parts: SchedulerParts) {
     this.#deps = deps;
     this.#parts = parts;
     this.#state = deps.state;
+  }
+
+  /** See `checkMemory`. */
+  get isMemoryFull(): boolean {
+    return this.#isMemoryFull;
   }
 
   /** The earliest due time on the timeline, or Infinity if it's empty. */
@@ -87,6 +96,23 @@ export class Timeline {
   /** Arms every timer. With a million timers, this is a significant part of startup time. */
   armAll(): void {
     for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.arm(timerIndex);
+  }
+
+  /** Holds back jobs that haven't started while live runs fill the heap, because a job that fails takes several times as much memory. */
+  checkMemory(): void {
+    const isFull = this.#deps.admission.runPressure > (this.#isMemoryFull ? resumePressure : 1);
+    if (isFull === this.#isMemoryFull) return;
+
+    this.#isMemoryFull = isFull;
+    if (isFull)
+      this.#deps.logger.warn({}, "Retrying jobs have filled the heap, so other jobs will wait until some finish");
+    this.armAll();
+  }
+
+  /** Recurring timers and notifications are never held back. */
+  isHeldForMemory(timerIndex: number): boolean {
+    if (!this.#isMemoryFull) return false;
+    return this.#state.isJob(timerIndex) && this.#state.definitionOf(timerIndex).notification === undefined;
   }
 
   /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. With `isMove`, its runs wait too. */
@@ -310,7 +336,7 @@ export class Timeline {
     const { timers } = this.#state;
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     if (nextAtMs === 0 || timers.status.get(timerIndex) !== Status.ACTIVE) return undefined;
-    if (awaitsTrustedClock(this.#state, timerIndex)) return undefined;
+    if (awaitsTrustedClock(this.#state, timerIndex) || this.isHeldForMemory(timerIndex)) return undefined;
     const canRun = this.#deps.canRun(timerIndex);
     const isDue = nextAtMs <= this.#state.atMs;
     if (!canRun) this.#parts.waitReasons.record(timerIndex, "process");

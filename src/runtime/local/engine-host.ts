@@ -49,6 +49,7 @@ import {
 } from "../storage/open-directory.ts";
 import { directoryOrigin } from "../storage/origin-file.ts";
 import type { OnApplied } from "../storage/read-directory.ts";
+import { createBacklogLimits } from "./backlog-limits.ts";
 import { createBusyCheck } from "./idle-detector.ts";
 import { createOutputRecorder } from "./output-recorder.ts";
 
@@ -136,7 +137,7 @@ export class EngineHost {
     const { clock } = settings;
     this.#waitsForApps = waitsForApps;
     this.engine = engine;
-    this.commands = new Commands(engine, settings.maxWaiting, isHeapFull);
+    this.commands = new Commands(engine, settings.maxWaiting);
     this.snapshots = snapshots;
     this.history = opened.history;
     this.#directory = directory;
@@ -521,6 +522,7 @@ function createEngine(
     recurrences,
     concurrency,
     isConcurrencyCeiling,
+    backlogLimits: createBacklogLimits(dataDir, state, settings),
     orphanAfterMs,
     keepAlive,
     process: formatProcess(processName()),
@@ -574,13 +576,3 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "history-not-dropped": "Cannot prune old history. Kron will retry",
   "checkpoint-failed": "Cannot write a snapshot. Kron will retry, and everything is still in the journal",
 };
-
-/** Heap usage includes uncollected garbage, so there's still some headroom at this point. */
-const heapFullFraction = 0.8;
-
-/** Whether the heap is close to its limit (see `--max-old-space-size`). */
-function isHeapFull(): boolean {
-  // Loaded on first use, because it takes a few milliseconds.
-  const { used_heap_size, heap_size_limit } = process.getBuiltinModule("node:v8").getHeapStatistics();
-  return used_heap_size > heapFullFraction * heap_size_limit;
-}

@@ -23,6 +23,7 @@ import type { Storable } from "../../core/options/storable.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import type { TimerRow } from "../../core/views/views.ts";
+import { exceedsMaxBacklog } from "../../engine/commands/admission.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { parseJobRegistration } from "../../engine/commands/jobs.ts";
 import {
@@ -320,7 +321,10 @@ export class Outbox {
     if (hasFailed) this.#pollIntervalMs = maxPollIntervalMs;
     const hadFailed = this.#lastFailure !== undefined;
     if (hasFailed && !hadFailed) {
-      settings.logger.warn({ err: this.#failure }, "Cannot read jobs from the outbox table");
+      const message = isKronError(this.#failure, "KRON_QUEUE_FULL")
+        ? "The backlog is full, so new jobs will wait in the outbox table"
+        : "Cannot read jobs from the outbox table";
+      settings.logger.warn({ err: this.#failure }, message);
     } else if (!hasFailed && hadFailed) {
       settings.logger.info({}, "The outbox table is readable again");
     }
@@ -333,12 +337,23 @@ export class Outbox {
     // and cause an extra run.
     const last = new Map(rows.map((row) => [oneShotKey(row), row]));
     const isReplaced = (row: Row): boolean => oneShotKey(row) !== undefined && last.get(oneShotKey(row)) !== row;
-    // Propose them all in one event loop iteration, so that they share a write.
-    return this.#deps.call((runtime) =>
-      Promise.all(
-        rows.map((row, index) => (isReplaced(row) ? "taken" : this.#consumeRow(runtime, row, jobs[index]?.text))),
-      ),
-    );
+    // Propose them all in one event loop iteration, so that they share a write. A row only waits for an earlier one with the same ID,
+    // which it must not overtake if that one doesn't fit in the backlog.
+    return this.#deps.call((runtime) => {
+      const latestById = new Map<string, Promise<OutboxResult>>();
+      const results = rows.map((row, index) => {
+        if (isReplaced(row)) return "taken";
+
+        const consume = () => this.#consumeRow(runtime, row, jobs[index]?.text);
+        if ("error" in row) return consume();
+
+        const earlier = latestById.get(row.timer.id);
+        const result = earlier?.then((previous) => (previous === "later" ? previous : consume())) ?? consume();
+        latestById.set(row.timer.id, result);
+        return result;
+      });
+      return Promise.all(results);
+    });
   }
 
   #parseRow({ key, text, ageMs }: OutboxJob): Row {
@@ -376,7 +391,7 @@ export class Outbox {
       await (isJob ? runtime.enqueue([timer]) : runtime.schedule({ ...timer, isOutboxRow: true }, undefined));
       return "taken";
     } catch (error) {
-      if (isKronError(error) && permanentErrorCodes.has(error.code)) return reject(error);
+      if (isKronError(error) && (permanentErrorCodes.has(error.code) || exceedsMaxBacklog(error))) return reject(error);
       this.#failure ??= error;
       return "later";
     }

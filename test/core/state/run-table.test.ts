@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
 import type { Run } from "../../../src/core/model/run.ts";
-import { RunTable } from "../../../src/core/state/state.ts";
+import { RunTable } from "../../../src/core/state/run-table.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("run table");
 
 function run(id: number, timerIndex: number): Run {
-  return { id, timerIndex } as Run;
+  return { id, timerIndex, payload: null, failures: null } as Run;
 }
 
 test("looks up runs by ID and by timer, in creation order", () => {

@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
+import { noBacklogLimits } from "../../../src/engine/commands/admission.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
@@ -153,8 +154,8 @@ test("rejects trigger() when the timer's queue is full", async () => {
 });
 
 test("rejects a long backlog only under memory pressure, and processes it in order", async () => {
-  let isFull = false;
-  const rig = new EngineRig({ concurrency: 1, maxWaiting: Number.POSITIVE_INFINITY, isHeapFull: () => isFull });
+  const backlogLimits = { ...noBacklogLimits };
+  const rig = new EngineRig({ concurrency: 1, maxWaiting: Number.POSITIVE_INFINITY, backlogLimits });
   const seen: number[] = [];
   await rig.add("t", { every: "100d", overlap: "allow" }, async ({ payload }) => {
     seen.push(payload as number);
@@ -167,10 +168,10 @@ test("rejects a long backlog only under memory pressure, and processes it in ord
     );
   const count = 10_200;
   await rig.settle(Promise.all(Array.from({ length: count }, (_, n) => trigger(n))));
-  isFull = true;
+  backlogLimits.heap = rig.engine.data.runs.bytes + 10_000;
   const results = await rig.settle(Promise.all(Array.from({ length: 200 }, (_, n) => trigger(-n))));
   assert.is(results[199], "KRON_QUEUE_FULL");
-  isFull = false;
+  backlogLimits.heap = Number.POSITIVE_INFINITY;
   assert.is(await rig.settle(trigger(count)), "waiting");
   await rig.clock.advance("2s");
   const acceptedCount = results.indexOf("KRON_QUEUE_FULL");

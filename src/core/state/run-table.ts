@@ -1,0 +1,100 @@
+/** The live runs, and the memory that they take. */
+
+import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
+import { loggedPayloadBytes } from "../model/payload.ts";
+import type { Run } from "../model/run.ts";
+import { charsOf } from "../model/run-details.ts";
+import { floatColumn } from "./column.ts";
+
+/** The approximate memory that a run takes without a payload, failures, or log lines. */
+export const baseRunBytes = 400;
+/** What a run's first failure adds besides its text, including the timer's `RetryWindow`. */
+const retryBytes = 500;
+const logLineBytes = 128;
+
+const noRuns: readonly Run[] = Object.freeze([]);
+const multiple = -1;
+
+/** The live runs. Only `apply` modifies this. */
+export class RunTable {
+  readonly #byId = new SortedIntMap<Run>();
+  /** Per timer index: the ID of its only run, 0 if it has none, or `multiple`. */
+  readonly #idByTimer = floatColumn();
+  readonly #multiple = new ChurnMap<number, ChurnSet<Run>>();
+  #bytes = 0;
+  #payloadBytes = 0;
+
+  /** The approximate memory that the runs take, with their own payloads, failures, and log lines. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The size of the runs' own payloads. */
+  get payloadBytes(): number {
+    return this.#payloadBytes;
+  }
+
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  get(id: number): Run | undefined {
+    return this.#byId.get(id);
+  }
+
+  has(id: number): boolean {
+    return this.#byId.get(id) !== undefined;
+  }
+
+  /** Iterates over all runs in creation order. */
+  values(): IterableIterator<Run> {
+    return this.#byId.values();
+  }
+
+  /** Returns a copy of one timer's runs, in creation order. */
+  ofTimer(timerIndex: number): readonly Run[] {
+    const id = this.#idByTimer.get(timerIndex);
+    if (id === 0) return noRuns;
+    return id === multiple ? [...(this.#multiple.get(timerIndex) as ChurnSet<Run>)] : [this.#byId.get(id) as Run];
+  }
+
+  add(run: Run): void {
+    this.#count(run, 1);
+    const id = this.#idByTimer.get(run.timerIndex);
+    this.#byId.set(run.id, run);
+    this.#idByTimer.set(run.timerIndex, id === 0 ? run.id : multiple);
+    if (id === 0) return;
+    const runs = this.#multiple.get(run.timerIndex) ?? new ChurnSet<Run>();
+    if (id !== multiple) runs.add(this.#byId.get(id) as Run);
+    runs.add(run);
+    this.#multiple.set(run.timerIndex, runs);
+  }
+
+  /** Sets the fields that affect a run's size. Metadata other than `log` can also be assigned directly. */
+  update(run: Run, fields: Partial<Pick<Run, "payload" | "failures" | "metadata">>): void {
+    this.#count(run, -1);
+    Object.assign(run, fields);
+    this.#count(run, 1);
+  }
+
+  #count({ payload, failures, metadata }: Run, sign: 1 | -1): void {
+    const payloadBytes = loggedPayloadBytes(payload);
+    const failureBytes = failures === null ? 0 : retryBytes + failures.bytes;
+    const lines = metadata?.log?.lines;
+    const logBytes = lines === undefined ? 0 : lines.length * logLineBytes + charsOf(lines);
+
+    this.#payloadBytes += sign * payloadBytes;
+    this.#bytes += sign * (baseRunBytes + payloadBytes + failureBytes + logBytes);
+  }
+
+  remove(run: Run): void {
+    this.#count(run, -1);
+    this.#byId.delete(run.id);
+    const runs = this.#multiple.get(run.timerIndex);
+    runs?.delete(run);
+    const isLast = runs === undefined ? this.#idByTimer.get(run.timerIndex) === run.id : runs.size === 0;
+    if (!isLast) return;
+    this.#multiple.delete(run.timerIndex);
+    this.#idByTimer.set(run.timerIndex, 0);
+  }
+}

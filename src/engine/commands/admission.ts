@@ -1,0 +1,183 @@
+/**
+ * Back pressure: Kron never acknowledges more than the same process can load, drain, or clear.
+ *
+ * One rule covers every resource and every route. A change that grows the backlog is rejected if the backlog, plus the changes in flight,
+ * plus this one, would exceed a limit. Anything else is always accepted, including duplicates, results, cancellations, and the jobs that
+ * `apply` creates, so accepted work continues.
+ *
+ * We count Kron's own data instead of asking V8, whose numbers include garbage and the app's objects, and leave out buffers. Finished jobs
+ * don't count, because they have their own limits, so an empty queue always has room.
+ */
+
+import { backlogAdvice, describeBacklog } from "../../core/health/describe-backlog.ts";
+import type { BacklogResource, BacklogUsage } from "../../core/health/health.ts";
+import { loggedPayloadBytes } from "../../core/model/payload.ts";
+import { Kind, type LogRecord, timerOf } from "../../core/model/record.ts";
+import { baseRunBytes } from "../../core/state/run-table.ts";
+import type { State } from "../../core/state/state.ts";
+import { KronError } from "../../primitives/errors.ts";
+
+/** How many bytes of each resource the backlog may use. It's read for every change, so any getter must be cheap. */
+export type BacklogLimits = Readonly<Record<BacklogResource, number>>;
+
+/** Admits everything. */
+export const noBacklogLimits: BacklogLimits = {
+  payloads: Number.POSITIVE_INFINITY,
+  heap: Number.POSITIVE_INFINITY,
+  memory: Number.POSITIVE_INFINITY,
+  disk: Number.POSITIVE_INFINITY,
+};
+
+/** What a change adds to the backlog. */
+export interface Growth {
+  timerCount: number;
+  /** Timers' payloads, which can spill to disk. */
+  payloadBytes: number;
+  runCount: number;
+  /** Runs' own payloads, which stay in memory. */
+  runPayloadBytes: number;
+}
+
+const resources = Object.keys(noBacklogLimits) as BacklogResource[];
+
+/** A timer's columns and its place in the scheduler, once it has run. Most of that is outside the heap. */
+const timerBytes = 256;
+const timerHeapBytes = 32;
+/** A timer's row in a snapshot, without its ID and payload. */
+const storedTimerBytes = 64;
+/** A group's name, lane, and counters. */
+const groupBytes = 640;
+const traceparentBytes = 128;
+/** Two snapshots and the one being written, the journal, the spill file, and one more for padding. */
+const copiesOnDisk = 6;
+
+/** Decides whether there's room for new work. Only the leader asks, and `apply` never does. */
+export class Admission {
+  readonly #state: State;
+  readonly #limits: BacklogLimits;
+  readonly #inFlight = noGrowth();
+
+  constructor(state: State, limits: BacklogLimits = noBacklogLimits) {
+    this.#state = state;
+    this.#limits = limits;
+  }
+
+  /** Reserves room for records that are about to be proposed. Pass the result to `release` once they settle. Throws `KRON_QUEUE_FULL`. */
+  reserve(records: readonly LogRecord[]): Growth {
+    const growth = noGrowth();
+    for (const record of records) this.#measure(record, growth);
+
+    const hasPayload = growth.payloadBytes + growth.runPayloadBytes > 0;
+    if (!hasPayload && growth.timerCount + growth.runCount === 0) return growth;
+
+    this.#addInFlight(growth, 1);
+    const used = this.#usedBytes();
+    const full = resources.find((name) => used[name] > this.#limits[name] && (hasPayload || name !== "payloads"));
+    if (full === undefined) return growth;
+
+    this.release(growth);
+    const usedBytes = this.#usedBytes()[full];
+    throw queueFullError({ resource: full, usedBytes, limitBytes: this.#limits[full] }, used[full] - usedBytes);
+  }
+
+  release(growth: Growth): void {
+    this.#addInFlight(growth, -1);
+  }
+
+  /** Returns how much of each resource is in use. */
+  usage(): BacklogUsage[] {
+    const used = this.#usedBytes();
+    return resources.map((resource) => ({ resource, usedBytes: used[resource], limitBytes: this.#limits[resource] }));
+  }
+
+  /**
+   * The fraction of the heap's limit that live runs take. Accepted jobs grow as they fail, so this can pass 1 although nothing is admitted.
+   * The engine then records less about each attempt, and holds back the jobs that haven't started.
+   */
+  get runPressure(): number {
+    const { bytes } = this.#state.runs;
+    return bytes === 0 ? 0 : bytes / this.#limits.heap;
+  }
+
+  #measure(record: LogRecord, growth: Growth): void {
+    const { timers, evictable } = this.#state;
+    const payloadBytes = payloadBytesOf(record);
+    if (record[0] === Kind.TIMER_CREATED) {
+      growth.timerCount += 1;
+      growth.payloadBytes += payloadBytes;
+      return;
+    }
+
+    if (record[0] !== Kind.TIMER_UPDATED && record[0] !== Kind.RUN_TRIGGERED && record[0] !== Kind.RUN_REOPENED) return;
+    const timerIndex = timers.resolve(timerOf(record));
+    if (timerIndex === undefined) return;
+
+    const storedBytes = timers.payloads.bytesOf(timerIndex);
+    const isUpdate = record[0] === Kind.TIMER_UPDATED;
+    if (evictable.has(timerIndex)) {
+      growth.timerCount += 1;
+      growth.payloadBytes += isUpdate ? payloadBytes : payloadBytes || storedBytes;
+    } else if (isUpdate) {
+      growth.payloadBytes += Math.max(0, payloadBytes - storedBytes);
+    } else if (!this.#state.isJob(timerIndex)) {
+      growth.runCount += 1;
+      growth.runPayloadBytes += payloadBytes;
+    }
+  }
+
+  #addInFlight({ timerCount, payloadBytes, runCount, runPayloadBytes }: Growth, sign: 1 | -1): void {
+    this.#inFlight.timerCount += sign * timerCount;
+    this.#inFlight.payloadBytes += sign * payloadBytes;
+    this.#inFlight.runCount += sign * runCount;
+    this.#inFlight.runPayloadBytes += sign * runPayloadBytes;
+  }
+
+  #usedBytes(): Record<BacklogResource, number> {
+    const { timers, evictable, runs, definitions } = this.#state;
+    const inFlight = this.#inFlight;
+
+    const timerCount = timers.size - evictable.size + inFlight.timerCount;
+    const payloadBytes = timers.payloads.totalBytes - evictable.payloadBytes + inFlight.payloadBytes;
+    const runBytes = runs.bytes + inFlight.runCount * baseRunBytes + inFlight.runPayloadBytes;
+
+    // These tables don't distinguish finished timers, so count a proportional share.
+    const share = 1 - evictable.size / Math.max(1, timers.size);
+    const labelBytes = Math.round(share * (timers.ids.textBytes + timers.tags.totalBytes));
+    const objectBytes = Math.round(
+      share * (definitions.bytes + timers.groups.size * groupBytes + timers.traceparents.size * traceparentBytes),
+    );
+
+    const heap = runBytes + objectBytes + timerCount * timerHeapBytes;
+    return {
+      payloads: payloadBytes + runs.payloadBytes + inFlight.runPayloadBytes,
+      heap,
+      memory: heap + timerCount * timerBytes + labelBytes + Math.min(payloadBytes, timers.payloads.residentBytes),
+      disk: copiesOnDisk * (timerCount * storedTimerBytes + labelBytes + payloadBytes + runBytes),
+    };
+  }
+}
+
+/** Returns the size of the payload that a change carries, or 0 if it has none. */
+export function payloadBytesOf(record: LogRecord): number {
+  const { 5: defined } = record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED ? record : [];
+  const { 3: triggered } = record[0] === Kind.RUN_TRIGGERED ? record : [];
+  const { 2: reopened } = record[0] === Kind.RUN_REOPENED ? record : [];
+  return loggedPayloadBytes(defined ?? triggered ?? reopened);
+}
+
+/** Whether a change was rejected for being larger than `maxBacklog` on its own, so that waiting won't help. */
+export function exceedsMaxBacklog({ code, details }: KronError): boolean {
+  const { resource, requestedBytes, limitBytes } = details ?? {};
+  return code === "KRON_QUEUE_FULL" && resource === "payloads" && Number(requestedBytes) > Number(limitBytes);
+}
+
+function noGrowth(): Growth {
+  return { timerCount: 0, payloadBytes: 0, runCount: 0, runPayloadBytes: 0 };
+}
+
+function queueFullError(usage: BacklogUsage, requestedBytes: number): KronError {
+  return new KronError("KRON_QUEUE_FULL", `There's no room for more work. ${describeBacklog(usage)}`, {
+    hint: backlogAdvice(usage),
+    details: { ...usage, requestedBytes },
+  });
+}
