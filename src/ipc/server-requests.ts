@@ -54,6 +54,8 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   readonly #open = new ChurnMap<number, OpenRequest>();
   /** The open requests that are streams. There are few, so we check all of them whenever output space frees up. */
   readonly #streams = new Set<number>();
+  /** Responses that are waiting for output space, by request. A burst of large ones would otherwise overflow the connection. */
+  readonly #heldResponses = new Map<number, unknown>();
   #isClosed = false;
   #lastSeq = 0;
   /** Requests that are finished from the client's point of view, but whose methods are still running. */
@@ -130,8 +132,13 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     this.#deadlineMs = earliest;
   }
 
-  /** Call when output space frees up, to let streams send more items. */
+  /** Call when output space frees up, to send the held responses and let streams send more items. */
   resumeSending(): void {
+    for (const [seq, value] of this.#heldResponses) {
+      if (this.isCongested) return;
+      this.#finishCall(seq, value);
+    }
+
     for (const seq of this.#streams) {
       const open = this.#open.get(seq);
       if (open?.channel === CHANNEL.stream) this.#guard(open, () => open.call.resumeSending());
@@ -222,14 +229,17 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       result,
       seq,
       open,
-      (value) => {
-        if (this.#remove(seq)) this.#respond(seq, CHANNEL.call, value);
-      },
+      (value) => this.#finishCall(seq, value),
       (thrown) => {
         const error = this.#toClientError(thrown, request.method);
         if (this.#remove(seq)) this.#sendError(seq, CHANNEL.call, error);
       },
     );
+  }
+
+  #finishCall(seq: number, value: unknown): void {
+    if (this.queuedBytes > maxReplyBytes / 2 && this.#open.has(seq)) this.#heldResponses.set(seq, value);
+    else if (this.#remove(seq)) this.#respond(seq, CHANNEL.call, value);
   }
 
   #openStream(seq: number, method: IpcMethod & { kind: "stream" }, request: Request, deadlineAtMs: number): void {
@@ -282,6 +292,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     const open = this.#open.get(seq);
     if (open === undefined) return false;
     this.#open.delete(seq);
+    this.#heldResponses.delete(seq);
     if (open.channel === CHANNEL.stream) this.#streams.delete(seq);
     if (open.isPending) this.#lingering += 1;
     return true;

@@ -147,6 +147,21 @@ test("closes the connection with an error when the send queue overflows", () => 
   });
 });
 
+test("holds back a burst of large responses until the client has read the earlier ones", async () => {
+  const { session } = openServer({ methods: { big: { kind: "unary", call: async () => new Uint8Array(4_000_000) } } });
+  for (let seq = 1; seq <= 10; seq += 1) session.feed(frame(FRAME_KIND.request, ["big", 0, null], { seq }));
+  await new Promise(setImmediate);
+
+  let bytes = 0;
+  for (let output = session.takeOutput(); output !== undefined; output = session.takeOutput()) {
+    bytes += output.length;
+    session.sent();
+  }
+
+  ok(bytes > 40_000_000);
+  equal([session.isEnded, session.inFlight], [false, 0]);
+});
+
 test("a client with a permanent backlog doesn't retain completed requests", async () => {
   const { session } = openClient();
   const requests: WeakRef<object>[] = [];
