@@ -9,6 +9,7 @@ import type { CancelWait, Logger } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Message } from "../core/message.ts";
 import type { FrameSocket } from "./frame-socket.ts";
+import { maxAuthenticatedBodyBytes } from "./frame-socket.ts";
 import {
   decodeRejection,
   dial,
@@ -88,7 +89,7 @@ export class PeerLink {
     return this.isUp ? this.#format : 0;
   }
 
-  /** Sends the messages as one frame, or drops them. */
+  /** Sends the messages as one frame if they fit, or drops them if the link is down or congested. */
   send(messages: readonly Message[]): void {
     const link = this.#link;
     if (link === undefined || link.queuedBytes > maxQueuedBytes) {
@@ -98,6 +99,10 @@ export class PeerLink {
     this.#isUnreachableReported = false;
     let bytes = 0;
     for (const message of messages) bytes += encodedBytes(message);
+    if (bytes > maxAuthenticatedBodyBytes && messages.length > 1) {
+      for (const message of messages) this.send([message]);
+      return;
+    }
     const body = Buffer.allocUnsafe(bytes);
     let at = 0;
     for (const message of messages) at = encodeMessage(message, body, at);
