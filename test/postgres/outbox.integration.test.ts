@@ -7,6 +7,8 @@ import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import type { Kron, RunContext, ScheduleResult } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk, PgPool } from "../../src/ports.ts";
+import { Database } from "../../src/postgres/database.ts";
+import { drainOutbox } from "../../src/postgres/tables/outbox-table.ts";
 import { Outbox } from "../../src/runtime/modes/outbox.ts";
 import type { Runtime } from "../../src/runtime/runtime.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -91,6 +93,25 @@ test("jobs wait in the table, in order, while the backlog is full", async () => 
   await until(async () => (await countRows("error is null")) === 0, "the other jobs are taken");
   await until(() => payloads.at(-1) === "newest", "the newest payload has run last");
   await kron.shutdown();
+});
+
+test("large rows are read a few at a time", async () => {
+  const schema = newSchema();
+  const outbox = { url: server.url, schema };
+  await (await start({ outbox })).kron.shutdown();
+  await pool.query(`insert into ${schema}.outbox (job) select to_json(repeat('x', 600000)) from generate_series(1, 7)`);
+  const settings = parseKronOptions({ outbox }).outbox;
+  ok(settings);
+  const database = Database.open(settings.connection, 1);
+
+  const batchSizes: number[] = [];
+  await drainOutbox(database, schema, async (jobs) => {
+    batchSizes.push(jobs.length);
+    return jobs.map(() => "taken");
+  });
+  await database.close();
+
+  equal(batchSizes, [2, 2, 2, 1]);
 });
 
 test("a virtual clock picks up committed jobs before it advances, including jobs enqueued by handlers", async () => {

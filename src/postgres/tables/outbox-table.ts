@@ -31,8 +31,9 @@ type OutboxConsumer = (jobs: readonly OutboxJob[]) => Promise<readonly OutboxRes
 /** The maximum size of a job's JSON. Larger jobs aren't fetched, because they could exhaust the process's memory. */
 export const maxJobBytes = 1024 * 1024;
 
-/** How many rows each transaction processes. */
+/** A transaction stops taking rows at either limit. */
 const batchSize = 200;
+const maxBatchBytes = 1024 * 1024;
 
 /**
  * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every database library passes
@@ -69,12 +70,18 @@ export async function drainOutbox(database: Database, schema: string, consume: O
 
 async function drainBatches(database: Database, table: string, consume: OutboxConsumer): Promise<number> {
   let count = 0;
+  let limit = batchSize;
   for (let isLast = false; !isLast; ) {
     await database.transaction(async (query) => {
       const { rows } = await query(
-        `select id, case when octet_length(job::text) <= ${maxJobBytes} then job::text end as text,
-             extract(epoch from created_at) * 1000 as created_at, extract(epoch from clock_timestamp()) * 1000 as now from ${table}
-           where error is null order by id limit ${batchSize} for update skip locked`,
+        `with locked as (
+           select id, job, created_at, octet_length(job::text) as bytes from ${table}
+           where error is null order by id limit ${limit} for update skip locked
+         )
+         select id, case when bytes <= ${maxJobBytes} then job::text end as text, locked_count,
+           extract(epoch from created_at) * 1000 as created_at, extract(epoch from clock_timestamp()) * 1000 as now
+         from (select *, sum(bytes) over (order by id) - bytes as before, count(*) over () as locked_count from locked) sized
+         where before < ${maxBatchBytes} order by id`,
       );
       const jobs = rows.map(({ id, text, created_at: createdAt, now }) => ({
         key: `${Math.round(Number(createdAt))}-${String(id)}`,
@@ -89,7 +96,10 @@ async function drainBatches(database: Database, table: string, consume: OutboxCo
         await rejectRow(query, table, rows[at]?.id, result.rejection);
       }
       count += acceptedIds.length;
-      isLast = rows.length < batchSize || results.includes("later");
+      const hasMore = rows.length === limit || rows.length < Number(rows[0]?.locked_count ?? 0);
+      isLast = !hasMore || results.includes("later");
+      // Measuring a row reads it, so don't lock many more than will fit.
+      limit = Math.min(batchSize, 2 * rows.length);
     });
   }
   return count;
