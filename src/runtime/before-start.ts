@@ -11,6 +11,7 @@
 import type { InputOf, OutputOf } from "../api/contract/operations.ts";
 import { lookupId } from "../core/model/ids.ts";
 import type { Registration } from "../engine/commands/registration.ts";
+import { profileLimits } from "../journal/format/limits.ts";
 import { isKronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { systemClock } from "../system/system.ts";
@@ -27,8 +28,8 @@ type QueuedChange =
   | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
   | (ChangeScope & { readonly apply: (timers: TimerCalls) => Promise<unknown>; isRejected: boolean });
 
-/** The batch size in bytes. The engine rejects changes when too many are waiting for the disk. */
-const maxBatchBytes = 32 << 20;
+/** The batch size in bytes. The journal rejects changes when too many are waiting for the disk. */
+const maxBatchBytes = profileLimits.edge.maxPendingBytes / 2;
 const changeOverheadBytes = 256;
 /** Half of what a connection to another process accepts. */
 const maxBatchCalls = 50_000;
