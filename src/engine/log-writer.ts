@@ -49,7 +49,7 @@ const maxRecordsPerEntry = 4_096;
 const maxEntryBytes = 1 << 20;
 const defaultRecordBytes = 64;
 /** An upper bound on the size of a result record, including its error or return value. */
-const retriedRecordBytes = 64 << 10;
+const retriedRecordBytes = 256 << 10;
 const maxBacklogBytes = 64 << 20;
 /** The index of `count` in a `RequestRecorded` record. */
 const countIndex = 2;

@@ -42,6 +42,8 @@ const unfinishedStates: readonly TimerState[] = ["scheduled", "running", "retryi
 export const maxUnchanged = 100;
 /** The records must fit in a single log entry. */
 const maxRecordBytes = 8 * 1024 * 1024;
+/** Cancelling a job copies its payload into the history, and this change can't be split, because it's atomic. */
+const maxCancelledBytes = 32 * 1024 * 1024;
 
 const noOpReasons = {
   pause: "Already paused",
@@ -144,6 +146,7 @@ async function findChanges(context: QueryContext, input: Input, pinned: Set<stri
   };
   const changePlanOf = await createPlanner(context, input);
   let bytes = 0;
+  let cancelledBytes = 0;
   for await (const { id, timer } of restoreCandidates(context, input, pinned)) {
     if (timeSlice.isOver) await timeSlice.next();
     if (!matchesSelection(timer, input)) continue;
@@ -160,12 +163,20 @@ async function findChanges(context: QueryContext, input: Input, pinned: Set<stri
     else {
       bytes += roughBytes(records);
       if (bytes > maxRecordBytes) throw tooMany(`more than ${maxRecordBytes} bytes of payloads`, changes.plans.size);
+      cancelledBytes += cancelledBytesOf(context, id, input);
+      if (cancelledBytes > maxCancelledBytes && changes.plans.size > 0)
+        throw tooMany(`more than ${maxCancelledBytes} bytes of payloads`, changes.plans.size);
       changes.plans.set(id, plan);
       changes.responseItems.push(item);
     }
   }
   if (changes.remainingCount === 0 || input.limit !== undefined) return changes;
   throw tooMany(`${maxSelectionSize + changes.remainingCount} timers (limit: ${maxSelectionSize})`, maxSelectionSize);
+}
+
+function cancelledBytesOf({ engine: { data } }: QueryContext, id: string, { action }: Input): number {
+  const timerIndex = action === "cancel" || action === "remove" ? data.timers.indexOf(id) : undefined;
+  return timerIndex === undefined || data.evictable.has(timerIndex) ? 0 : data.historyBytesOf(timerIndex);
 }
 
 function tooMany(size: string, limit: number): KronError {
@@ -203,6 +214,7 @@ export function planEvicted(state: TimerState, input: Input): readonly unknown[]
 }
 
 const rowsPerPage = 256;
+const maxPageBytes = 1024 * 1024;
 
 /** Yields pages of timers: those in `ids`, in that order, or else the filtered list in ID order. The cursor is the ID to start after. */
 async function* candidates(context: QueryContext, input: Input): AsyncGenerator<readonly TimerRow[]> {
@@ -214,14 +226,20 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
     if (cursor !== undefined && from === 0) {
       throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier change with the same ids");
     }
+    let bytes = 0;
     for (const id of all.slice(from)) {
-      if (rows.push((await getTimer(context, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
+      const row = (await getTimer(context, { id })) as TimerRow;
+      bytes += roughBytes(row.timer.payload);
+      if (rows.push(row) < rowsPerPage && bytes < maxPageBytes) continue;
+
+      yield rows.splice(0);
+      bytes = 0;
     }
     yield rows;
     return;
   }
   const state = selectedStates(input);
-  const pageOptions = { maxItems: rowsPerPage, maxBytes: Number.POSITIVE_INFINITY, serialize: (row: TimerRow) => row };
+  const pageOptions = { maxItems: rowsPerPage, maxBytes: maxPageBytes, serialize: (row: TimerRow) => row };
   for await (const { items } of paginate(
     context,
     "timer.list",

@@ -46,8 +46,8 @@ type Response = OutputOf<"selection.change">;
 
 /** Planning and applying a batch blocks the event loop, so it has to be small. */
 const maxBatchSize = 200;
-/** Restoring or prioritizing a job writes its payload to the log. */
-const maxBatchBytes = 2 * 1024 * 1024;
+/** Restoring or prioritizing a job writes its payload to the log, and cancelling it copies the payload into the history. */
+const maxBatchBytes = 1024 * 1024;
 
 /** Rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything. It continues even if the caller disconnects. */
 export async function changeJobs(
@@ -198,17 +198,13 @@ class JobChange {
   }
 
   #addTimer(timerIndex: number, [state]: JobStatus): Promise<void> | undefined {
-    const { timers } = this.#context.engine.data;
-    const bytes = timers.payloads.hasLarge(timerIndex) ? timers.payloads.bytesOf(timerIndex) : 0;
-    return this.#add({ id: timers.idOf(timerIndex) as string, state }, bytes);
+    const { data } = this.#context.engine;
+    return this.#add({ id: data.timers.idOf(timerIndex) as string, state }, data.historyBytesOf(timerIndex));
   }
 
   #addEvicted(evicted: EvictedJob): Promise<void> | undefined {
     const { row, state } = evicted;
-    return this.#add(
-      { id: row.timerId, state, evicted },
-      this.#options.input.dryRun ? 0 : loggedPayloadBytes(row.payload),
-    );
+    return this.#add({ id: row.timerId, state, evicted }, loggedPayloadBytes(row.payload));
   }
 
   #add(match: Match, bytes: number): Promise<void> | undefined {
@@ -225,6 +221,7 @@ class JobChange {
     const ids = new Set(batch.filter(({ state }) => isFinishedState(state)).map(({ id }) => id));
     const change = (): Promise<void> => this.#change(batch);
     await (ids.size === 0 ? change() : this.#context.engine.finishedTimers.withPinned(ids, change));
+    await this.#context.engine.waitForHistory();
     await yieldToEventLoop();
   }
 

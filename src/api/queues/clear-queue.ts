@@ -20,6 +20,8 @@ import { getQueue } from "./queue-handlers.ts";
 
 const pendingPhases: readonly Phase[] = ["waiting", "scheduled", "retrying", "paused"];
 const batchSize = 1_000;
+/** Cancelling a job copies its payload and failures into the history. */
+const maxBatchBytes = 1 << 20;
 
 /**
  * Cancels a queue's pending and paused jobs, or removes its dead ones. Running jobs, recurring timers, and jobs enqueued after the scan
@@ -64,7 +66,7 @@ async function clearJobs(
     const [phase] = phaseOf(data, timerIndex, nowMs);
     if (!phases.includes(phase)) continue;
     if (phase === "dead") batch.add([Kind.TIMER_REMOVED, timers.idOf(timerIndex) as string]);
-    else batch.add([Kind.TIMER_CANCELLED, timers.reference(timerIndex), CancelMode.UNLESS_RUNNING]);
+    else batch.cancel(timerIndex);
   }
   await batch.write();
   for await (const rows of lastRowsOf(data, history, phases.includes("dead") ? ["dead"] : [], {})) {
@@ -83,6 +85,7 @@ class Batch {
   readonly #engine: Engine;
   readonly #isDryRun: boolean;
   readonly #records: LogRecord[] = [];
+  #bytes = 0;
 
   constructor(engine: Engine, isDryRun: boolean) {
     this.#engine = engine;
@@ -90,7 +93,13 @@ class Batch {
   }
 
   get isFull(): boolean {
-    return this.#records.length >= batchSize;
+    return this.#records.length >= batchSize || this.#bytes >= maxBatchBytes;
+  }
+
+  cancel(timerIndex: number): void {
+    const { data } = this.#engine;
+    this.#bytes += data.historyBytesOf(timerIndex);
+    this.add([Kind.TIMER_CANCELLED, data.timers.reference(timerIndex), CancelMode.UNLESS_RUNNING]);
   }
 
   add(record: LogRecord): void {
@@ -100,6 +109,7 @@ class Batch {
   /** Resolves once the records are durable. */
   async write(): Promise<void> {
     const records = this.#records.splice(0);
+    this.#bytes = 0;
     if (this.#isDryRun) this.changedCount += records.length;
     if (this.#isDryRun || records.length === 0) return;
     const { logWriter } = this.#engine;

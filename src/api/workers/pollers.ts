@@ -6,20 +6,19 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
-import { fromLoggedPayload, loggedPayloadBytes, payloadOfRun } from "../../core/model/payload.ts";
+import { fromLoggedPayload, payloadOfRun } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { Job } from "../../engine/scheduling/job-table.ts";
 import type { Executor, TenantScope } from "../../engine/scheduling/task-router.ts";
 import type { CancelWait } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import type { Claim } from "../contract/work-api.ts";
 
-/** A response stops taking runs once its payloads reach this size. Clients accept up to 32 MiB of JSON. */
-const maxClaimBytes = 4 * 1024 * 1024;
+/** A response stops taking runs once its payloads reach this size. Clients accept 32 MiB of JSON, which can be six times as large. */
+const maxClaimBytes = 1024 * 1024;
 
 /** The tasks and tenants that a worker serves. */
 interface TaskFilter {
@@ -186,18 +185,12 @@ export class Pollers {
         const claimed = scheduler.starter.claim(executor, nowMs);
         if (claimed === undefined) break;
         batch.count += 1;
-        bytes += this.#payloadBytes(claimed);
+        bytes += this.#engine.data.payloadBytesOf(claimed.timerIndex, claimed.run);
       }
     });
     // A waiting run may be recorded as missed instead, in which case the poll keeps waiting.
     if (batch.count > 0) this.#endWait(poll);
     return batch.count > 0;
-  }
-
-  /** Returns the size of the run's payload in the response. */
-  #payloadBytes({ timerIndex, run }: Job): number {
-    const payload = run?.payload ?? this.#engine.data.timers.payload(timerIndex);
-    return loggedPayloadBytes(payload, maxClaimBytes);
   }
 
   /** Called once the log has committed or rejected every claim. */

@@ -57,6 +57,13 @@ export class Failures {
     return this.text.length + this.#attachmentBytes;
   }
 
+  /** The approximate size of `list()`, assuming that the attempts are alike. */
+  get unpackedBytes(): number {
+    const { attempt, error } = this.latest();
+    const [, message, stack] = error;
+    return Math.min(attempt, maxStoredFailures) * (message.length + (stack?.length ?? 0)) + this.bytes;
+  }
+
   /** When the oldest attempt ended. It's cached, because every health check reads it for every run. */
   get firstEndedAtMs(): number {
     this.#firstEndedAtMs ??= (this.list()[0] as AttemptRecord).endedAtMs;

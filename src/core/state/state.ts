@@ -4,6 +4,9 @@ import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
+import { loggedPayloadBytes } from "../model/payload.ts";
+import type { Run } from "../model/run.ts";
+import { charsOf } from "../model/run-details.ts";
 import { maxQueueLimit } from "../policy/queue.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
@@ -127,6 +130,19 @@ export class State {
 
   definitionOf(timerIndex: number): TimerDefinition {
     return this.definitions.get(this.timers.definition.get(timerIndex));
+  }
+
+  /** Returns the size of the payload that a run gets, or else the timer's next run, without reading it. */
+  payloadBytesOf(timerIndex: number, run?: Run): number {
+    const hasOwn = run !== undefined && run.payload !== null;
+    return hasOwn ? loggedPayloadBytes(run.payload) : this.timers.payloads.bytesOf(timerIndex);
+  }
+
+  /** Estimates how much cancelling a timer would copy into the history. */
+  historyBytesOf(timerIndex: number): number {
+    const bytesOf = ({ failures, metadata }: Run): number =>
+      (failures?.unpackedBytes ?? 0) + charsOf(metadata?.log?.lines ?? []);
+    return this.runs.ofTimer(timerIndex).reduce((sum, run) => sum + bytesOf(run), this.payloadBytesOf(timerIndex));
   }
 
   /** Returns a timer's tags, including its task's. */

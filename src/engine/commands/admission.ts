@@ -99,6 +99,11 @@ export class Admission {
     return bytes === 0 ? 0 : bytes / this.#limits.heap;
   }
 
+  /** The total payload size at which a process stops starting a queue's jobs. A decoded payload takes several times as much memory. */
+  get maxRunningPayloadBytes(): number {
+    return this.#limits.heap / 8;
+  }
+
   #measure(record: LogRecord, growth: Growth): void {
     const { timers, evictable } = this.#state;
     const payloadBytes = payloadBytesOf(record);

@@ -11,7 +11,6 @@ import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { declaredTimeOf } from "../../core/plan/schedule-plan.ts";
-import { floatColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -20,7 +19,7 @@ import { type EvictedTimer, readEvictedTimer, sourceOfView } from "./evicted-tim
 
 const maxRetainedCallbacks = 1_000;
 /** The limit on the total payload size of retained timers. Dead, missed, cancelled, and other finished timers each get this much. */
-const maxPayloadBytesPerBudget = 32 << 20;
+const maxPayloadBytesPerBudget = 4 << 20;
 const timersPerCheck = 1_000;
 const maxExpiredPerEntry = 2_000;
 /** While eviction is deferred for due work, the state may hold this many times the usual number of finished timers. */
@@ -59,6 +58,8 @@ export class FinishedTimers {
   #next = 0;
   /** Check for a surplus again once the state holds this many finished timers. */
   #nextCheckAtCount: number;
+  /** Or once their payloads reach this size. */
+  #nextCheckAtBytes = maxPayloadBytesPerBudget;
   /** The number of timers that have finished since the last check. */
   #newCount = 0;
   /** The number of timers that the last check left in the state. */
@@ -71,9 +72,6 @@ export class FinishedTimers {
   #dropping: Promise<void> | undefined;
   /** The history's `prunedAtMs` as of which every expired job has been evicted. */
   #expiredAtMs = 0;
-  /** Caches payload sizes by timer index, along with the timer revision that each was measured at. */
-  readonly #bytes = floatColumn();
-  readonly #measuredRevision = floatColumn();
   /** The IDs pinned by active `withPinned` calls. */
   readonly #pinned = new Set<ReadonlySet<string>>();
   /** Serializes history reads, because an app may schedule thousands of evicted timers at startup. */
@@ -91,9 +89,13 @@ export class FinishedTimers {
     for (const timerIndex of applied.evictable) this.#retainCallback(timerIndex);
     if (!isLeading) return;
     this.#newCount += applied.evictable.length;
-    if (this.#state.evictable.size >= this.#nextCheckAtCount && this.#evicting === undefined) {
+    const { size, payloadBytes } = this.#state.evictable;
+    const isTooLarge = payloadBytes >= this.#nextCheckAtBytes;
+    this.#nextCheckAtBytes = Math.min(this.#nextCheckAtBytes, payloadBytes + maxPayloadBytesPerBudget);
+    if ((isTooLarge || size >= this.#nextCheckAtCount) && this.#evicting === undefined) {
       // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the event loop.
-      if (!this.#canDefer(applied)) this.#evict(Math.max(timersPerCheck, this.#newCount) + timersPerCheck);
+      if (isTooLarge || !this.#canDefer(applied))
+        this.#evict(Math.max(timersPerCheck, this.#newCount) + timersPerCheck);
       this.#newCount = 0;
     }
     this.syncWithHistory();
@@ -228,6 +230,8 @@ export class FinishedTimers {
     const timerIndexes = this.#takeSurplus(maxEvictions);
     this.#nextCheckAtCount =
       this.#state.evictable.size - timerIndexes.length + (timerIndexes.length < maxEvictions ? timersPerCheck : 0);
+    const evictedBytes = timerIndexes.reduce((sum, timerIndex) => sum + this.#state.payloadBytesOf(timerIndex), 0);
+    this.#nextCheckAtBytes = this.#state.evictable.payloadBytes - evictedBytes + maxPayloadBytesPerBudget;
     this.#remainingCount = this.#state.timers.size - timerIndexes.length;
     this.#proposeEviction(timerIndexes);
   }
@@ -281,20 +285,10 @@ export class FinishedTimers {
       const finalState = finishedStateOf(timers.status.get(timerIndex));
       const budget = finalState === "completed" || finalState === "dismissed" ? others : budgets[finalState];
       budget.count -= 1;
-      if (budget.count >= 0 && budget.bytes >= 0) budget.bytes -= this.#bytesOf(timerIndex);
+      budget.bytes -= timers.payloads.bytesOf(timerIndex);
       if (budget.count < 0 || budget.bytes < 0) surplus.push(timerIndex);
     }
     return surplus;
-  }
-
-  /** Returns a finished timer's payload size, or 0 if it's small. Measuring is slow, so the result is cached. */
-  #bytesOf(timerIndex: number): number {
-    const { payloads, revision } = this.#state.timers;
-    if (!payloads.hasLarge(timerIndex)) return 0;
-    if (this.#measuredRevision.get(timerIndex) !== revision.get(timerIndex))
-      this.#bytes.set(timerIndex, payloads.bytesOf(timerIndex));
-    this.#measuredRevision.set(timerIndex, revision.get(timerIndex));
-    return this.#bytes.get(timerIndex);
   }
 
   #retainCallback(timerIndex: number): void {

@@ -54,14 +54,19 @@ function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): str
   if (rate !== undefined && slots.isClosed("rate", queue, 0))
     reasons.push(`rate ${formatRate(rate.count, rate.withinMs)}`);
   const closed = closedProcessGates(gates, queue, address);
-  return [...reasons, ...closed.map((gate) => (gate === "slots" ? "all slots are busy" : gate))];
+  return [...reasons, ...closed.map((gate) => gateTexts[gate] ?? gate)];
 }
+
+const gateTexts: Partial<Record<Gate, string>> = {
+  payloads: "the running jobs' payloads are at the memory limit",
+  slots: "all slots are busy",
+};
 
 /** Returns the per-process limits that hold up an address's jobs. They only matter if no process has room. */
 export function closedProcessGates({ tasks, slots }: Gates, queue: QueueState, address: LaneAddress): Gate[] {
   const workers = tasks.workersFor(address);
   if (workers.some((worker) => slots.freeCountOf(queue, worker) > 0)) return [];
-  return (["concurrency", "slots"] as const).filter((gate) =>
+  return (["payloads", "concurrency", "slots"] as const).filter((gate) =>
     workers.some((worker) => slots.isClosed(gate, queue, worker)),
   );
 }

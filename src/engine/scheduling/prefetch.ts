@@ -24,6 +24,8 @@ import type { LogWriter } from "../log-writer.ts";
 import type { Pool, Pools, Slot, Slots } from "./slots.ts";
 
 const maxPrefetchDepth = 512;
+/** Prefetched jobs tend to finish together, and then one entry copies all of their payloads into the history. */
+const maxPrefetchBytes = 1 << 20;
 /** How long `dispatch` may keep starting jobs before it yields to the event loop. */
 export const dispatchBudgetMs = 5;
 /** How long the oldest job may stay buffered before the whole buffer is released. */
@@ -133,7 +135,8 @@ export class PrefetchBuffer {
   }
 
   #hasCredit(pool: Pool): boolean {
-    return pool.freeCount > 0 || pool.freeCount + this.targetDepth(pool, pool.limit) > 0;
+    if (pool.freeCount > 0) return true;
+    return pool.prefetchedBytes < maxPrefetchBytes && pool.freeCount + this.targetDepth(pool, pool.limit) > 0;
   }
 
   /** `durationMs` must be positive, because `targetDepth` divides by the average. */

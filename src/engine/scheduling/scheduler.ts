@@ -17,7 +17,6 @@ import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts
 import type { Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
-import type { Admission } from "../commands/admission.ts";
 import type { BlockedReason } from "../views.ts";
 import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
 import { type Lane, Lanes } from "./lanes.ts";
@@ -34,7 +33,6 @@ const memoryDelay = "retrying jobs are using all of the available memory";
 
 /** The dependencies of `Scheduler`. */
 export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router"> {
-  readonly admission: Admission;
   readonly prefetch: PrefetchBuffer;
   readonly orphanDeadlines: OrphanDeadlines;
   /** See `ClockMonitor.isInSync`. */

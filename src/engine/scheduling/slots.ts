@@ -14,14 +14,15 @@ import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
+import type { Admission } from "../commands/admission.ts";
 import type { Apps } from "../execution/apps.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
 import { type ConfirmStart, RateWindow } from "./rate-window.ts";
 import { type AbandonedHandler, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
-/** A limit that closes a whole queue to an executor. `slots` is the process's shared pool. */
-export type Gate = "globalConcurrency" | "rate" | "concurrency" | "slots";
+/** A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its shared pool. */
+export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "slots";
 
 /** A fixed number of slots in one process. */
 export class Pool {
@@ -29,6 +30,9 @@ export class Pool {
   /** Includes prefetched jobs, so it can exceed `limit`. */
   used = 0;
   prefetched = 0;
+  /** The payload sizes of the attempts in `used`, and of those in `prefetched`. */
+  payloadBytes = 0;
+  prefetchedBytes = 0;
   /** An exponential moving average, for `PrefetchBuffer`. Infinity means there is no sample, which turns prefetching off. */
   averageJobMs = Number.POSITIVE_INFINITY;
   /** No prefetched job has a higher priority number. */
@@ -63,6 +67,7 @@ export class Slot {
   readonly address: LaneAddress;
   /** -1 if there's no timer: it's being created, or the handler was abandoned. */
   readonly timerIndex: number;
+  readonly payloadBytes: number;
   worker: number;
   /** Undefined until the start commits. */
   run: Run | undefined;
@@ -81,7 +86,8 @@ export class Slot {
   /** Set if the start counts toward a rate, and its time isn't known yet. */
   confirmStart: ConfirmStart | undefined;
 
-  constructor(address: LaneAddress, timerIndex: number, worker: number) {
+  constructor(address: LaneAddress, timerIndex: number, worker: number, payloadBytes = 0) {
+    this.payloadBytes = payloadBytes;
     this.address = address;
     this.timerIndex = timerIndex;
     this.worker = worker;
@@ -126,7 +132,12 @@ export class Slot {
   #countIn(pool: Pool | undefined, delta: 1 | -1): void {
     if (pool === undefined) return;
     pool.used += delta;
-    if (this.isPrefetched) pool.prefetched += delta;
+    // A handler that's waiting for another job, or that hangs, must not keep the rest of its queue from starting.
+    if (!this.hasReleasedSharedSlot) pool.payloadBytes += delta * this.payloadBytes;
+    if (!this.isPrefetched) return;
+
+    pool.prefetched += delta;
+    pool.prefetchedBytes += delta * this.payloadBytes;
   }
 }
 
@@ -135,6 +146,7 @@ export interface SlotsDeps {
   readonly state: State;
   readonly clock: Clock;
   readonly apps: Apps;
+  readonly admission: Admission;
   readonly router: TaskRouter;
   /** The size of this process's shared pool, which the apps it has spawned use too. */
   readonly concurrency: number;
@@ -202,6 +214,7 @@ export class Slots {
     if (this.isClosed("globalConcurrency", queue, worker)) return "globalConcurrency";
     if (this.isClosed("rate", queue, worker)) return "rate";
     const { own, shared } = this.poolsOf(queue, worker);
+    if (own.payloadBytes >= this.#deps.admission.maxRunningPayloadBytes) return "payloads";
     if (own.freeCount <= 0) return "concurrency";
     return shared !== undefined && shared.freeCount <= 0 ? "slots" : undefined;
   }
@@ -212,6 +225,7 @@ export class Slots {
     if (gate === "globalConcurrency") return globalConcurrency !== 0 && queue.runningCount >= globalConcurrency;
     if (gate === "rate") return rate !== undefined && this.rateOpensAtMs(queue) > this.#deps.clock.monotonicMs();
     const { own, shared } = this.poolsOf(queue, worker);
+    if (gate === "payloads") return own.payloadBytes >= this.#deps.admission.maxRunningPayloadBytes;
     return ((gate === "concurrency" ? own : shared)?.freeCount ?? 1) <= 0;
   }
 
@@ -223,6 +237,7 @@ export class Slots {
   /** Returns how many more of the queue's jobs a process has room for. */
   freeCountOf(queue: QueueState, worker: number): number {
     const { own, shared } = this.poolsOf(queue, worker);
+    if (this.isClosed("payloads", queue, worker)) return 0;
     return Math.min(own.freeCount, shared?.freeCount ?? Number.POSITIVE_INFINITY);
   }
 
@@ -231,8 +246,8 @@ export class Slots {
   }
 
   /** Takes a slot for a start that's being proposed, until `settle`. */
-  reserve(record: LogRecord, address: LaneAddress, timerIndex: number, worker: number): Slot {
-    const slot = new Slot(address, timerIndex, worker);
+  reserve(record: LogRecord, address: LaneAddress, timerIndex: number, worker: number, payloadBytes: number): Slot {
+    const slot = new Slot(address, timerIndex, worker, payloadBytes);
     const { key, rate } = this.#place(slot, true).config;
     if (rate !== undefined) slot.confirmStart = this.#rateWindowOf(key).reserve(rate, this.#deps.clock.monotonicMs());
     this.#proposed.set(record, slot);
@@ -273,7 +288,8 @@ export class Slots {
       if (slot !== undefined) this.#byRunId.delete(run.id);
       if (slot?.awaitedId !== undefined) this.#awaiting.delete(slot);
     } else if (slot === undefined || (slot.worker !== run.worker && slot.group !== undefined)) {
-      slot ??= new Slot(this.#deps.router.addressOf(run.timerIndex), run.timerIndex, run.worker);
+      const payloadBytes = this.#deps.state.payloadBytesOf(run.timerIndex, run);
+      slot ??= new Slot(this.#deps.router.addressOf(run.timerIndex), run.timerIndex, run.worker, payloadBytes);
       slot.run = run;
       slot.worker = run.worker;
       this.#byRunId.set(run.id, slot);

@@ -8,6 +8,7 @@ import type { Run } from "../../core/model/run.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
 import type { State } from "../../core/state/state.ts";
 import { assert } from "../../primitives/assert.ts";
+import { payloadBytesOf } from "../commands/admission.ts";
 import type { App } from "../execution/apps.ts";
 import type { Job } from "./job-table.ts";
 import type { Lane, QueueState } from "./lanes.ts";
@@ -20,6 +21,8 @@ import type { Timeline } from "./timeline.ts";
 
 /** How many jobs the scheduler may handle without starting them before it yields to the event loop. */
 export const maxStepsPerPump = 500;
+/** A payload uses up a step for each this many bytes, because starting its job decodes it, and missing it copies it into the history. */
+const bytesPerStep = 8 * 1024;
 /** The approximate size of a `TIMER_OPTIONS_INHERITED` record. */
 const updateBytes = 256;
 
@@ -54,7 +57,8 @@ export class Starter {
   claim(worker: Executor, nowMs: number): Job | undefined {
     if (!this.#canStart()) return undefined;
     this.#parts.waitReasons.setTime(nowMs);
-    for (let steps = 0; steps < maxStepsPerPump; steps++) {
+    this.#remainingSteps = maxStepsPerPump;
+    while (this.#remainingSteps > 0) {
       const lane = this.next(worker);
       if (lane === undefined) return undefined;
       const job = this.#parts.lanes.peek(lane);
@@ -144,6 +148,7 @@ export class Starter {
         : this.#startRun(run, lane, executor, isPrefetched);
     });
     if (!isStarting) this.#remainingSteps -= 1;
+    this.#remainingSteps -= Math.floor(this.#state.payloadBytesOf(timerIndex, run) / bytesPerStep);
     return isStarting;
   }
 
@@ -159,7 +164,7 @@ export class Starter {
       this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
       record = claimRecord(0, 1, executor.worker, waitedFor, config);
     }
-    this.#proposeStart(record, timerIndex, lane, executor, isPrefetched);
+    this.#proposeStart(record, { timerIndex, run: undefined }, lane, executor, isPrefetched);
     return true;
   }
 
@@ -174,12 +179,14 @@ export class Starter {
       executor.worker === 0 && !isTaskRoute(lane.route)
         ? startedRecord(id, attempt + 1, isPrefetched, waitedFor)
         : claimRecord(id, attempt + 1, executor.worker, waitedFor, lane.groupState.queue.config);
-    this.#proposeStart(record, timerIndex, lane, executor, isPrefetched);
+    this.#proposeStart(record, { timerIndex, run }, lane, executor, isPrefetched);
     return true;
   }
 
-  #proposeStart(record: LogRecord, timerIndex: number, lane: Lane, executor: Executor, isPrefetched: boolean): void {
-    const slot = this.#parts.slots.reserve(record, lane, timerIndex, executor.worker);
+  #proposeStart(record: LogRecord, job: Job, lane: Lane, executor: Executor, isPrefetched: boolean): void {
+    const { timerIndex, run } = job;
+    const payloadBytes = this.#state.payloadBytesOf(timerIndex, run);
+    const slot = this.#parts.slots.reserve(record, lane, timerIndex, executor.worker, payloadBytes);
     if (isPrefetched) slot.prefetch(this.#parts.tasks.priorityOf(timerIndex));
     this.#deps.logWriter.propose(record, executor.settle);
   }
@@ -216,7 +223,7 @@ export class Starter {
       // A cancelled ID may still have a run.
       if (isOpen && isLocal && this.#state.timers.indexOf(id) === undefined) {
         const record = recordOf(Kind.RUN_DUE, previousTimer, dueMs, 0, 0, 2);
-        this.#parts.slots.reserve(record, address, -1, 0);
+        this.#parts.slots.reserve(record, address, -1, 0, payloadBytesOf(created));
         this.#deps.logWriter.propose(record);
         return;
       }
@@ -243,7 +250,8 @@ export class Starter {
 
   /** Takes a slot for a start that the caller is about to propose, in the process that `pickExecutorForNewRun` returned. */
   reserveSlot(record: LogRecord, timerIndex: number, worker: number): void {
-    this.#parts.slots.reserve(record, this.#parts.tasks.addressOf(timerIndex), timerIndex, worker);
+    const payloadBytes = payloadBytesOf(record) || this.#state.payloadBytesOf(timerIndex);
+    this.#parts.slots.reserve(record, this.#parts.tasks.addressOf(timerIndex), timerIndex, worker, payloadBytes);
   }
 
   /** Call when the log settles a `TIMER_CREATED` record. */

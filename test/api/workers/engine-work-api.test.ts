@@ -265,13 +265,13 @@ test("repeating a report() request ID accepts the remaining results, across mult
   assert.equal([rig.engine.data.runs.size, rig.history("t19")[0]?.outcome], [0, "SUCCEEDED"]);
 });
 
-test("claim() caps each response at about 4 MiB of payloads", async () => {
+test("claim() caps each response at about 1 MiB of payloads", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   const payload = "x".repeat(250_000);
-  for (let n = 0; n < 20; n++) await rig.add(`t${n}`, { every: "1h", task: "mail", payload });
+  for (let n = 0; n < 8; n++) await rig.add(`t${n}`, { every: "1h", task: "mail", payload });
   await rig.clock.advance("1h");
-  assert.equal([(await work.claim("w", { max: 20 })).length, (await work.claim("w", { max: 20 })).length], [17, 3]);
+  assert.equal([(await work.claim("w", { max: 20 })).length, (await work.claim("w", { max: 20 })).length], [5, 3]);
 });
 
 test("claim() distributes due runs among the waiting workers", async () => {

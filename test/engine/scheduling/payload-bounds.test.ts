@@ -1,0 +1,48 @@
+import * as assert from "uvu/assert";
+import { clearQueue } from "../../../src/api/queues/clear-queue.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { noBacklogLimits } from "../../../src/engine/commands/admission.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("payload bounds");
+
+const payload = "x".repeat(200_000);
+const jobCount = 60;
+
+async function addJobs(rig: EngineRig): Promise<void> {
+  for (let n = 0; n < jobCount; n++) await rig.add(`job-${n}`, { after: "1s", task: "large", payload });
+}
+
+test("large payloads limit their own queue's concurrency, and no other's", async () => {
+  const rig = new EngineRig({ backlogLimits: { ...noBacklogLimits, heap: 4_000_000 } });
+  rig.task("large", () => rig.sleep(1_000));
+  rig.task("small", () => undefined);
+  await addJobs(rig);
+  await rig.add("other", { after: "1s", task: "small" });
+
+  await rig.clock.advance("1500ms");
+  assert.is(rig.engine.runningCount, Math.ceil(rig.engine.admission.maxRunningPayloadBytes / payload.length));
+  assert.type(rig.engine.scheduler.delayedBy(jobCount - 1), "string");
+  assert.is(rig.view("other").state, "completed");
+
+  await rig.clock.advance("1m");
+  assert.is(rig.engine.data.historyCount, jobCount + 1);
+});
+
+test("a few large jobs are cleared over several entries, and then evicted", async () => {
+  const rig = new EngineRig();
+  await addJobs(rig);
+  const { engine, commands, runHistory: history } = rig;
+
+  const events = new EventHub({ has: () => false, emit: () => undefined });
+  const cleared = clearQueue({ engine, commands, history, events }, { queue: "large" });
+  assert.is((await cleared).changedCount, jobCount);
+
+  for (const [, ...records] of rig.store.entries())
+    assert.ok(records.filter(([kind]) => kind === Kind.TIMER_CANCELLED).length < 10);
+  assert.ok(engine.data.tombstones.size > 0);
+});
+
+test.run();
