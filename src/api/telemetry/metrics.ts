@@ -114,7 +114,7 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
   ];
 }
 
-function backlogMetrics({ admission }: Engine): Metric[] {
+function backlogMetrics({ admission, data }: Engine): Metric[] {
   const samplesOf = (field: "usedBytes" | "limitBytes"): Sample[] =>
     admission
       .usage()
@@ -124,6 +124,11 @@ function backlogMetrics({ admission }: Engine): Metric[] {
   return [
     gauge("kron_backlog_bytes", "What unfinished jobs need: payloads, heap, memory, and disk.", samplesOf("usedBytes")),
     gauge("kron_backlog_limit_bytes", "The size at which new jobs are rejected.", samplesOf("limitBytes")),
+    gauge(
+      "kron_backlog_spill_bytes",
+      "The size of the temporary files that hold payloads.",
+      data.spill?.fileBytes ?? 0,
+    ),
   ];
 }
 

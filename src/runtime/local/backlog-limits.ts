@@ -35,10 +35,8 @@ export function createBacklogLimits(directory: string, state: State, settings: K
       const monotonicMs = settings.clock.monotonicMs();
       if (settings.disk !== undefined || monotonicMs < diskExpiresAtMs) return diskBytes;
 
-      const { totalBytes, residentBytes } = state.timers.payloads;
-      const spilledBytes = Math.max(0, totalBytes - residentBytes);
       diskExpiresAtMs = monotonicMs + diskCacheMs;
-      diskBytes = usableDiskBytes(directory) + spilledBytes;
+      diskBytes = usableDiskBytes(directory) + (state.spill?.fileBytes ?? 0);
       return diskBytes;
     },
   };
