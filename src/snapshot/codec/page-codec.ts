@@ -357,7 +357,12 @@ function decodeFailures(value: unknown, reader: ByteReader): Failures | null {
   const [text, ...attachments] = fields;
   if (typeof text === "string") return new Failures(text, attachments as Attachment[]);
 
-  return Failures.of(decodeFormat1Failures(fields, reader));
+  const attempts = decodeFormat1Failures(fields, reader);
+  const hasText = ({ error: [, message, stack] }: AttemptRecord): boolean =>
+    typeof message === "string" && (stack === null || typeof stack === "string");
+  if (!attempts.every(hasText)) throw reader.corrupt("has an attempt with a malformed error");
+
+  return Failures.of(attempts);
 }
 
 /** Format 1 stored each attempt in full. */
