@@ -31,15 +31,15 @@ reads the payload. There's no warm-up, and we measure each phase for up to ${max
       const enqueued = await measureEnqueue(peer, { callers: concurrency, maxMs, maxJobs, kilobytes });
       await fill(peer, maxJobs - enqueued.count, { kilobytes });
 
-      // Start the clock at the first job, so that connecting and analyzing tables don't count.
+      // The clock starts once the worker has, so that analyzing tables doesn't count, but fetching the first batch does.
       const meter = new DrainMeter();
-      const drained = new Promise<DrainResult>((resolve) => {
-        meter.onCall = () => resolve(meter.measure(maxJobs - 1, maxMs));
-      });
+      let drained: Promise<DrainResult> | undefined;
       await peer.work(async ({ items }) => {
         if (items === undefined) throw new Error("The payload has lost its items");
+        drained ??= meter.measure(maxJobs, maxMs);
         meter.onCall();
       });
+      drained ??= meter.measure(maxJobs, maxMs);
 
       const { perSecond, delayMs } = await drained;
       return { enqueue: enqueued.perSecond, drain: perSecond, delay: delayMs, memory: rssMb() };
