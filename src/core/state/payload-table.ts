@@ -138,7 +138,12 @@ export class PayloadTable {
     const position = this.#positions.get(timerIndex);
     if (position !== 0) return this.#slab.lengthAt(position);
     if (!this.#unpacked.has(timerIndex)) return this.#large.bytesOf(timerIndex);
-    return loggedPayloadBytes(this.#unpacked.get(timerIndex), Number.POSITIVE_INFINITY);
+    try {
+      return loggedPayloadBytes(this.#unpacked.get(timerIndex), Number.POSITIVE_INFINITY);
+    } catch {
+      // The log can hold values that the API would reject, and `apply` must not throw.
+      return 0;
+    }
   }
 
   /**
