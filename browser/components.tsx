@@ -2,7 +2,7 @@
 
 import { type ComponentChildren, Fragment, type VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { formatCount } from "../src/text/format.ts";
+import { formatCount, formatIndentedJson } from "../src/text/format.ts";
 import { sentence, sentences } from "../src/text/prose.ts";
 import { type ApiError, connection } from "./connection.ts";
 import { useForceUpdate, usePageState } from "./live.ts";
@@ -159,7 +159,7 @@ export function Code({ wraps = false, children }: WithChildren & { readonly wrap
 
 /** Pretty-prints a payload or result as JSON. */
 export function formatJson(value: unknown): string {
-  return JSON.stringify(value, undefined, 2) ?? "";
+  return formatIndentedJson(value);
 }
 
 /** Shows the equivalent CLI command, shell-quoted, with a Copy button. */

@@ -6,6 +6,7 @@
  */
 
 import { type StdioFd, writeStdio } from "../../src/system/process/standard-streams.ts";
+import { formatIndentedJson } from "../../src/text/format.ts";
 import { type Background, type ColorDepth, type Tone, toAsciiSymbols, toneCode } from "../../src/text/palette.ts";
 import { printableJson } from "./printable.ts";
 import { noProgress, type ProgressDisplay, ProgressLine } from "./progress.ts";
@@ -62,7 +63,7 @@ export class Output {
   /** Buffers a value as indented JSON, or as a single line with `isJsonLines`. Throws `OutputClosed`. */
   json(value: object): void {
     if (this.options.isJsonLines) this.jsonLine(value);
-    else this.line(printableJson(JSON.stringify(value, jsonReplacer, 2)));
+    else this.line(printableJson(formatIndentedJson(value, jsonReplacer)));
   }
 
   /** Buffers `head` with a final field that lists one item per line. With `isJsonLines`, prints only the items. Throws `OutputClosed`. */

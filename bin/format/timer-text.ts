@@ -22,6 +22,7 @@ import type { EventType } from "../../src/engine/events/event-types.ts";
 import { dependsOnZone } from "../../src/system/zone-source.ts";
 import { formatElapsed, pluralize } from "../../src/text/format.ts";
 import { jsonVersion } from "../context.ts";
+import { abridge } from "./abridge.ts";
 import { formatJson, type Output } from "./output.ts";
 import { printable, truncateText } from "./printable.ts";
 import type { LabeledValue } from "./table.ts";
@@ -192,7 +193,9 @@ export function scopedIdOf({ tenant, timerId }: SearchItem): string {
 
 /** Returns a redacted, truncated JSON preview of a payload, or undefined if there is no payload. */
 export function payloadPreview(payload: unknown, maxLength = maxPreviewLength): string | undefined {
-  return payload === undefined ? undefined : truncateText(formatJson(redactValue(payload)), maxLength);
+  return payload === undefined
+    ? undefined
+    : truncateText(formatJson(redactValue(abridge(payload, 2 * maxValueLength))), maxLength);
 }
 
 /** Formats an error on one line. */

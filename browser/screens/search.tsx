@@ -3,7 +3,7 @@
 import { Fragment, type VNode } from "preact";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
-import { formatCount } from "../../src/text/format.ts";
+import { formatCount, formatIndentedJson } from "../../src/text/format.ts";
 import {
   bidiIsolate,
   capitalize,
@@ -150,7 +150,7 @@ function SearchResult({ item, texts }: { readonly item: SearchItem; readonly tex
   const { timerId, runId, atMs, payload, tags, entry } = item;
   const [icon, status] = describeState(item);
   const excerptSources = [
-    payload === undefined ? "" : (JSON.stringify(payload, undefined, 1) ?? "").replace(/\n */g, " "),
+    formatIndentedJson(payload).replace(/\n */g, " "),
     tags.join(", "),
     ...(entry?.log ?? []).map(({ message }) => message),
   ];

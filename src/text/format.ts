@@ -122,3 +122,11 @@ function characterWidth(character: string): number {
 export function pluralize(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
+
+const maxIndentedChars = 256 * 1024;
+
+/** Formats a value as indented JSON. A large value stays on one line, because indenting can make it 30 times as long. */
+export function formatIndentedJson(value: unknown, replacer?: (key: string, value: unknown) => unknown): string {
+  const compact = JSON.stringify(value, replacer) ?? "";
+  return compact === "" || compact.length > maxIndentedChars ? compact : JSON.stringify(value, replacer, 2);
+}

@@ -47,7 +47,7 @@ function truncate(value: unknown, maxLength: number, depth: number): unknown {
     return excess > 0 ? `${truncateText(value, maxLength)} [${pluralize(excess, "character")} truncated]` : value;
   }
   if (value instanceof Uint8Array) return value.length > maxLength ? `[${value.length} bytes truncated]` : value;
-  if (typeof value !== "object" || value === null) return value;
+  if (!Array.isArray(value) && !isPlainObject(value)) return value;
   const maxItems = maxLength >> 4;
   if (depth > maxItems) return "[truncated]";
   if (Array.isArray(value)) {
@@ -59,7 +59,7 @@ function truncate(value: unknown, maxLength: number, depth: number): unknown {
   const fields = Object.entries(value);
   const kept = fields
     .slice(0, Math.max(minFields, maxItems))
-    .map(([name, field]) => [name, truncate(field, maxLength, depth + 1)]);
+    .map(([name, field]) => [truncateText(name, maxLength), truncate(field, maxLength, depth + 1)]);
   if (kept.length < fields.length) kept.push(["…", `[${pluralize(fields.length - kept.length, "field")} truncated]`]);
   return Object.fromEntries(kept);
 }
