@@ -29,8 +29,14 @@ import { errorInfo } from "./events/events.ts";
 /** Why a timer's runs aren't starting: no process can execute it, or a due run is waiting on a worker, slot, limit, or pause. */
 export type BlockedReason = "orphaned" | "unclaimed" | undefined;
 
-/** Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects. */
-export function createTimerViewer(state: State): (timerIndex: number, blockedReason: BlockedReason) => TimerRow {
+/**
+ * Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects.
+ * Payloads larger than `maxPayloadBytes` aren't read.
+ */
+export function createTimerViewer(
+  state: State,
+  maxPayloadBytes = Number.POSITIVE_INFINITY,
+): (timerIndex: number, blockedReason: BlockedReason) => TimerRow {
   const { timers } = state;
   const redacted = new Map<TimerDefinition, TimerDefinition>();
   const optionsOf = createOptionsFormatter();
@@ -42,7 +48,9 @@ export function createTimerViewer(state: State): (timerIndex: number, blockedRea
     redacted.set(stored, definition);
     const anchorMs = timers.anchorMs.get(timerIndex);
     const nextAtMs = timers.nextAtMs.get(timerIndex);
-    const payload = fromLoggedPayload(timers.payload(timerIndex));
+    const payloadBytes = timers.payloads.bytesOf(timerIndex);
+    const isOmitted = payloadBytes > maxPayloadBytes;
+    const payload = isOmitted ? undefined : fromLoggedPayload(timers.payload(timerIndex));
     const group = timers.groups.get(timerIndex);
     const unfinished = unfinishedRunInfoOf(state, timerIndex);
     const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
@@ -74,7 +82,8 @@ export function createTimerViewer(state: State): (timerIndex: number, blockedRea
     };
     const pause = state.pauseOf(timerIndex);
     const isInPause = pause !== undefined && timer.state !== "paused" && !isExhausted(state, timerIndex);
-    return { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: formatPause(pause) } : timer };
+    const row = { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: formatPause(pause) } : timer };
+    return isOmitted ? { ...row, omittedPayloadBytes: payloadBytes } : row;
   };
 }
 

@@ -61,7 +61,7 @@ const excludedOperations: readonly string[] = [
   "runtime.metrics",
 ];
 /** Input fields reserved for Kron's own clients. */
-const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];
+const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent", "maxPayloadBytes"];
 const defaultPageSize = 50;
 const maxPageSize = 1_000;
 /** JSON escapes can make each character six times as long. */
@@ -227,14 +227,16 @@ async function executeOperation(
   // The runtime validates the input.
   if (operations[name].kind !== "stream")
     return format(await callOperation(client, name as "run.list", input, options));
-  const { items, next, gaps } = await fetchList(client, name as "run.list", input, options);
+  const query = returnsTimers ? { ...input, maxPayloadBytes: maxResultChars } : input;
+  const { items, next, gaps } = await fetchList(client, name as "run.list", query, options);
   return { items: items.map(format), next, ...gaps };
 }
 
 /** Removes the payload from the timer's options, since the timer already has it at the top level. */
-function toTimerResult({ timer }: TimerRow): object {
+function toTimerResult({ timer, omittedPayloadBytes }: TimerRow): object {
   const { payload: _, ...options } = timer.options;
-  return { ...timer, options };
+  const payload = omittedPayloadBytes === undefined ? timer.payload : `[${omittedPayloadBytes} bytes truncated]`;
+  return { ...timer, options, payload };
 }
 
 /** Returns the tail of a run's output, or the part before `cursor`, which is a character offset. */

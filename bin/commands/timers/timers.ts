@@ -6,7 +6,7 @@ import { lookupId } from "../../../src/core/model/ids.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { formatElapsed, pluralize } from "../../../src/text/format.ts";
+import { formatBytes, formatElapsed, pluralize } from "../../../src/text/format.ts";
 import { toneOf } from "../../../src/text/palette.ts";
 import { type Provenance, type QueryResult, query } from "../../connect/connect.ts";
 import { warnNotRunning } from "../../connect/notes.ts";
@@ -48,6 +48,8 @@ import {
 const maxValueLength = 200;
 /** Limits the runs in `kron timer status`. `kron run list` shows them all. */
 const maxStatusRuns = 100;
+/** The table shows only the size of a larger payload, so that listing a backlog doesn't load it. */
+const maxPreviewedBytes = 1_024;
 /** The labels that Kron for Python prints for `kron job status`. */
 const pythonLabels: Readonly<Record<string, string>> = { "state:": "status:", "last_outcome:": "last_status:" };
 
@@ -63,8 +65,9 @@ export async function timerList(
   const tags = options.tag?.flatMap((list) => list.split(","));
   const since = options.since === undefined ? undefined : parseTimeOption(options.since, "--since", context);
   const limit = options.limit === undefined ? undefined : parseCountOption(options.limit, "--limit", 1, 1, 100_000_000);
+  const maxPayloadBytes = context.output.options.isJson ? undefined : maxPreviewedBytes;
   // Fetch one extra row to find out whether there are more.
-  const filter = { state, task, prefix, tags, since, limit: limit && limit + 1 };
+  const filter = { state, task, prefix, tags, since, maxPayloadBytes, limit: limit && limit + 1 };
   const { provenance, items: all } = await query(context, async (client) => ({
     items: await callOperation(client, "timer.list", filter),
   }));
@@ -116,11 +119,16 @@ export function timersTable(rows: readonly TimerRow[], zone: DisplayZone, nowMs:
   return withoutEmptyColumns({ columns: [...timerColumns, ...optionalColumns], rows: cells }, timerColumns.length);
 }
 
-function optionalCells({ definition, timer: { options, tags, payload, lastError, state } }: TimerRow): Cell[] {
+function optionalCells({
+  definition,
+  omittedPayloadBytes,
+  timer: { options, tags, payload, lastError, state },
+}: TimerRow): Cell[] {
   const isJob = options.task !== undefined;
   const isFailedJob = isJob && (state === "dead" || state === "retrying");
   const error = isFailedJob && lastError !== undefined ? errorSummary(lastError) : undefined;
-  return [formatCommand(definition.target), options.task, tags.join(","), isJob && payloadPreview(payload), error].map(
+  const preview = omittedPayloadBytes === undefined ? payloadPreview(payload) : `(${formatBytes(omittedPayloadBytes)})`;
+  return [formatCommand(definition.target), options.task, tags.join(","), isJob && preview, error].map(
     (text) => text || "-",
   );
 }

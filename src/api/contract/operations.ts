@@ -138,6 +138,9 @@ const runId = string();
 const requestId = optional(
   string("Deduplicates requests: repeating a request with the same ID has no further effect", { min: 1, max: 200 }),
 );
+const maxPayloadBytes = optional(
+  integer("Leave out a payload that's larger than this, and set `omittedPayloadBytes`", 0),
+);
 /** Accepted by `job.enqueue`. */
 export const batchRequestId = optional(
   string("Makes the batch safe to repeat, provided that every job has an `id`", {
@@ -438,7 +441,11 @@ export const operations = {
   "timer.get": {
     ...read,
     summary: "Get a timer",
-    input: object({ id, orNull: optional(boolean("Return null instead of an error if the timer doesn't exist")) }),
+    input: object({
+      id,
+      orNull: optional(boolean("Return null instead of an error if the timer doesn't exist")),
+      maxPayloadBytes,
+    }),
     output: typed<TimerRow | null>(
       "`{ id, definition, anchorMs, timer }`, see [Views](docs/internals/ipc-methods.md#views)",
     ),
@@ -461,6 +468,7 @@ export const operations = {
       task: optional(string("", { max: 200 })),
       tags,
       since: timeParam("Only timers created at or after this time. Same format as in `search`"),
+      maxPayloadBytes,
       limit,
       cursor,
     }),

@@ -43,7 +43,7 @@ export async function timerTable(
   const { data, scheduler } = context.engine;
   const { page, ...scanned } = await scope.shareScan(context, ["table", query], () => scan(context, scope, query));
   const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
-  const view = createTimerViewer(data);
+  const view = createTimerViewer(data, 0);
   const rows = page.positions.flatMap((position): TableTimer | [] => {
     const timerIndex = data.timers.indexOf(scope.idOf(position.id));
     // The timer was removed after the scan.

@@ -47,13 +47,13 @@ export interface QueryContext {
 /** Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull` is set. */
 export async function getTimer(
   { engine, history }: QueryContext,
-  { id, orNull }: InputOf<"timer.get">,
+  { id, orNull, maxPayloadBytes }: InputOf<"timer.get">,
 ): Promise<TimerRow | null> {
   const evicted = isEvicted(engine.data, id) ? await readEvictedTimer(engine.data, history, id) : undefined;
-  if (evicted !== undefined) return createEvictedViewer()(evicted);
+  if (evicted !== undefined) return createEvictedViewer(maxPayloadBytes)(evicted);
   const timerIndex = orNull === true ? engine.data.timers.indexOf(id) : findTimer(engine.data, id);
   if (timerIndex === undefined) return null;
-  const row = createTimerViewer(engine.data)(timerIndex, engine.scheduler.blockedReasonOf(timerIndex));
+  const row = createTimerViewer(engine.data, maxPayloadBytes)(timerIndex, engine.scheduler.blockedReasonOf(timerIndex));
   const reason =
     engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined
       ? undefined
@@ -121,6 +121,8 @@ export interface PageOptions<Item, Sent> {
   readonly maxBytes: number;
   /** Converts an item to its wire format. */
   readonly serialize: (item: Item) => Sent;
+  /** An item's share of `maxBytes`. Default: `roughBytes`. */
+  readonly bytesOf?: (item: Sent) => number;
 }
 
 /** Yields a list's pages, always at least one. Throws the list's errors, or `signal.reason`. */
@@ -128,7 +130,7 @@ export async function* paginate<Name extends ListName, Sent>(
   context: QueryContext,
   name: Name,
   input: InputOf<Name>,
-  { maxItems, maxBytes, serialize }: PageOptions<OutputOf<Name>, Sent>,
+  { maxItems, maxBytes, serialize, bytesOf = roughBytes }: PageOptions<OutputOf<Name>, Sent>,
   signal?: AbortSignal,
   read: ListReader<Name> = readList,
 ): AsyncGenerator<Page<Sent>, void> {
@@ -141,7 +143,7 @@ export async function* paginate<Name extends ListName, Sent>(
   for await (const chunk of read(context, name, input, (newGaps) => Object.assign(gaps, newGaps))) {
     for (const [item, cursor] of chunk) {
       const sent = serialize(item);
-      const size = Number.isFinite(maxBytes) ? roughBytes(sent) : 0;
+      const size = Number.isFinite(maxBytes) ? bytesOf(sent) : 0;
       if (items.length === maxItems || (items.length > 0 && bytes + size > maxBytes)) {
         yield { items, next: String(last) };
         [items, bytes] = [[], 0];
@@ -205,15 +207,16 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     if (isWanted(id)) ids.push(id);
   }
   const evicted = yield* findEvicted(context, { ...input, since }, isWanted, ids);
-  const view = createTimerViewer(data);
-  const viewEvicted = createEvictedViewer();
+  const view = createTimerViewer(data, input.maxPayloadBytes);
+  const viewEvicted = createEvictedViewer(input.maxPayloadBytes);
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
   let last = "";
   let chunk: [TimerRow, string][] = [];
+  let chunkBytes = 0;
   for (const id of sortIncrementally(ids)) {
-    if (id === undefined || chunk.length === rowsPerChunk) {
+    if (id === undefined || chunk.length === rowsPerChunk || chunkBytes >= maxChunkBytes) {
       yield chunk;
-      chunk = [];
+      [chunk, chunkBytes] = [[], 0];
     }
     // An ID can appear twice if its timer was evicted, or removed and recreated, during the scan.
     if (id === undefined || id === last) continue;
@@ -227,6 +230,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
         : evictedTimer && viewEvicted(evictedTimer);
     if (row === undefined || state?.includes(row.timer.state) === false) continue;
     chunk.push([row, id]);
+    chunkBytes += roughBytes(row.timer.payload);
     remaining -= 1;
     if (remaining === 0) break;
   }
@@ -235,6 +239,8 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
 
 /** The maximum number of timers per chunk. */
 const rowsPerChunk = 16;
+/** A chunk also ends once its payloads reach this size. */
+const maxChunkBytes = 64 * 1024;
 /** The memory budget for evicted timers in one listing. The rest are read again when their turn comes. */
 const maxEvictedBytes = 16 << 20;
 const evictedOverheadBytes = 512;

@@ -214,7 +214,9 @@ export function planEvicted(state: TimerState, input: Input): readonly unknown[]
 }
 
 const rowsPerPage = 256;
-const maxPageBytes = 1024 * 1024;
+/** An evicted timer's row holds on to its payload, and restoring it writes that payload again. */
+const payloadBytesPerPage = 1 << 20;
+const payloadBytesOf = (row: TimerRow): number => row.omittedPayloadBytes ?? 0;
 
 /** Yields pages of timers: those in `ids`, in that order, or else the filtered list in ID order. The cursor is the ID to start after. */
 async function* candidates(context: QueryContext, input: Input): AsyncGenerator<readonly TimerRow[]> {
@@ -226,12 +228,12 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
     if (cursor !== undefined && from === 0) {
       throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier change with the same ids");
     }
+
     let bytes = 0;
     for (const id of all.slice(from)) {
-      const row = (await getTimer(context, { id })) as TimerRow;
-      bytes += roughBytes(row.timer.payload);
-      if (rows.push(row) < rowsPerPage && bytes < maxPageBytes) continue;
-
+      const row = (await getTimer(context, { id, maxPayloadBytes: 0 })) as TimerRow;
+      bytes += payloadBytesOf(row);
+      if (rows.push(row) < rowsPerPage && bytes < payloadBytesPerPage) continue;
       yield rows.splice(0);
       bytes = 0;
     }
@@ -239,11 +241,16 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
     return;
   }
   const state = selectedStates(input);
-  const pageOptions = { maxItems: rowsPerPage, maxBytes: maxPageBytes, serialize: (row: TimerRow) => row };
+  const pageOptions = {
+    maxItems: rowsPerPage,
+    maxBytes: payloadBytesPerPage,
+    bytesOf: payloadBytesOf,
+    serialize: (row: TimerRow) => row,
+  };
   for await (const { items } of paginate(
     context,
     "timer.list",
-    { tenant, prefix, tags, task, state, cursor },
+    { tenant, prefix, tags, task, state, cursor, maxPayloadBytes: 0 },
     pageOptions,
   ))
     yield items;

@@ -251,7 +251,7 @@ class JobChange {
   /** Restores the evicted jobs that are going to change. */
   async #restore(batch: readonly Match[]): Promise<void> {
     const { finishedTimers } = this.#context.engine;
-    const view = createEvictedViewer();
+    const view = createEvictedViewer(0);
     const restores = batch.map(({ id, state, evicted }) => {
       if (!changesFinishedTimer(state, this.#options.input)) return undefined;
       // A job with a single row doesn't need another read.

@@ -118,6 +118,8 @@ export interface TimerRow {
   /** The time from which its schedule counts. */
   readonly anchorMs: number;
   readonly timer: TimerView;
+  /** The payload's encoded size, if it was left out for exceeding the request's `maxPayloadBytes`. */
+  readonly omittedPayloadBytes?: number;
 }
 
 /** A process that executes runs. */

@@ -91,11 +91,13 @@ const maxScratchTimers = 256;
 const sources = new WeakMap<TimerRow, EvictedTimer>();
 
 /** Returns a function that converts evicted timers to their public view. Create one per request. */
-export function createEvictedViewer(): (evicted: EvictedTimer) => TimerRow {
+export function createEvictedViewer(maxPayloadBytes?: number): (evicted: EvictedTimer) => TimerRow {
   let state: State | undefined;
   return (evicted) => {
     if (state === undefined || state.timers.size === maxScratchTimers) state = new State();
-    const row = createTimerViewer(state)(restoreTimer(state, evicted.record, evicted.tombstone), undefined);
+    const timerIndex = restoreTimer(state, evicted.record, evicted.tombstone);
+    const row = createTimerViewer(state, maxPayloadBytes)(timerIndex, undefined);
+    state.timers.payloads.set(timerIndex, null);
     sources.set(row, evicted);
     return row;
   };

@@ -7,7 +7,6 @@ import { toCamelCase } from "../../api/contract/json-codec.ts";
 import type { ListName } from "../../api/contract/operations.ts";
 import { type InputOf, type OutputOf, operations } from "../../api/contract/operations.ts";
 import type { Page } from "../../api/contract/results.ts";
-import { roughBytes } from "../../api/contract/rough-bytes.ts";
 import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
 import { maxPageItems, type TimerBody, type TimerResponse } from "../../api/contract/timer-schemas.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
@@ -109,13 +108,10 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     async "timer.list"({ tenant, input, isPython }) {
       const { limit, payloads = limit === undefined && isPython } = input;
       const serialize = (row: TimerRow): TimerResponse => {
-        if (payloads || roughBytes(row.timer.payload) <= maxPayloadBytes) return toTimerResponse(row, isPython);
-        return {
-          ...toTimerResponse({ ...row, timer: { ...row.timer, payload: undefined } }, isPython),
-          payloadOmitted: true,
-        };
+        const response = toTimerResponse(row, isPython);
+        return row.omittedPayloadBytes === undefined ? response : { ...response, payloadOmitted: true };
       };
-      const query = { ...input, ...listFilter(tenant, input) };
+      const query = { ...input, ...listFilter(tenant, input), ...(!payloads && { maxPayloadBytes }) };
       if (limit !== undefined) return firstPage(api, "timer.list", query, limit, serialize);
       const pages = api.pages("timer.list", query, { maxItems: maxPageItems, maxBytes: maxPageBytes, serialize });
       const first = (await pages.next()).value as Page<TimerResponse>;
