@@ -30,6 +30,7 @@ import { systemZones } from "../../system/zone-source.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { delayedBy, type QueryContext } from "./reads.ts";
+import { containsWord, createBytePrefilter } from "./search-text.ts";
 
 /** After this long in the history, a search returns what it has so far, with a cursor. */
 const budgetMs = 1_000;
@@ -67,8 +68,12 @@ export async function search(
       }
       if (timerIndex % timersPerCheck === 0 && timeSlice.isOver) await yieldToEventLoop();
     }
-    for (const { item, position } of unfinished.newest())
-      if (addAndCheckFull(item)) return { items, next: `w${position.join("_")}` };
+
+    for (const [index, match] of unfinished.newest().entries()) {
+      const item = unfinished.withPayload(match);
+      const isFull = item !== undefined && addAndCheckFull(item);
+      if (isFull || index === limit - 1) return { items, next: `w${match.position.join("_")}` };
+    }
   }
   if (!matcher.wantsFinished) return { items };
   const shown = new Set(items.map(({ runId }) => runId));
@@ -139,7 +144,6 @@ interface SearchableFields {
   readonly task: string | undefined;
   readonly group?: string | undefined;
   readonly tags: readonly string[];
-  readonly payload: unknown;
   readonly detail: SearchableDetail | undefined;
 }
 
@@ -213,11 +217,11 @@ export class Matcher {
     const isLate =
       lateMs === undefined ||
       (row.startedAtMs - row.scheduledAtMs >= lateMs && (lateMsOf(row, row.detail) ?? 0) >= lateMs);
-    return isLate && this.matchesText(row);
+    return isLate && this.matchesText(row, () => row.payload);
   }
 
   /** Checks the group, prefix, error and text conditions, reading only the properties it needs. */
-  matchesText(searchable: SearchableFields): boolean {
+  matchesText(searchable: SearchableFields, readPayload: () => unknown): boolean {
     const { group, prefix } = this.filter;
     if (group !== undefined && searchable.group !== group) return false;
     const { tenant, name } = splitScopedId(searchable.timerId);
@@ -225,16 +229,16 @@ export class Matcher {
     if (this.#text.length + this.#error.length === 0) return true;
     const { detail } = searchable;
     const errors = detail?.failures?.map(({ error }) => errorTexts(error));
-    if (!hasText(this.#error, [errors])) return false;
+    if (!this.#error.every((word) => containsWord(errors, word))) return false;
+
     const lines = detail?.log?.lines.map(({ 3: message, 4: fields }) => [message, fields?.replaceAll('"', "")]);
-    return hasText(this.#text, [
-      name,
-      searchable.task,
-      searchable.tags,
-      errors,
-      lines,
-      fromLoggedPayload(searchable.payload),
-    ]);
+    const otherFields = [name, searchable.task, searchable.tags, errors, lines];
+    const missing = this.#text.filter((word) => !containsWord(otherFields, word));
+    if (missing.length === 0) return true;
+
+    // The payload comes last, because it may be large and on disk.
+    const payload = fromLoggedPayload(readPayload());
+    return missing.every((word) => containsWord(payload, word));
   }
 }
 
@@ -245,7 +249,10 @@ interface Candidate {
 }
 
 interface Match {
+  /** It has no payload yet, because most matches never make it onto the page. */
   readonly item: SearchItem;
+  readonly id: string;
+  readonly run: Run | undefined;
   readonly position: Position;
 }
 
@@ -298,13 +305,29 @@ class UnfinishedCollector {
     if (this.#after !== undefined && compare(position, this.#after) <= 0) return;
     if (this.#last !== undefined && compare(position, this.#last) > 0) return;
     const item = this.#itemOf(candidate);
-    if (item === undefined || this.#matches.push({ item, position }) < 2 * this.#limit) return;
+    if (item === undefined) return;
+
+    const id = data.timers.idOf(timerIndex) ?? "";
+    if (this.#matches.push({ item, id, run, position }) < 2 * this.#limit) return;
     this.#matches = this.newest();
     this.#last = this.#matches.at(-1)?.position;
   }
 
   newest(): Match[] {
     return this.#matches.sort((a, b) => compare(a.position, b.position)).slice(0, this.#limit);
+  }
+
+  /** Returns a match's complete item, or undefined if its timer has left the state during the scan. */
+  withPayload({ item, id, run }: Match): SearchItem | undefined {
+    const timerIndex = this.#engine.data.timers.indexOf(id);
+    if (timerIndex === undefined) return undefined;
+
+    const payload = fromLoggedPayload(this.#readPayload(timerIndex, run));
+    return payload === undefined ? item : { ...item, payload };
+  }
+
+  #readPayload(timerIndex: number, run: Run | undefined): unknown {
+    return payloadOfRun(run?.payload, this.#engine.data.timers.payload(timerIndex));
   }
 
   #itemOf({ timerIndex, run }: Candidate): SearchItem | undefined {
@@ -332,11 +355,10 @@ class UnfinishedCollector {
     if (!isMatch) return undefined;
     const tags = data.tagsOf(timerIndex);
     if (!hasTags(tags, filter.tags)) return undefined;
-    const payload = payloadOfRun(run?.payload, data.timers.payload(timerIndex));
     const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures?.list() ?? [] };
     const group = data.timers.groups.get(timerIndex);
-    const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, group, tags, payload, detail };
-    if (!matcher.matchesText(searchable)) return undefined;
+    const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, group, tags, detail };
+    if (!matcher.matchesText(searchable, () => this.#readPayload(timerIndex, run))) return undefined;
     const view = run && viewRun(this.#engine, run);
     const delay = state === "running" ? undefined : delayedBy(this.#engine, timerIndex);
     return itemOf(searchable, {
@@ -371,11 +393,12 @@ function finishedItem(row: FinishedRun): SearchItem {
   const entry = viewRow(row.timerId, row);
   const { outcome, runId, finishedAtMs, failures } = entry;
   const error = outcome === "SUCCEEDED" ? undefined : failures.at(-1)?.error;
-  return itemOf(row, { state: "finished", atMs: finishedAtMs, runId, outcome, error, entry });
+  const payload = fromLoggedPayload(row.payload);
+  return itemOf(row, { payload, state: "finished", atMs: finishedAtMs, runId, outcome, error, entry });
 }
 
 function itemOf(
-  { timerId, tags, task, payload }: SearchableFields,
+  { timerId, tags, task }: SearchableFields,
   more: { [Name in keyof SearchItem]?: SearchItem[Name] | undefined },
 ): SearchItem {
   const item = {
@@ -383,77 +406,12 @@ function itemOf(
     tenant: tenantOf(timerId),
     tags: [...tags],
     task,
-    payload: fromLoggedPayload(payload),
     ...more,
   };
   return omitUndefined(item) as unknown as SearchItem;
 }
 
-// Text matching, over a run's timer ID, task, tags, errors, payload and log lines.
-//
-// Text matches any substring, ignoring case. A payload property is matched as `name:value`. Numbers only match in full, so that `4711`
-// doesn't find every timestamp containing those digits.
-
-/** A run's searchable text. */
-class SearchableText {
-  /** Strings and property names, one per line. */
-  lines = "";
-  /** Numbers, booleans and null, each with and without its property name. */
-  readonly exactTokens: string[] = [];
-
-  add(value: unknown, name = ""): void {
-    if (typeof value === "string") this.lines += `${name}${value}\n`;
-    else if (typeof value !== "object" || value === null) {
-      if (value !== undefined) this.exactTokens.push(String(value), `${name.toLowerCase()}${value}`);
-      this.lines += `${name}\n`;
-    } else if (Array.isArray(value)) for (const item of value) this.add(item, name);
-    else if (!(value instanceof Uint8Array)) {
-      this.lines += `${name}\n`;
-      for (const [key, property] of Object.entries(value)) this.add(property, `${key}:`);
-    }
-  }
-}
-
-/** Whether every one of `words` (lowercase) appears somewhere in `values` (plain data). */
-function hasText(words: readonly string[], values: readonly unknown[]): boolean {
-  const texts = new SearchableText();
-  texts.add(values);
-  const lines = texts.lines.toLowerCase();
-  return words.every((word) => lines.includes(word) || texts.exactTokens.includes(word));
-}
-
 /** Returns an error's searchable fields. Stacks are excluded, since most of them contain the same paths. */
 function errorTexts([name, message, , code, details]: LoggedError): unknown[] {
   return [`${name}: ${message}`, code ?? undefined, details];
-}
-
-/**
- * Returns a fast prefilter for encoded history blocks, which is false if no run in the block can contain all `words`. It looks for a single
- * fragment of one word. Returns undefined if no fragment is long enough to be selective.
- */
-function createBytePrefilter(words: readonly string[]): ((bytes: Uint8Array) => boolean) | undefined {
-  // Names and values are encoded separately, and case-insensitive byte matching only works for ASCII.
-  const parts = words.flatMap((word) => word.split(/[^ -9;-~]/).map((part) => part.trim()));
-  const number = parts.find((part) => /^[1-9]\d{3,8}$/.test(part));
-  const [longest] = parts.filter(isText).sort((a, b) => b.length - a.length);
-  const source = number === undefined ? longest && escapeBytes(Buffer.from(longest)) : numberPattern(Number(number));
-  if (source === undefined) return undefined;
-  const pattern = new RegExp(source, "i");
-  return ({ buffer, byteOffset, byteLength }) =>
-    pattern.test(Buffer.from(buffer, byteOffset, byteLength).toString("latin1"));
-}
-
-function isText(part: string): boolean {
-  return part.length >= 3 && Number.isNaN(Number(part)) && !["true", "false", "null"].includes(part);
-}
-
-/** Returns a pattern that matches the number as digits, or as a 16-, 32- or 64-bit MessagePack integer. */
-function numberPattern(number: number): string {
-  const word = Buffer.alloc(4);
-  word.writeUInt32BE(number);
-  return `${number}|${escapeBytes(word)}|\\xcd${escapeBytes(word.subarray(2))}`;
-}
-
-function escapeBytes(bytes: Buffer): string {
-  return bytes.toString("hex").replace(/../g, "\\x$&");
 }

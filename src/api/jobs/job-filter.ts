@@ -162,10 +162,13 @@ export class JobFilter {
     if (!states.includes(state)) return undefined;
     const isMatch =
       !this.hasTerms ||
-      this.#matcher.matchesText({
-        ...{ timerId, task, group: row.group, tags: row.tags, payload: row.payload },
-        detail: { failures: row.detail?.failures?.slice(-1) ?? [] },
-      });
+      this.#matcher.matchesText(
+        {
+          ...{ timerId, task, group: row.group, tags: row.tags },
+          detail: { failures: row.detail?.failures?.slice(-1) ?? [] },
+        },
+        () => row.payload,
+      );
     return isMatch ? { row, tombstone, state } : undefined;
   }
 
@@ -187,9 +190,9 @@ export class JobFilter {
     const timerId = data.timers.idOf(timerIndex) as string;
     if (timerId !== (this.#timerId ?? timerId)) return false;
     const error = lastErrorOf(data, timerIndex);
-    const payload = filter.text && data.timers.payload(timerIndex);
     const detail = error && { failures: [{ error }] };
-    return this.#matcher.matchesText({ timerId, task, group, tags: data.tagsOf(timerIndex), payload, detail });
+    const searchable = { timerId, task, group, tags: data.tagsOf(timerIndex), detail };
+    return this.#matcher.matchesText(searchable, () => data.timers.payload(timerIndex));
   }
 }
 

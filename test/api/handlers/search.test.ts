@@ -1,11 +1,15 @@
+import { mock } from "node:test";
 import * as assert from "uvu/assert";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "../../../src/api/contract/search-query.ts";
+import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
 import { search } from "../../../src/api/handlers/search.ts";
+import { containsWord, createBytePrefilter } from "../../../src/api/handlers/search-text.ts";
 import { scopeToTenant } from "../../../src/core/model/ids.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import type { SearchPage } from "../../../src/core/views/views.ts";
 import { SnoozeError } from "../../../src/index.ts";
+import { packCopy } from "../../../src/journal/format/codec.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { RigOptions } from "../../support/engine-rig.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
@@ -228,6 +232,45 @@ test("finds strings and numbers in closed blocks, which are prefiltered by their
     [await shop.ids("4711"), await shop.ids("ORDERNUM"), await shop.ids("5058897")],
     ["text j0", "j5 j4 j3 j2 j1 j0", ""],
   );
+});
+
+test("matches dates by prefix, bigints in full, and never binary data", () => {
+  const payload = { paid: new Date("2025-03-14T09:30:00Z"), ids: [4_711n, 2n ** 63n], file: Buffer.from("hidden") };
+
+  for (const word of ["2025-03", "paid:2025-03-14t09:30:00.000z", "ids:4711", String(2n ** 63n), "file"]) {
+    assert.ok(containsWord(payload, word), word);
+    assert.is.not(createBytePrefilter([word])?.(packCopy(payload)), false, word);
+  }
+  for (const word of ["2025", "2025-04", "ids:2025-03", "471", "hidden"])
+    assert.not.ok(containsWord(payload, word), word);
+});
+
+test("searches a payload that has many items under a long name", async () => {
+  const shop = new Shop();
+  await shop.job("wide", { payload: { ["K".repeat(100_000)]: [...Array(10_000).fill(1), "last"] } });
+
+  assert.equal([await shop.ids("2"), await shop.ids("kk:last")], ["", "wide"]);
+});
+
+test("scans read only the payloads that they match or return", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 8; n++) await shop.job(`j${n}`, { after: "1d", payload: "x".repeat(150_000) });
+  const get = mock.method(shop.rig.engine.data.timers.payloads, "get");
+  const countReads = async (name: HandlerName, input: object): Promise<number> => {
+    get.mock.resetCalls();
+    await executeOperation(shop.runtime, name, input);
+    return get.mock.callCount();
+  };
+
+  assert.is(await countReads("search", {}), 2, "two fill a page");
+  assert.is(await countReads("search", { query: "mail", limit: 1 }), 1);
+  assert.is(await countReads("search", { query: "error:nothing" }), 0);
+  assert.is(await countReads("job.list", { queue: "mail", state: "scheduled", query: "mail" }), 0);
+  assert.is(await countReads("timer.table", {}), 0);
+  assert.is(await countReads("timer.list", { maxPayloadBytes: 1_000 }), 0);
+  assert.is(await countReads("selection.change", { action: "pause", prefix: "j", dryRun: true }), 0);
+  for (const name of ["health", "overview", "queue.list", "runtime.metrics"] as const)
+    assert.is(await countReads(name, {}), 0, name);
 });
 
 test("ends a page with a cursor at its time or size limit, and yields to the event loop", async () => {
