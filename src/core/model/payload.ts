@@ -16,7 +16,7 @@ import { isPlainObject, optionError } from "../options/option-parser.ts";
 export const maxPayloadBytes = 256 * 1024;
 
 /** The size limit for a result stored in the history, in msgpack bytes. */
-const maxResultBytes = 16 * 1024;
+export const maxResultBytes = 16 * 1024;
 
 /** The nesting limit for arrays and objects. A frame allows 40 levels, which leaves room for the structures around the payload. */
 export const maxPayloadDepth = 28;
