@@ -47,7 +47,7 @@ export type {
   IssueSubject,
   ResolvedIssue,
 } from "./core/health/health.ts";
-export type { StandardSchema } from "./core/model/payload.ts";
+export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";

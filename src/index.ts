@@ -56,7 +56,7 @@ export type {
 export type { Isolation, OverlapPolicy } from "./core/model/definition.ts";
 export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/model/notification.ts";
 export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
-export type { StandardSchema } from "./core/model/payload.ts";
+export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";

@@ -43,7 +43,8 @@ import { type KronOptions, type KronSettings, parseKronOptions } from "./config/
 import { extractCallback, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
 import type { Health } from "./core/health/health.ts";
 import { lookupId, parseName, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
-import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload.ts";
+import { encodePayload } from "./core/model/payload.ts";
+import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload-schema.ts";
 import { hasOnlyGeneratedIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
 import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
 import type { ScheduleOptions } from "./core/options/options.ts";
@@ -522,7 +523,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     if (row === null) return;
     const { task = row.timer.options.task, payload = row.timer.payload } = options;
     if (typeof task !== "string") return;
-    await this.#tasks.check({ definition: { ...row.definition, target: { kind: "task", task } }, payload });
+    await this.#tasks.check({
+      definition: { ...row.definition, target: { kind: "task", task } },
+      payload: encodePayload(payload),
+    });
   }
 
   /**
@@ -650,7 +654,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const { payload, by } = parseTrigger(options);
     if (payload !== undefined && this.#tasks.hasSchemas) await this.#validatePayload(id, { payload });
     const run = await this.#lifecycle.call((runtime) =>
-      runtime.execute("timer.trigger", withActiveTrace({ id: parseId(id), payload, by })),
+      runtime.execute(
+        "timer.trigger",
+        withActiveTrace({ id: parseId(id), by, ...(payload !== undefined && { payload }) }),
+      ),
     );
     return toTriggeredRun(run, (...args) => this.finished(...args)) as TriggeredRun<Received<Result>>;
   }

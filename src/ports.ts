@@ -6,7 +6,9 @@
 
 import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
 import type { AttemptOutcome, Termination } from "./core/model/outcome.ts";
+import type { StoredResult } from "./core/model/payload.ts";
 import type { Entry, LoggedError } from "./core/model/record.ts";
+import type { EncodedValue } from "./core/values/encoded-value.ts";
 import type { KronError } from "./primitives/errors.ts";
 
 export type { Termination } from "./core/model/outcome.ts";
@@ -291,7 +293,7 @@ export interface AttemptSpec {
   readonly timeoutMs: number;
   /** Set if this job delivers a notification. */
   readonly notification?: NotificationFormat | undefined;
-  readonly payload: unknown;
+  readonly payload: EncodedValue | undefined;
   /** Unique to the occurrence, and the same for all of its attempts. */
   readonly idempotencyKey: string;
   /** Increases with every attempt, across all timers. A system that tracks the highest token can reject late writes from stale attempts. */
@@ -324,8 +326,7 @@ export interface Heartbeat {
 
 /** The result of an attempt. `termination` is set if it was forcibly terminated. */
 export type AttemptResult =
-  /** `note` explains why a returned value was discarded. */
-  | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
+  | ({ readonly kind: "succeeded" } & StoredResult)
   | { readonly kind: "failed"; readonly error: unknown; readonly termination?: Termination }
   /** The attempt's process, thread, or connection went away. There's no telling how much of the work was done. */
   | { readonly kind: "lost"; readonly error: unknown; readonly termination?: Termination };

@@ -28,7 +28,7 @@ const allowedImporters: Readonly<Record<string, readonly string[]>> = {
   "cron-parser": ["src/core/time/load-cron-parser.cts"],
   fastify: ["src/server/http/"],
   lmdb: ["src/snapshot/backends/lmdb-database.ts"],
-  msgpackr: ["src/journal/format/codec.ts"],
+  msgpackr: ["src/core/values/msgpack.ts"],
   piscina: ["src/runners/module/module-pool.ts"],
 };
 
@@ -133,7 +133,7 @@ test("each package is a declared dependency and is imported only where allowed",
 test("the package check catches misplaced imports", () => {
   const sample = (path: string, name: string): SourceFile => ({ path, text: `import { x } from "${name}";` });
   assert.is(
-    misplacedImports([sample("src/journal/format/codec.ts", "msgpackr"), sample("bin/kron.ts", "commander")]).length,
+    misplacedImports([sample("src/core/values/msgpack.ts", "msgpackr"), sample("bin/kron.ts", "commander")]).length,
     0,
   );
   assert.is(misplacedImports([sample("src/runners/pool.ts", "msgpackr")]).length, 1);

@@ -2,14 +2,13 @@
 
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
-import { fromLoggedPayload } from "../core/model/payload.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
 import type { State } from "../core/state/state.ts";
+import { toJsonValue } from "../core/values/json.ts";
 import { redactDefinition, redactedOptions } from "../core/views/redact.ts";
 import { viewRow } from "../engine/views.ts";
 import { hex } from "../journal/format/base.ts";
-import { encodePayloadJson } from "./payload-json.ts";
 
 /** The format version. Bump it whenever older readers could misinterpret an export. */
 export const exportFormat = 1;
@@ -79,7 +78,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
   const definition = withSecrets ? unredacted : redactDefinition(unredacted);
   const redacted = withSecrets ? [] : redactedOptions(definition.target, definition.heartbeat);
   const anchorMs = exportedAnchorMs(state, timerIndex);
-  const payload = fromLoggedPayload(timers.payload(timerIndex));
+  const payload = timers.payload(timerIndex);
   const status = timers.status.get(timerIndex);
   const group = timers.groups.get(timerIndex);
   return {
@@ -90,7 +89,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
       ...scheduleOptionsOf(definition, anchorMs),
       ...(timers.tags.has(timerIndex) && { tags: timers.ownTags(timerIndex) }),
       ...(group !== undefined && { group }),
-      ...(payload !== undefined && { payload: encodePayloadJson(payload) }),
+      ...(payload !== undefined && { payload: toJsonValue(payload, "tagged") }),
     },
     anchorMs,
     nextAtMs: timers.nextAtMs.get(timerIndex) || null,
@@ -120,5 +119,5 @@ function exportedAnchorMs(state: State, timerIndex: number): number {
 export function historyLine(row: FinishedRun): object {
   const entry = { ...viewRow(row.timerId, row), timerId: row.timerId };
   const { result } = entry;
-  return { kind: "history", ...entry, ...(result !== undefined && { result: encodePayloadJson(result) }) };
+  return { kind: "history", ...entry, ...(result !== undefined && { result: toJsonValue(result, "tagged") }) };
 }

@@ -16,12 +16,12 @@ import { parseScheduleOptions } from "../core/options/options.ts";
 import { parseQueueChanges, parseQueueName } from "../core/options/queue-options.ts";
 import { nextOccurrence } from "../core/plan/recurrence.ts";
 import { maxInstantMs } from "../core/time/instant.ts";
+import { fromTaggedJson } from "../core/values/json.ts";
 import { rejectRedacted } from "../core/views/redact.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { parseExactJson } from "../primitives/exact-json.ts";
 import { exportFormat, statusNames } from "./export.ts";
-import { decodePayloadJson } from "./payload-json.ts";
 
 /** A timer to create. */
 export interface ImportedTimer {
@@ -143,13 +143,14 @@ export class ImportParser {
   #parseTimer(line: RawOptions, number: number): void {
     const { status, unfinishedRuns } = line;
     if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
-    const options = { ...line.options, payload: decodePayloadJson(line.options.payload) };
+    const options = { ...line.options, payload: fromTaggedJson(line.options.payload) };
     const { tenant, name: exportedName } = splitScopedId(parseScopedId(line.id));
     // An exported `onDead` job is named after a run ID, which this log may yet assign to a run of its own.
     const name = exportedName.startsWith(reservedPrefix) ? `imported:${exportedName}` : exportedName;
     const request = parseScheduleOptions(name, options, (schedule) => this.#recurrences.compile(name, schedule));
     const id = scopedId(tenant, name);
-    const { definition, atMs, payloadBytes } = request;
+    const { definition, atMs } = request;
+    const payloadBytes = request.payload?.length ?? 0;
     rejectRedacted(definition.target, "Fill it in, or export with --secrets");
     const firstLine = this.#lineOfId.get(id);
     if (firstLine !== undefined) throw optionError("id", `Duplicate timer ID (first used on line ${firstLine})`);

@@ -5,7 +5,6 @@ import { type Caller, maxMarksPerCall } from "../api/contract/operations.ts";
 import type { DeclaredTimerOptions } from "../config/kron-options.ts";
 import type { TimerStore } from "../config/sync.ts";
 import { Status } from "../core/model/outcome.ts";
-import { fromLoggedPayload } from "../core/model/payload.ts";
 import type { StoredTimer } from "../core/plan/sync-plan.ts";
 import type { State } from "../core/state/state.ts";
 import type { LoggedMark } from "../core/state/sync-marks.ts";
@@ -135,7 +134,7 @@ function findInState({ timers, definitions }: State, id: string): StoredTimer | 
   if (timerIndex === undefined) return undefined;
   const isCancelled = timers.status.get(timerIndex) === Status.CANCELLED;
   const definition = definitions.get(timers.definition.get(timerIndex));
-  const payload = fromLoggedPayload(timers.payload(timerIndex));
+  const payload = timers.payload(timerIndex);
   const labels = { tags: timers.ownTags(timerIndex), group: timers.groups.get(timerIndex) };
   return { id, definition, anchorMs: timers.anchorMs.get(timerIndex), payload, isCancelled, ...labels };
 }

@@ -46,7 +46,7 @@ import type { TimerResponse } from "../api/contract/timer-schemas.ts";
 import type { WorkerInfo } from "../api/contract/work-api.ts";
 import type { Health } from "../core/health/health.ts";
 import { maxTimerIdBytes } from "../core/model/ids.ts";
-import { checkPayload } from "../core/model/payload.ts";
+import { copyPayload } from "../core/model/payload.ts";
 import { type Job, type JobOptions, parseEnqueueArguments } from "../core/options/job-options.ts";
 import {
   parseBoolean,
@@ -64,7 +64,6 @@ import type { ChangeResult } from "../engine/commands/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/commands/run-commands.ts";
 import { withActiveTrace } from "../engine/execution/tracing.ts";
 import type { ToDate } from "../ports.ts";
-import { checkJsonPayload } from "../primitives/exact-json.ts";
 import type { Received } from "../runners/received.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { withLinkedSignal } from "../system/link-signals.ts";
@@ -299,10 +298,9 @@ export class Client implements Disposable {
     options: { readonly payload?: (Payload & Storable<Payload>) | undefined; readonly by?: string | undefined } = {},
   ): Promise<TriggeredRun<Received<Result>>> {
     const { payload, by } = parseTriggerOptions(options);
-    validatePayload(payload);
     const run = await this.#call(
       "timer.trigger",
-      withActiveTrace({ id: validateId(id), payload, by, requestId: randomId(this.#random) }),
+      withActiveTrace({ id: validateId(id), payload: copyPayload(payload), by, requestId: randomId(this.#random) }),
     );
     return toTriggeredRun(run, (...input) => this.finished(...input)) as TriggeredRun<Received<Result>>;
   }
@@ -505,17 +503,8 @@ function toRunView(run: NonNullable<RouteOutput<"run.status">>): RunView {
   return { progress: undefined, ...run } as RunView;
 }
 
-/** Converts timer or job options for sending, and throws if they can't be represented as JSON. */
 function toRequestBody(options: TimerChanges): Omit<RouteInput<"timer.define">, "id"> {
-  const plain = toPlainOptions(options);
-  validatePayload(plain.payload);
-  return plain;
-}
-
-function validatePayload(payload: unknown): void {
-  if (payload === undefined) return;
-  checkPayload(payload, "payload");
-  checkJsonPayload(payload);
+  return toPlainOptions(options);
 }
 
 /** Validates a timer or run ID before it goes into a URL path. */

@@ -1,6 +1,7 @@
 /** Converts server responses to values or `KronError`s, and decides whether and when to retry a failed request. */
 
 import { delayMs, type RetryPolicy } from "../core/model/retry.ts";
+import { fromTaggedJson } from "../core/values/json.ts";
 import type { Random } from "../ports.ts";
 import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import type { HttpResponse } from "../system/net/http-connections.ts";
@@ -47,7 +48,7 @@ export function isTransientError(error: unknown): boolean {
 export function parseJsonBody({ status, body }: Pick<HttpResponse, "status" | "body">): unknown {
   if (body.length === 0) return undefined;
   try {
-    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(body));
+    return fromTaggedJson(JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(body)));
   } catch (cause) {
     throw new KronError("KRON_HTTP_FAILED", `The server's response isn't valid JSON (status ${status})`, {
       cause,

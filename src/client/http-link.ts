@@ -7,6 +7,7 @@
 
 import type { IncomingMessage } from "node:http";
 import { formatAddress } from "../core/options/option-parser.ts";
+import { jsonStyleHeader, stringifyJson } from "../core/values/json.ts";
 import type { Clock, Random } from "../ports.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode, outcomeUnknown } from "../primitives/errors.ts";
 import {
@@ -185,7 +186,7 @@ class RetryLoop {
     this.#deps = deps;
     this.#request = request;
     this.#signal = signal;
-    this.#body = request.body === undefined ? undefined : Buffer.from(JSON.stringify(request.body));
+    this.#body = request.body === undefined ? undefined : Buffer.from(stringifyJson(request.body, "tagged"));
     this.#backoff = new Backoff(deps.random);
   }
 
@@ -208,6 +209,7 @@ class RetryLoop {
     const headers = {
       // Keeps the server from mistaking this client for Kron for Python, which sends no `User-Agent`.
       "user-agent": "kron",
+      [jsonStyleHeader]: "tagged",
       accept: isStream ? "text/event-stream" : "application/json",
       ...(lastEventId !== undefined && { "last-event-id": lastEventId }),
       ...(bearer !== undefined && { authorization: `Bearer ${bearer}` }),

@@ -10,10 +10,11 @@ import { buildRequest, type HttpName, type RouteInput, type RouteOutput, routes 
 import { claims as claimsSchema } from "../api/contract/run-schemas.ts";
 import { event } from "../api/contract/server-schemas.ts";
 import type { Claim, HeartbeatResponse, ProgressReport, Report, ReportResult } from "../api/contract/work-api.ts";
+import { maxResultBytes } from "../core/model/payload.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
+import { fromTaggedJson } from "../core/values/json.ts";
 import type { Clock, Random } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { isJsonValue } from "../primitives/exact-json.ts";
 import { HttpConnections } from "../system/net/http-connections.ts";
 import { systemRandom } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
@@ -115,7 +116,8 @@ interface Message {
 
 /** Treat the connection as lost after this long without data. The server sends a heartbeat every 15 seconds. */
 const idleTimeoutMs = 60_000;
-const maxMessageChars = 1024 * 1024;
+/** Room for an event with the largest result, even if every character is escaped. */
+const maxMessageChars = 16 * maxResultBytes;
 
 /**
  * Yields events, reconnecting as needed, until the signal is aborted or the consumer exits the loop. Throws if the server rejects the
@@ -136,7 +138,8 @@ async function* followEvents(
       for await (const { id, data } of parseServerSentEvents(stream, clock, signal)) {
         backoff.reset();
         lastEventId = id ?? lastEventId;
-        if (data !== undefined) yield { tenant: null, ...fromJson(event, JSON.parse(data)) } as ServerEvent;
+        if (data !== undefined)
+          yield { tenant: null, ...fromJson(event, fromTaggedJson(JSON.parse(data))) } as ServerEvent;
       }
     } catch (error) {
       if (signal.aborted) return;
@@ -245,10 +248,6 @@ export class HttpWorkerTransport implements WorkerTransport {
       // The worker drops reports that fail with that code, but the token may be valid next time, for example once its file is rewritten.
       throw new KronError("KRON_UNAUTHORIZED", error.message, { cause: error });
     }
-  }
-
-  canSend(result: unknown): boolean {
-    return isJsonValue(result);
   }
 
   async close(): Promise<void> {

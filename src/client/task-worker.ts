@@ -16,10 +16,11 @@ import type {
   StopRequest,
 } from "../api/contract/work-api.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
-import { toStoredResult } from "../core/model/payload.ts";
+import type { StoredResult } from "../core/model/payload.ts";
 import { appendLog, type RunMetadata, type StoredLine, toLogLine } from "../core/model/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
+import { decodeValue } from "../core/values/encoded-value.ts";
 import type { ProcessName } from "../core/views/views.ts";
 import type { AttemptHandle, AttemptResult, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
@@ -56,8 +57,6 @@ export interface WorkerTransport {
   /** `signal` cancels the request, releasing any runs already claimed. */
   claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]>;
   report(workerId: string, reports: readonly Report[], requestId: string): Promise<readonly ReportResult[]>;
-  /** Whether the transport can encode this result, which is already known to be plain data. */
-  canSend(result: unknown): boolean;
   close(): Promise<void>;
 }
 
@@ -371,25 +370,20 @@ export class TaskWorker {
     if (run.isOverdue === true) this.#overdueCount -= 1;
     const [report, bytes] =
       attemptResult.kind === "succeeded"
-        ? this.#successReport(run, attemptResult.result)
+        ? this.#successReport(run, attemptResult)
         : failureReport(run, attemptResult.error);
     const [output, outputBytes] = this.#takeUnsent(run);
     this.#report(output === undefined ? report : { ...report, ...output }, bytes + outputBytes);
     this.#fillSlots();
   }
 
-  /** Omits the result if it can't be sent or is too large for the history. */
-  #successReport({ claim: { runId, fencingToken, task } }: TaskRun, result: unknown): SizedReport {
-    const { transport, logger } = this.#deps;
+  #successReport({ claim: { runId, fencingToken, task } }: TaskRun, { result, note }: StoredResult): SizedReport {
     const report = { runId, fencingToken, outcome: "succeeded" } as const;
-    const stored = toStoredResult(result);
-    if (stored === undefined) return [report, reportOverheadBytes];
-    if ("value" in stored && transport.canSend(stored.value))
-      return [{ ...report, result: stored.value }, reportOverheadBytes + stored.bytes];
-    const reason =
-      "note" in stored ? stored.note : "JSON can't represent binary data or bigints, so convert them to strings";
-    logger.warn({ runId, task }, `Handler result was not sent: ${reason}`);
-    return [report, reportOverheadBytes];
+    if (result !== undefined) return [{ ...report, result: decodeValue(result) }, reportOverheadBytes + result.length];
+    if (note === undefined) return [report, reportOverheadBytes];
+
+    this.#deps.logger.warn({ runId, task }, `Handler result was not sent: ${note}`);
+    return [{ ...report, resultOmittedReason: note }, reportOverheadBytes + note.length];
   }
 
   /** Removes an attempt's unsent log lines and progress, and returns them as request fields with their approximate size. */

@@ -4,7 +4,7 @@ import { hostname } from "node:os";
 import type { Claim } from "../api/contract/work-api.ts";
 import { lookupId } from "../core/model/ids.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
-import { type SchemaOutput, type StandardSchema, toLoggedPayload } from "../core/model/payload.ts";
+import type { SchemaOutput, StandardSchema } from "../core/model/payload-schema.ts";
 import { toStoredLine, toStoredProgress } from "../core/model/run-details.ts";
 import { parseTags, type TaskTags } from "../core/model/tags.ts";
 import { parseTaskArguments, parseTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
@@ -25,6 +25,7 @@ import {
 } from "../core/options/queue-options.ts";
 import { checkQueueConcurrency } from "../core/policy/queue.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
+import { encodeTrusted } from "../core/values/encoded-value.ts";
 import { parseTraceparent, startAttemptSpan } from "../engine/execution/tracing.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, Logger } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
@@ -302,7 +303,7 @@ export class Worker implements AsyncDisposable {
       missedCount: claim.missedCount,
       priority: claim.priority,
       group: claim.group,
-      payload: claim.payload === null ? toLoggedPayload(null) : claim.payload,
+      payload: claim.payload === undefined ? undefined : encodeTrusted(claim.payload),
       idempotencyKey: claim.idempotencyKey,
       fencingToken: claim.fencingToken,
     };

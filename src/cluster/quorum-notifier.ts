@@ -6,7 +6,8 @@
 import { matchesRule } from "../core/apply/apply-notifications.ts";
 import { isHandlerTarget } from "../core/model/definition.ts";
 import { decodeDefinition } from "../core/model/definition-codec.ts";
-import { type NotificationFacts, notificationPrefix, payloadToSend } from "../core/model/notification.ts";
+import { type NotificationFacts, notificationPrefix, renderNotification } from "../core/model/notification.ts";
+import { encodePayload } from "../core/model/payload.ts";
 import type { NotifyRule } from "../core/model/record.ts";
 import { doubledMs } from "../core/model/retry.ts";
 import { formatRunId } from "../core/model/run.ts";
@@ -88,7 +89,7 @@ export class QuorumNotifier {
       ...{ attempt: channel.failureCount + 1, maxAttempts: retry.maxAttempts, isManual: false, missedCount: 0 },
       ...{ scheduledAtMs: sinceMs, dueAtMs: sinceMs, startedAtMs: atMs, target, timeoutMs, notification },
       // A node has no time zone or queue to look up.
-      payload: payloadToSend(definition, facts, { zoneOf: () => undefined, queueOf: (task) => task }),
+      payload: encodePayload(renderNotification(facts, { zoneOf: () => undefined, queueOf: (task) => task })),
       idempotencyKey: `${notificationPrefix}${event}:${encodeURIComponent(node)}:${sinceMs}`,
     };
     const onResult = (result: AttemptResult): void => {

@@ -1,10 +1,10 @@
 /** Validates a config file's timers with the same rules as `schedule`, collecting every problem instead of stopping at the first. */
 
-import { copyPayload } from "../core/model/payload.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions, scheduleChoices } from "../core/options/options.ts";
 import { targetChoices } from "../core/options/target-options.ts";
 import type { DeclaredTimer } from "../core/plan/sync-plan.ts";
+import { decodeValue } from "../core/values/encoded-value.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { describe, quote } from "../primitives/describe.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
@@ -74,7 +74,7 @@ function toConfiguredTimer(id: string, options: DeclaredTimerOptions, recurrence
     id,
     definition,
     atMs,
-    payload: copyPayload(payload),
+    payload: decodeValue(payload),
     ...(tags !== undefined && { tags }),
     ...(group !== undefined && { group }),
     options,

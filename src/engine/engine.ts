@@ -163,7 +163,7 @@ export class Engine implements LogWriterListener {
     this.clockMonitor = new ClockMonitor(options.clock, this.logWriter, options.recurrences, options.logger);
     this.admission = new Admission(options.state, options.backlogLimits);
     this.output = new RunOutput(this.logWriter, options.clock, this.admission);
-    this.results = new ResultRecorder(options.state, options.clock, this.output, this.admission);
+    this.results = new ResultRecorder(options.state, options.clock, this.output, this.admission, options.logger);
     this.apps = new Apps({
       ...(options.processProbe ?? {
         realClock: options.clock,

@@ -9,7 +9,7 @@
 import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { apply } from "../core/apply/apply.ts";
 import { minWritableFormat } from "../core/model/format.ts";
-import { type Entry, Kind, type LogRecord } from "../core/model/record.ts";
+import { type Entry, Kind, type LogRecord, payloadBytesOf } from "../core/model/record.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
@@ -48,8 +48,8 @@ export interface LogWriterListener {
 const maxRecordsPerEntry = 4_096;
 const maxEntryBytes = 1 << 20;
 const defaultRecordBytes = 64;
-/** An upper bound on the size of a result record, including its error or return value. */
-const retriedRecordBytes = 256 << 10;
+/** An upper bound on the size of a result record, including its error but not its return value. */
+const retriedRecordBytes = 64 << 10;
 const maxBacklogBytes = 64 << 20;
 /** The index of `count` in a `RequestRecorded` record. */
 const countIndex = 2;
@@ -369,7 +369,7 @@ export class LogWriter implements LogSink {
     if (this.#recordsToRetry.length === 0) return;
     const records = this.#recordsToRetry;
     this.#recordsToRetry = [];
-    for (const record of records) this.propose(record, undefined, retriedRecordBytes);
+    for (const record of records) this.propose(record, undefined, retriedRecordBytes + payloadBytesOf(record));
   }
 
   /** Proposes the backlog again once a second until the disk accepts it. If there's no backlog, a no-op record probes the disk. */

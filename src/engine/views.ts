@@ -4,7 +4,7 @@ import type { TimerDefinition } from "../core/model/definition.ts";
 import type { HistoryRow } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../core/model/outcome.ts";
-import { copyPayload, fromLoggedPayload } from "../core/model/payload.ts";
+import { copyPayload } from "../core/model/payload.ts";
 import { type AttemptRecord, attemptLimitOf, formatRunId, isBackingOff, type Run } from "../core/model/run.ts";
 import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/run-details.ts";
 import { createOptionsFormatter } from "../core/options/definition-options.ts";
@@ -12,6 +12,7 @@ import { jitterOf } from "../core/plan/recurrence.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import { formatPause } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
+import { decodeValue } from "../core/values/encoded-value.ts";
 import { redactDefinition } from "../core/views/redact.ts";
 import type {
   AttemptView,
@@ -50,7 +51,7 @@ export function createTimerViewer(
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const payloadBytes = timers.payloads.bytesOf(timerIndex);
     const isOmitted = payloadBytes > maxPayloadBytes;
-    const payload = isOmitted ? undefined : fromLoggedPayload(timers.payload(timerIndex));
+    const payload = isOmitted ? undefined : timers.payload(timerIndex);
     const group = timers.groups.get(timerIndex);
     const unfinished = unfinishedRunInfoOf(state, timerIndex);
     const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
@@ -219,13 +220,13 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     attempts: row.attempts,
     missedCount: row.missedCount,
     failures: (detail?.failures ?? []).map(viewFailure),
-    ...(detail?.result !== undefined && { result: fromLoggedPayload(detail.result) }),
+    ...(detail?.encodedResult !== undefined && { result: decodeValue(detail.encodedResult) }),
     ...(detail?.resultOmittedReason !== undefined && { resultOmittedReason: detail.resultOmittedReason }),
     ...(detail?.reason !== undefined && { reason: detail.reason }),
     ...(detail?.termination !== undefined && { termination: detail.termination }),
     ...(detail?.worker !== undefined && { workerId: splitScopedId(detail.worker).name }),
     ...(detail?.token !== undefined && { fencingToken: detail.token }),
-    ...(detail?.progress !== undefined && { progress: copyPayload(detail.progress) }),
+    ...(detail?.progress !== undefined && { progress: detail.progress }),
     ...viewDiagnostics(row, detail),
   };
 }

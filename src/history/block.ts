@@ -18,11 +18,12 @@ import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
 import { noPayload } from "../core/model/payload.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
-import { maxCopiedBytes } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
+import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
+import { fromFormat1 } from "../core/values/format-1.ts";
 import { packValue, unpackValue } from "../journal/format/codec.ts";
 import { crc32 } from "../journal/format/frame.ts";
-import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../primitives/bytes.ts";
+import { isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../primitives/bytes.ts";
 import { ByteReader, ByteWriter } from "../snapshot/codec/byte-codec.ts";
 import { deflate, deflateSync } from "./deflate.ts";
 import {
@@ -126,22 +127,20 @@ class BytePool {
     return this.ends.push(end) - 1;
   }
 
-  /** Adds the first `count` bytes of `source`. For short items this beats `set`, which needs a new typed array. */
-  addShort(source: DataView, count: number): number {
-    const at = this.reserve(count);
-    copyBytes(source, 0, this.view, at, count);
-    return this.add(at + count);
+  addBytes(bytes: Uint8Array): number {
+    const at = this.reserve(bytes.length);
+    this.bytes.set(bytes, at);
+    return this.add(at + bytes.length);
   }
 
   addValue(value: unknown): number {
     const { bytes, start, end } = packValue(value);
-    return this.addEncoded(bytes.subarray(start, end));
+    return this.addBytes(bytes.subarray(start, end));
   }
 
-  addEncoded(bytes: Uint8Array): number {
-    const at = this.reserve(bytes.length);
-    this.bytes.set(bytes, at);
-    return this.add(at + bytes.length);
+  /** Returns a copy of an item, so that it doesn't keep the whole pool alive. */
+  copy(number: number): Uint8Array {
+    return new Uint8Array(this.bytes.subarray(this.ends[number - 1], this.ends[number]));
   }
 
   text(number: number): string {
@@ -189,7 +188,7 @@ export interface BlockRows {
   readonly values: () => BytePool;
 }
 
-const payloadView = new DataView(new ArrayBuffer(maxCopiedBytes));
+const float64Type = 0xcb;
 const [separator0, separator1, separator2] = Buffer.from(tenantSeparator);
 let headWriter: ByteWriter | undefined;
 
@@ -223,7 +222,7 @@ export class OpenBlock {
   }
 
   /** Adds the newest row of `state`. See `HistorySink`. */
-  add(state: State, timerIndex: number, row: HistoryRow, ownPayload: unknown): void {
+  add(state: State, timerIndex: number, row: HistoryRow, ownPayload: EncodedValue | null): void {
     const { timers } = state;
     const definition = state.definitionOf(timerIndex);
     const { target } = definition;
@@ -345,15 +344,13 @@ export class OpenBlock {
   #addPayload(
     { timers: { payloads } }: State,
     timerIndex: number,
-    ownPayload: unknown,
+    ownPayload: EncodedValue | null,
     includesLarge: boolean,
   ): number {
-    if (ownPayload !== null) return ownPayload === noPayload ? 0 : this.#values.addValue(ownPayload);
-    const encoded = includesLarge ? payloads.peekLarge(timerIndex) : undefined;
-    if (encoded !== undefined) return this.#values.addEncoded(encoded);
-    if (payloads.hasLarge(timerIndex)) return includesLarge ? this.#values.addValue(payloads.get(timerIndex)) : 0;
-    const end = payloads.copyInto(timerIndex, payloadView);
-    return end === 0 ? 0 : this.#values.addShort(payloadView, end);
+    if (ownPayload === null && !includesLarge && payloads.hasLarge(timerIndex)) return 0;
+
+    const payload = ownPayload ?? payloads.peek(timerIndex) ?? noPayload;
+    return payload.length === 0 ? 0 : this.#values.addBytes(payload);
   }
 }
 
@@ -625,12 +622,18 @@ class Row implements FinishedRun {
     return this.#group === 0 ? undefined : this.#rows.texts.text(this.#group);
   }
 
-  get payload(): unknown {
-    return this.#value(this.#payload);
+  get payload(): EncodedValue | undefined {
+    if (this.#payload === 0) return undefined;
+
+    const payload = this.#rows.values().copy(this.#payload) as EncodedValue;
+    // Format 1 stored the same bytes, except for null, which it wrote as a number.
+    return payload[0] === float64Type ? (fromFormat1(decodeValue(payload)) ?? undefined) : payload;
   }
 
   get detail(): HistoryDetail | undefined {
-    this.#decodedDetail ??= this.#value(this.#detail) as HistoryDetail | undefined;
+    if (this.#detail === 0) return undefined;
+
+    this.#decodedDetail ??= withEncodedResult(this.#value(this.#detail) as HistoryDetail);
     return this.#decodedDetail;
   }
 
@@ -639,6 +642,12 @@ class Row implements FinishedRun {
   }
 
   #value(number: number): unknown {
-    return number === 0 ? undefined : this.#rows.values().value(number);
+    return this.#rows.values().value(number);
   }
+}
+
+/** Format 1 stored the result inline. */
+function withEncodedResult(detail: HistoryDetail & { readonly result?: unknown }): HistoryDetail {
+  const encodedResult = fromFormat1(detail.result);
+  return encodedResult === null ? detail : { ...detail, encodedResult };
 }

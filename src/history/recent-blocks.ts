@@ -3,6 +3,7 @@
 import type { HistoryRow, HistorySink } from "../core/model/history.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { State } from "../core/state/state.ts";
+import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { type Block, minBlockBytes, OpenBlock, trustedBlock } from "./block.ts";
 import { type Series, seriesNames } from "./summary.ts";
 
@@ -63,7 +64,7 @@ export class RecentBlocks implements HistorySink {
     return this.#lastClosedSeqs[series] ?? this.baseCount;
   }
 
-  add(timerIndex: number, row: HistoryRow, ownPayload: unknown): void {
+  add(timerIndex: number, row: HistoryRow, ownPayload: EncodedValue | null): void {
     const series = seriesOf(this.state, timerIndex, row);
     const open = this.#open[series] ?? this.#openBlock(series);
     open.add(this.state, timerIndex, row, ownPayload);

@@ -5,6 +5,7 @@
 
 import { newerVersionError } from "../core/model/format.ts";
 import type { Entry } from "../core/model/record.ts";
+import { scanMsgpack } from "../core/values/msgpack-scan.ts";
 import type { ReplicaState } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
 import type { Steps } from "../system/time-slice.ts";
@@ -21,7 +22,6 @@ import {
   readFields,
   readHeader,
 } from "./format/frame.ts";
-import { scanMsgpack } from "./format/msgpack-scan.ts";
 import { findMagic, findSalt, segmentHeaderBytes, unpackSegmentHeader } from "./format/segment-header.ts";
 import { type FileWindow, findNonZero } from "./fs/file-window.ts";
 import { roundToSectors } from "./fs/files.ts";

@@ -35,24 +35,3 @@ export function checkIntegers(text: string): void {
 function isExact(digits: string): boolean {
   return String(Number(digits)) === digits;
 }
-
-// Some plain data can be stored in a data directory, but can't be sent over HTTP because JSON can't represent it.
-
-/** Whether plain data survives a round trip through JSON. */
-export function isJsonValue(value: unknown): boolean {
-  if (typeof value === "bigint" || value instanceof Uint8Array) return false;
-  if (typeof value !== "object" || value === null) return true;
-  return (Array.isArray(value) ? value : Object.values(value)).every(isJsonValue);
-}
-
-/** Throws `KRON_PAYLOAD_INVALID` if a payload can't be represented as JSON. */
-export function checkJsonPayload(payload: unknown): void {
-  if (isJsonValue(payload)) return;
-  throw new KronError(
-    "KRON_PAYLOAD_INVALID",
-    "The payload can't be sent as JSON because it contains bytes or a bigint",
-    {
-      hint: "Convert them to strings, such as base64 for bytes",
-    },
-  );
-}

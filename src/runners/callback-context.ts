@@ -3,8 +3,8 @@
 import { inspect } from "node:util";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
 import { wellFormed } from "../core/model/logged-error.ts";
-import { checkPayload, copyPayload, fromLoggedPayload } from "../core/model/payload.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
+import { copyValue, decodeValue } from "../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptSpec, Clock, ToDate } from "../ports.ts";
 import { describe, truncateText } from "../primitives/describe.ts";
 import { runInRootContext } from "../system/async-context.ts";
@@ -41,7 +41,7 @@ export interface RunContext<Payload = unknown> {
   readonly priority: number;
   /** The job's or timer's group, if it has one. Like `priority`, it isn't inherited. */
   readonly group: string | undefined;
-  /** A frozen copy of the payload, or the schema's output if the task has a schema. */
+  /** This attempt's own copy of the payload, or the schema's output if the task has a schema. */
   readonly payload: Payload;
   /** Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects. */
   readonly idempotencyKey: string;
@@ -72,7 +72,7 @@ export interface RunLog {
 /** The level of a log line. */
 export type LogLevel = keyof RunLog;
 
-/** A handler: the function that a timer or task runs. Its return value is stored in the history, up to 16 KiB as MessagePack. */
+/** A handler: the function that a timer or task runs. Its return value is stored in the history, up to 256 KiB. */
 export type Callback<Payload = unknown, Result = unknown> = (
   context: RunContext<Payload>,
 ) => Result | PromiseLike<NoInfer<Result>>;
@@ -182,7 +182,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   /** Returns a copy, so that a handler's mutations can't affect later runs. */
   get payload(): unknown {
-    if (this.#payload === unread) this.#payload = fromLoggedPayload(this.#spec.payload);
+    if (this.#payload === unread) this.#payload = decodeValue(this.#spec.payload);
     return this.#payload;
   }
 
@@ -318,9 +318,9 @@ export function clonableFields(fields: object): object {
 /** Prepares a log line's fields for another process. Plain data is preserved. Otherwise falls back to a string. */
 export function plainFields(fields: object): unknown {
   try {
-    checkPayload(fields, "fields", maxFieldsBytes);
+    const copy = copyValue(fields, "fields", maxFieldsBytes);
     // The receiver treats anything but an object as a protocol error, and JavaScript callers can pass any value.
-    return copyPayload(isPlainObject(fields) || fields === null ? fields : { value: fields });
+    return isPlainObject(copy) || copy === null ? copy : { value: copy };
   } catch {
     return { text: inspectFields(fields) };
   }

@@ -4,7 +4,8 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { parsePayload, type StandardSchema } from "../core/model/payload.ts";
+import { encodeResult } from "../core/model/payload.ts";
+import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
 import { NonRetriableError } from "../core/model/retry.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Runner } from "../ports.ts";
@@ -116,7 +117,7 @@ export function executeCallback(
   const outcome = call(span && callback ? (context) => span.around(() => callback(context)) : callback, context);
   if (outcome instanceof Promise) {
     outcome.then(
-      (result) => done({ kind: "succeeded", result }),
+      (result) => done({ kind: "succeeded", ...encodeResult(result) }),
       (error: unknown) => done({ kind: "failed", error }),
     );
   } else {
@@ -131,7 +132,7 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
     }
     const result = runInRootContext(callAsCurrent, callback, context);
     // A foreign thenable may throw or settle twice. Wrapping it in a native promise guarantees a single result.
-    return isThenable(result) ? Promise.resolve(result) : { kind: "succeeded", result };
+    return isThenable(result) ? Promise.resolve(result) : { kind: "succeeded", ...encodeResult(result) };
   } catch (error) {
     return { kind: "failed", error };
   }

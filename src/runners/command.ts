@@ -5,7 +5,9 @@ import { existsSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import type { CommandTarget } from "../core/model/definition.ts";
+import { encodeResult } from "../core/model/payload.ts";
 import { formatInstant } from "../core/time/instant.ts";
+import { decodeValue } from "../core/values/encoded-value.ts";
 import { commandName } from "../core/views/command-name.ts";
 import { redactCommandLine, redactedPlaceholder } from "../core/views/redact-text.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
@@ -165,7 +167,7 @@ class CommandAttempt implements AttemptHandle {
   #spawn(env: Record<string, string>): ChildProcess {
     const { command: argv, shell } = this.#target;
     const [program = "", ...args] = argv;
-    const input = serializePayload(this.#spec.payload);
+    const input = serializePayload(decodeValue(this.#spec.payload));
     const child = spawn(program, args, {
       cwd: this.#directory,
       env,
@@ -309,7 +311,7 @@ interface CommandExit {
 /** Converts a process's exit into the attempt's result. */
 function toAttemptResult(target: CommandTarget, exit: CommandExit): AttemptResult {
   const { exitCode, signal, stdout, stderr } = exit;
-  if (exitCode === 0) return { kind: "succeeded", result: { exitCode, ...tail("stdout", stdout) } };
+  if (exitCode === 0) return { kind: "succeeded", ...encodeResult({ exitCode, ...tail("stdout", stdout) }) };
   const details = { exitCode, signal, ...tail("stderr", stderr) };
   const error = exitError(target, exit, details);
   if (exit.wasKilled) return { kind: "failed", error, termination: "process-killed" };

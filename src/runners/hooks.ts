@@ -7,6 +7,8 @@ import { createHash } from "node:crypto";
 import { truncateWithEllipsis } from "../core/apply/error-pattern.ts";
 import type { NotificationFormat } from "../core/model/definition.ts";
 import type { Notification } from "../core/model/notification.ts";
+import { encodeResult } from "../core/model/payload.ts";
+import { decodeValue } from "../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Clock, Heartbeat, Logger, TargetRunner } from "../ports.ts";
 import { assert, unreachable } from "../primitives/assert.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
@@ -23,7 +25,7 @@ export class HookRunner implements TargetRunner {
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const controller = new AbortController();
     this.#send(spec, controller.signal).then(
-      (status) => done({ kind: "succeeded", result: { status } }),
+      (status) => done({ kind: "succeeded", ...encodeResult({ status }) }),
       (error: unknown) => done({ kind: "failed", error }),
     );
     return { abort: (reason) => controller.abort(reason) };
@@ -35,7 +37,7 @@ export class HookRunner implements TargetRunner {
 
   async #send({ target, payload, notification, idempotencyKey }: AttemptSpec, signal: AbortSignal): Promise<number> {
     assert(target.kind === "http" && notification !== undefined, "HookRunner only runs notifications");
-    const message = payload as Notification;
+    const message = decodeValue(payload) as Notification;
     const url = hookUrl(target.url, "notify.http");
     const body = Buffer.from(
       JSON.stringify(createBody(notification === "auto" ? detectFormat(url) : notification, message)),

@@ -5,7 +5,8 @@
 
 import type { IncomingHttpHeaders } from "node:http";
 import type { HttpTarget } from "../core/model/definition.ts";
-import { checkPayload } from "../core/model/payload.ts";
+import { encodeResult } from "../core/model/payload.ts";
+import { decodeValue, encodeValue } from "../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
@@ -110,7 +111,7 @@ function isAccepted({ success }: HttpTarget, status: number): boolean {
 
 /** How much of a response body we read. We don't wait for the rest. */
 const maxBodyReadBytes = 64 * 1024;
-/** The maximum size of the body in a result, as MessagePack. Together with the headers, it must fit in 16 KiB. */
+/** The maximum size of the body in a result, as MessagePack. It's well below the limit for a result, since every run stores one. */
 const maxResultBodyBytes = 14 * 1024;
 /** The maximum size of the body in a failure's details, which must fit in 2 KiB. */
 const maxErrorBodyBytes = 1_536;
@@ -123,7 +124,7 @@ function responseResult(target: HttpTarget, request: HttpRequest, response: Http
   const { status } = response;
   const headers = pickStoredHeaders(response.headers);
   if (isAccepted(target, status)) {
-    return { kind: "succeeded", result: { status, headers, ...storedBody(response) } };
+    return { kind: "succeeded", ...encodeResult({ status, headers, ...storedBody(response) }) };
   }
   const expected = target.success.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(", ");
   const message = `${request.method} ${publicUrl(request.url)} returned status ${status} (expected ${expected})`;
@@ -194,7 +195,7 @@ function storedBody(response: HttpResponse): Readonly<Record<string, unknown>> {
 function tryParseJson(text: string): unknown {
   try {
     const value = parseExactJson(text);
-    checkPayload(value, "body", maxResultBodyBytes);
+    encodeValue(value, "body", maxResultBodyBytes);
     return value;
   } catch {
     // Invalid JSON, or a value that the history can't store. Fall back to text.
@@ -290,7 +291,7 @@ function bodyOf({ method, body }: HttpTarget, { payload }: AttemptSpec): Seriali
   if (body !== undefined) return serializePayload(body);
   // A body is meaningless with these methods, and some servers reject it.
   const hasBody = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
-  return hasBody ? serializePayload(payload) : { kind: "none" };
+  return hasBody ? serializePayload(decodeValue(payload)) : { kind: "none" };
 }
 
 /** Percent-encodes characters that are allowed in a timer ID but not in a header. */

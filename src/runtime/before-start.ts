@@ -187,7 +187,7 @@ async function applyChanges(
     if (queued.kind === "schedule") {
       const { registration, callback } = queued;
       send(registration.id, queued, () => timers.schedule(registration, callback));
-      bytes += registration.payloadBytes + registration.key.length;
+      bytes += (registration.payload?.length ?? 0) + registration.key.length;
     } else if (!queued.isRejected) {
       if (queued.kind === "many") await Promise.all(inFlight);
       send(queued.kind === "one" ? queued.id : "", queued, () => ignoreIfGone(queued.apply(timers)));

@@ -1,7 +1,7 @@
 /** Validates the arguments to `Kron`'s methods. */
 
 import { parseTimerId } from "../core/model/ids.ts";
-import { checkPayload, toLoggedPayload } from "../core/model/payload.ts";
+import { copyPayload } from "../core/model/payload.ts";
 import {
   optionError,
   parseBoolean,
@@ -63,8 +63,7 @@ export function parseId(id: unknown): string {
  */
 export function parseTrigger(options: unknown): ReturnType<typeof parseTriggerOptions> {
   const { payload, by } = parseTriggerOptions(options);
-  if (payload !== undefined) checkPayload(payload, "payload");
-  return { payload: toLoggedPayload(payload), by };
+  return { payload: copyPayload(payload), by };
 }
 
 /** Validates `start`'s options. `defaultDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`. */

@@ -2,7 +2,7 @@
 
 import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { fromLoggedPayload, parsePayload } from "../core/model/payload.ts";
+import { parsePayload } from "../core/model/payload-schema.ts";
 import {
   type JobOptions,
   parseEnqueueArguments,
@@ -13,6 +13,7 @@ import {
 import { parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
 import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/options/queue-options.ts";
 import type { Storable } from "../core/options/storable.ts";
+import { decodeValue } from "../core/values/encoded-value.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import { parseJobRegistration } from "../engine/commands/jobs.ts";
 import type { Registration } from "../engine/commands/registration.ts";
@@ -133,7 +134,7 @@ export class Tasks {
   }: Pick<Registration, "definition" | "payload">): Promise<unknown> | undefined {
     const schema = target.kind === "task" ? this.#tasks.get(target.task)?.schema : undefined;
     if (target.kind !== "task" || schema === undefined) return undefined;
-    const parsed = parsePayload(schema, fromLoggedPayload(payload), target.task);
+    const parsed = parsePayload(schema, decodeValue(payload), target.task);
     return isThenable(parsed) ? Promise.resolve(parsed) : undefined;
   }
 

@@ -221,7 +221,7 @@ class PageWriter implements Capture {
       const { payloads } = this.#state.timers;
       const key = payloadKeyOf(timerIndex);
       if (!payloads.hasLarge(timerIndex)) this.#batch.remove(key);
-      else this.#batch.put(key, payloads.peekLarge(timerIndex) ?? packCopy(payloads.get(timerIndex)));
+      else this.#batch.put(key, payloads.peek(timerIndex) as Uint8Array);
     });
   }
 

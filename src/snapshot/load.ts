@@ -92,8 +92,7 @@ async function loadPayloads(
     const timerIndex = numberOfKey(key);
     if (timerIndex !== timerIndexes[count]) return;
 
-    if (!state.timers.payloads.restoreLarge(timerIndex, value))
-      restorePayload(state, timerIndex, unpackValue(value, 0, value.length), true);
+    restorePayload(state, timerIndex, value, true);
     count += 1;
   });
 

@@ -10,7 +10,6 @@ import { join } from "node:path";
 import { wordColumn } from "../core/state/column.ts";
 import type { Spill } from "../core/state/spill.ts";
 import { State, type StateLimits } from "../core/state/state.ts";
-import { packValue, unpackValue } from "../journal/format/codec.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import { ignoreErrors, readFully, writeFully } from "../journal/fs/files.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
@@ -85,15 +84,6 @@ export class SpillFiles implements Spill {
     this.#directory = options.directory;
     this.#disk = options.disk ?? nodeDisk;
     this.#report = options.report ?? warnOnce;
-  }
-
-  encode(payload: unknown): Uint8Array {
-    const { bytes, start, end } = packValue(payload);
-    return bytes.subarray(start, end);
-  }
-
-  decode(bytes: Uint8Array): unknown {
-    return unpackValue(bytes, 0, bytes.length);
   }
 
   write(bytes: Uint8Array): number | undefined {

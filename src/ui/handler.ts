@@ -10,9 +10,11 @@ import { type Operation, operations } from "../api/contract/operations.ts";
 import { parseInput } from "../api/contract/params.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
 import { lookupId, parseName, type Tenant, withoutTenant } from "../core/model/ids.ts";
+import { maxPayloadBytes } from "../core/model/payload.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-parser.ts";
 import { TenantQuota } from "../core/policy/fair-share.ts";
 import { applicationTargets } from "../core/policy/privileges.ts";
+import { fromTaggedJson, stringifyJson } from "../core/values/json.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
@@ -97,7 +99,7 @@ export interface Backend<Native, ViewerType extends Viewer = Viewer> {
   record?(viewer: ViewerType, call: DashboardCall, error: unknown): Promise<void>;
 }
 
-const maxBodyBytes = 1024 * 1024;
+const maxBodyBytes = 3 * maxPayloadBytes;
 /** Kept small because the login body is read before authentication. */
 const maxLoginBytes = 1024;
 const maxConcurrentCalls = 64;
@@ -153,7 +155,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     if (name === undefined) {
       throw optionError("call", `Unknown dashboard operation: ${describe(query.get("call"))}`);
     }
-    const body = request.json(maxBodyBytes);
+    const body = request.json(maxBodyBytes).then(fromTaggedJson);
     const call = { name, tenant: query.get("tenant"), input: await body.catch(() => undefined) };
     const output = await this.#call(request, viewer, name, body).catch(async (error: unknown) => {
       if (!request.signal.aborted || operations[name].kind === "change") await backend.record?.(viewer, call, error);
@@ -341,18 +343,12 @@ function createErrorBody(code: KronErrorCode, message: string, hint?: string): E
   return { error: { code, message, hint } };
 }
 
+/** Uses tagged JSON, so that a payload keeps its types when the browser sends it back. */
 function json(value: unknown, status = 200): DashboardResponse {
   const headers = {
     ...securityHeaders,
     "cache-control": "no-store",
     "content-type": "application/json; charset=utf-8",
   };
-  return { status, headers, body: JSON.stringify(value ?? null, jsonReplacer) };
-}
-
-/** A `JSON.stringify` replacer for payload values that JSON can't represent. */
-function jsonReplacer(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
-  const original = this[key];
-  if (original instanceof Uint8Array) return { base64: Buffer.from(original).toString("base64") };
-  return typeof value === "bigint" ? value.toString() : value;
+  return { status, headers, body: stringifyJson(value ?? null, "tagged") };
 }

@@ -147,8 +147,8 @@ const runs: readonly RunView[] = [
 ];
 
 const declared = (id: string, options: ScheduleOptions) => {
-  const { definition, key, payload, payloadBytes } = parseRegistration(id, options, recurrences, nowMs);
-  return { id, definition, key, payload, payloadBytes, atMs: undefined, options };
+  const { definition, key, payload } = parseRegistration(id, options, recurrences, nowMs);
+  return { id, definition, key, payload, atMs: undefined, options };
 };
 
 const steps: readonly SyncStep[] = [

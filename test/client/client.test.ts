@@ -175,13 +175,13 @@ test("trims a token's trailing newline and rejects empty or malformed tokens", a
 
 test("rejects invalid arguments without sending a request", async () => {
   const invalidCalls: readonly [string, () => Promise<unknown>][] = [
-    ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: new Uint8Array(1) })],
-    ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: [1n] })],
+    ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: new Map() as unknown })],
+    ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: [2n ** 64n] })],
     ["KRON_OPTION_INVALID", () => client.trigger("a", { to: "ada" } as object)],
-    ["KRON_PAYLOAD_INVALID", () => client.enqueue("mail", 1n)],
+    ["KRON_PAYLOAD_INVALID", () => client.enqueue("mail", Number.NaN)],
     ["KRON_OPTION_INVALID", () => client.enqueue("mail", 1, { every: "1h" } as object)],
     ["KRON_OPTION_INVALID", () => client.cancel("a", { aborted: true } as object)],
-    ["KRON_PAYLOAD_INVALID", () => client.schedule("a", { every: "1m", payload: new Date() as unknown })],
+    ["KRON_PAYLOAD_INVALID", () => client.schedule("a", { every: "1m", payload: new Date("never") })],
     ["KRON_OPTION_INVALID", () => client.schedule("a", { at: "tomorrow" })],
     ["KRON_OPTION_INVALID", () => client.status("")],
     ["KRON_ID_INVALID", () => client.status("\ud800")],

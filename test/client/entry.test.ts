@@ -8,7 +8,7 @@ import { importedModules, repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("client entry point");
 
-test("imports no third-party packages", () => {
+test("imports no third-party packages except the payload codec", () => {
   const sources = new Map<string, string>();
   const packages = new Set<string>();
   const load = (path: string): void => {
@@ -22,7 +22,7 @@ test("imports no third-party packages", () => {
     }
   };
   load(repositoryPath("dist/lib/client.js"));
-  assert.equal([...packages], []);
+  assert.equal([...packages], ["msgpackr/pack", "msgpackr/unpack"]);
 });
 
 test.run();

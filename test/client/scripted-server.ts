@@ -103,10 +103,6 @@ export class ScriptedServer implements WorkerTransport {
     );
   }
 
-  canSend(result: unknown): boolean {
-    return !(result instanceof Uint8Array);
-  }
-
   async close(): Promise<void> {
     this.isClosed = true;
   }

@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import type { Claim } from "../../src/api/contract/work-api.ts";
 import { TaskWorker, type TaskWorkerDeps } from "../../src/client/task-worker.ts";
+import { encodeResult, maxResultBytes } from "../../src/core/model/payload.ts";
 import type { AttemptResult } from "../../src/ports.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemRandom } from "../../src/system/system.ts";
@@ -63,7 +64,7 @@ test("claims, executes and reports a run with its fencing token", async () => {
   const [claim] = server.offer("mail");
   await clock.settle();
   assert.is(started[0]?.claim, claim);
-  started[0]?.done({ kind: "succeeded", result: { sent: 3 } });
+  started[0]?.done({ kind: "succeeded", ...encodeResult({ sent: 3 }) });
   await clock.settle();
   assert.equal(server.reported, [
     { runId: claim?.runId, fencingToken: claim?.fencingToken, outcome: "succeeded", result: { sent: 3 } },
@@ -427,13 +428,13 @@ test("omits a result that can't be sent and logs why", async () => {
   worker.work();
   server.offer("mail", 3);
   await clock.settle();
-  started[0]?.done({ kind: "succeeded", result: new Map() });
-  started[1]?.done({ kind: "succeeded", result: "x".repeat(17_000) });
-  started[2]?.done({ kind: "succeeded", result: new Uint8Array(3) });
+  started[0]?.done({ kind: "succeeded", ...encodeResult(new Map()) });
+  started[1]?.done({ kind: "succeeded", ...encodeResult("x".repeat(maxResultBytes)) });
+  started[2]?.done({ kind: "succeeded", ...encodeResult(Number.NaN) });
   await clock.settle();
   assert.equal(
     server.reported.map((report) => Object.keys(report)),
-    [0, 1, 2].map(() => ["runId", "fencingToken", "outcome"]),
+    [0, 1, 2].map(() => ["runId", "fencingToken", "outcome", "resultOmittedReason"]),
   );
   assert.is(lines.filter((line) => line.startsWith("Handler result was not sent")).length, 3);
   await worker.stop(0);

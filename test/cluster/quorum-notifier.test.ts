@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { QuorumNotifier } from "../../src/cluster/quorum-notifier.ts";
 import type { Notification } from "../../src/core/model/notification.ts";
 import { parseNotify } from "../../src/core/options/notify-options.ts";
+import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
@@ -18,7 +19,7 @@ test("reports an outage and its recovery once each, retries a failed delivery, a
     alerts: { rules: rules.map((rule, at) => ["", rule, String(at)]) },
     runner: {
       start({ payload }, done) {
-        sent.push((payload as Notification).event);
+        sent.push((decodeValue(payload) as Notification).event);
         // An unresponsive channel only fails when the attempt times out.
         if (!isChannelDown) done({ kind: "succeeded", result: undefined });
         return { abort: (error) => done({ kind: "failed", error }) };

@@ -10,6 +10,7 @@ import type { Claim } from "../../src/api/contract/work-api.ts";
 import { awaitsTrustedClock } from "../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { overlapPolicies } from "../../src/core/model/definition.ts";
+import { encodeResult } from "../../src/core/model/payload.ts";
 import { Kind } from "../../src/core/model/record.ts";
 import { formatRunId } from "../../src/core/model/run.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
@@ -136,7 +137,7 @@ class Simulation implements WorkersHost {
         return;
       case 7:
       case 8:
-        for (let n = random.int(1, 3); n > 0; n--) void rig.commands.trigger(id, undefined, 0).catch(ignore);
+        for (let n = random.int(1, 3); n > 0; n--) void rig.commands.trigger(id, undefined).catch(ignore);
         return;
       case 9:
         rig.clock.stepWallClock(random.int(-8_000, 20_000));
@@ -291,10 +292,10 @@ class Simulation implements WorkersHost {
       this.#hosted.add(hosted);
       const error = new Error("boom");
       const finishAfter = (ms: number, end: AttemptResult): void => void rig.clock.wakeAfter(ms, () => hosted.end(end));
-      if (random.chance(0.1)) return hosted.end({ kind: "succeeded", result: 1 });
+      if (random.chance(0.1)) return hosted.end({ kind: "succeeded", ...encodeResult(1) });
       if (this.#isCalm || random.chance(0.8)) {
         const end = random.pick<AttemptResult>([
-          { kind: "succeeded", result: { n: 1 } },
+          { kind: "succeeded", ...encodeResult({ n: 1 }) },
           { kind: "failed", error },
           { kind: "lost", error },
         ]);

@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { newestRun, unlimitedRetention } from "../../src/core/model/history.ts";
+import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import { History } from "../../src/history/history.ts";
 import { boom, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
@@ -36,7 +37,7 @@ test("a row retains an evicted job's payload and definition", async () => {
   for (const [at, payload] of payloads.entries()) lab.job(`job-${at}`, { payload, isDead: at === 0 });
   const rows = (await readAll(history)).reverse();
   assert.equal(
-    rows.map(({ payload }) => payload),
+    rows.map(({ payload }) => decodeValue(payload)),
     payloads,
   );
   assert.equal(rows[0]?.definition, onceOf());

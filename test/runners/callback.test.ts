@@ -1,5 +1,7 @@
 import { inspect } from "node:util";
 import * as assert from "uvu/assert";
+import { encodePayload } from "../../src/core/model/payload.ts";
+import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import type { AttemptResult, AttemptSpec } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
@@ -23,7 +25,7 @@ const spec: AttemptSpec = {
   dueAtMs: 1_001,
   startedAtMs: 1_002,
   missedCount: 0,
-  payload: { a: [1] },
+  payload: encodePayload({ a: [1] }),
   idempotencyKey: "t:1",
   fencingToken: 7,
 };
@@ -60,7 +62,7 @@ test("the context throws a hint when a payload field or a snake_case name is rea
     runner.start(spec, (result) => results.push(result));
   }
   const outcomes = results.map((result) =>
-    result.kind === "failed" ? (result.error as KronError).hint : "result" in result && result.result,
+    result.kind === "failed" ? (result.error as KronError).hint : "result" in result && decodeValue(result.result),
   );
   assert.equal(outcomes, [
     ...["Use async ({ payload }) => { … payload.a … }", "Did you mean runId?"],
@@ -141,12 +143,12 @@ test("the lazily created signal reflects an abort before or after its first use"
   assert.is(contexts[1]?.signal, signal);
 });
 
-test("the context's payload is a frozen copy that's created once", () => {
+test("the context's payload is a mutable copy that's created once", () => {
   const { runner } = createRunner();
   runner.register(3, (context) => {
     assert.is(context.payload, context.payload);
     assert.is.not(context.payload, spec.payload);
-    assert.ok(Object.isFrozen(context.payload));
+    assert.not.ok(Object.isFrozen(context.payload));
     assert.equal(context.payload, { a: [1] });
     assert.is(context.idempotencyKey, "t:1");
     assert.is(context.log, context.log);

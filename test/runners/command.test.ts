@@ -4,10 +4,17 @@ import { chmodSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { maxDetailsBytes } from "../../src/core/model/logged-error.ts";
-import { checkPayload } from "../../src/core/model/payload.ts";
-import type { AttemptSpec } from "../../src/ports.ts";
+import { encodeValue } from "../../src/core/values/encoded-value.ts";
 import { suite } from "../support/suite.ts";
-import { createCommandRunner, createTargetRig, failureOf, resultOf, specOf, start } from "./target-rig.ts";
+import {
+  createCommandRunner,
+  createTargetRig,
+  failureOf,
+  resultOf,
+  type SpecOverrides,
+  specOf,
+  start,
+} from "./target-rig.ts";
 
 const test = suite("command runner");
 const rig = createTargetRig();
@@ -21,7 +28,7 @@ test.after(async () => {
 });
 
 /** Runs a command under a new run ID. `printed()` returns its log. */
-async function run(options: object, overrides: Partial<AttemptSpec> = {}) {
+async function run(options: object, overrides: SpecOverrides = {}) {
   runCount += 1;
   const runId = `run_${runCount}`;
   const outcome = await start(runner, specOf(options, { runId, ...overrides })).outcome;
@@ -253,7 +260,7 @@ test("failure details fit in the journal whatever the output", async () => {
     assert.is(details.exitCode, 2);
     assert.ok(String(details.stderr).length >= 512);
     assert.is(details.stderrTruncatedBytes, 9_000 - 1_536);
-    assert.ok(checkPayload(details, "details", maxDetailsBytes) > 0);
+    assert.ok(encodeValue(details, "details", maxDetailsBytes));
   }
 });
 

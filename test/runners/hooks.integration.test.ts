@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { decodeDefinition } from "../../src/core/model/definition-codec.ts";
 import type { Notification } from "../../src/core/model/notification.ts";
+import { encodeResult } from "../../src/core/model/payload.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Heartbeat } from "../../src/ports.ts";
 import { createBody, detectFormat, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
@@ -78,7 +79,7 @@ test("posts the notification, with the URL and headers taken from environment va
   const reference = ["$", "{env:TEST_HOOK}"].join("");
   assert.equal(await send({ http: reference, headers: { "x-from": reference } }), {
     kind: "succeeded",
-    result: { status: 200 },
+    ...encodeResult({ status: 200 }),
   });
   const [{ line, headers } = assert.unreachable() as never] = hook.calls;
   assert.equal([line, headers["x-from"], headers["idempotency-key"]], ["POST /s3cret", hook.url, "key"]);

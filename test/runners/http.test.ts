@@ -2,13 +2,12 @@
 
 import * as assert from "uvu/assert";
 import { maxDetailsBytes } from "../../src/core/model/logged-error.ts";
-import { checkPayload } from "../../src/core/model/payload.ts";
-import type { AttemptSpec } from "../../src/ports.ts";
+import { encodeValue } from "../../src/core/values/encoded-value.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { suite } from "../support/suite.ts";
 import { startTestServer, type TestServer } from "./http-server.ts";
-import { failureOf, resultOf, specOf, start } from "./target-rig.ts";
+import { failureOf, resultOf, type SpecOverrides, specOf, start } from "./target-rig.ts";
 
 const test = suite("HTTP runner");
 const variables: Record<string, string> = {};
@@ -30,11 +29,11 @@ test.after(async () => {
 const reference = (name: string) => `\${env:${name}}`;
 
 /** Runs an HTTP target. `path` is either a path on `server` or a full URL. */
-async function send(path: string, more: object = {}, spec: Partial<AttemptSpec> = {}) {
+async function send(path: string, more: object = {}, spec: SpecOverrides = {}) {
   return await startRequest(path, more, spec).outcome;
 }
 
-function startRequest(path: string, more: object = {}, spec: Partial<AttemptSpec> = {}) {
+function startRequest(path: string, more: object = {}, spec: SpecOverrides = {}) {
   const url = path.startsWith("/") ? server.url + path : path;
   return start(runner, specOf({ http: { url, ...more } }, spec));
 }
@@ -123,7 +122,7 @@ test("an unexpected status fails with the start of the body, and omits the query
   assert.is(details.body, "x".repeat(1_536));
   assert.is(details.isBodyTruncated, true);
   assert.is(details.retryAfter, "30");
-  assert.ok(checkPayload(details, "details", maxDetailsBytes) > 0);
+  assert.ok(encodeValue(details, "details", maxDetailsBytes));
 });
 
 test("a date in retry-after is relative to the response's date header", async () => {
@@ -190,7 +189,7 @@ test("truncates a large body to fit the history, at a character boundary", async
       assert.is(result.isBodyTruncated, true);
       assert.ok(String(result.body).length > 4_000);
       if (encoding === "utf8") assert.ok(text.startsWith(String(result.body)), "no character is split");
-      assert.ok(checkPayload(result, "result", 16 * 1024) > 0);
+      assert.ok(encodeValue(result, "result", 16 * 1024));
     }
   }
   server.on("/large-json", (_request, response) => {

@@ -5,6 +5,8 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { ModuleTarget } from "../../src/core/model/definition.ts";
 import { toLoggedError } from "../../src/core/model/logged-error.ts";
+import { encodePayload } from "../../src/core/model/payload.ts";
+import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import { markerByte } from "../../src/logs/run-log-format.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
@@ -130,7 +132,7 @@ export class ModuleFiles {
       startedAtMs: 1_002,
       timeoutMs: 0,
       missedCount: 0,
-      payload,
+      payload: encodePayload(payload),
       idempotencyKey: "job:1970-01-01T00:00:01.000Z",
       fencingToken: this.#count,
       target: {
@@ -190,7 +192,7 @@ export function startAttempt(runner: TargetRunner, spec: AttemptSpec): StartedAt
 /** Formats a result as one line, such as `failed KRON_X: message`. */
 export function formatResult(outcome: AttemptResult): string {
   if (outcome.kind === "succeeded")
-    return `succeeded ${JSON.stringify(outcome.result ?? null)} ${outcome.note ?? ""}`.trimEnd();
+    return `succeeded ${JSON.stringify(decodeValue(outcome.result) ?? null)} ${outcome.note ?? ""}`.trimEnd();
   const [name, message, , code] = toLoggedError(outcome.error);
   return `${outcome.kind} ${outcome.termination ?? ""}${outcome.termination === undefined ? "" : " "}${code ?? name}: ${message}`;
 }

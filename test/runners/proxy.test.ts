@@ -6,7 +6,6 @@ import { type AddressInfo, connect, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import tls from "node:tls";
 import * as assert from "uvu/assert";
-import type { AttemptSpec } from "../../src/ports.ts";
 import { Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { OutboundHttp } from "../../src/runners/outbound-http.ts";
@@ -74,7 +73,7 @@ test("http timers, webhooks and heartbeats go through HTTP_PROXY", async () => {
   for (const body of ["first", "second"])
     resultOf(await request({ url: "http://timer.invalid/a?b", method: "POST", body }));
   const hooks = new HookRunner();
-  const notification = { notification: "json", payload: { count: 1 } } as Partial<AttemptSpec>;
+  const notification = { notification: "json", payload: { count: 1 } } as const;
   resultOf(await start(hooks, specOf({ http: "http://hook.invalid:81/" }, notification)).outcome);
   await hooks.close();
   const heartbeats = new Heartbeats(systemClock(), quiet);

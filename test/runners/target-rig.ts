@@ -4,6 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseTarget } from "../../src/core/options/target-options.ts";
+import { decodeValue, encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Logger, OutputFiles, TargetRunner } from "../../src/ports.ts";
 import { CommandRunner } from "../../src/runners/command.ts";
 import { Reaper } from "../../src/system/process/reaper.ts";
@@ -69,8 +70,11 @@ export function createCommandRunner(rig: TargetRig): { readonly runner: CommandR
   return { runner, reaper };
 }
 
+/** Fields of an `AttemptSpec`, with a payload that hasn't been encoded yet. */
+export type SpecOverrides = Partial<Omit<AttemptSpec, "payload">> & { readonly payload?: unknown };
+
 /** Builds an `AttemptSpec` from a timer's target options. */
-export function specOf(options: object, overrides: Partial<AttemptSpec> = {}): AttemptSpec {
+export function specOf(options: object, { payload, ...overrides }: SpecOverrides = {}): AttemptSpec {
   return {
     timerIndex: 0,
     timerId: "t",
@@ -83,7 +87,7 @@ export function specOf(options: object, overrides: Partial<AttemptSpec> = {}): A
     startedAtMs: 1_774_746_000_002,
     timeoutMs: 0,
     missedCount: 0,
-    payload: undefined,
+    payload: payload === undefined ? undefined : encodeTrusted(payload),
     idempotencyKey: "t:2026-03-29T01:00:00.000Z",
     fencingToken: 7,
     target: parseTarget({ ...options }),
@@ -114,7 +118,8 @@ export function failureOf(outcome: AttemptResult): {
   readonly details: Readonly<Record<string, unknown>>;
   readonly termination: string | undefined;
 } {
-  if (outcome.kind === "succeeded") throw new Error(`Expected a failure, got ${JSON.stringify(outcome.result)}`);
+  if (outcome.kind === "succeeded")
+    throw new Error(`Expected a failure, got ${JSON.stringify(decodeValue(outcome.result))}`);
   const {
     code = "",
     message,
@@ -131,5 +136,5 @@ export function failureOf(outcome: AttemptResult): {
 /** Returns the result value. Throws if the attempt didn't succeed. */
 export function resultOf(outcome: AttemptResult): Readonly<Record<string, unknown>> {
   if (outcome.kind !== "succeeded") throw outcome.error;
-  return outcome.result as Readonly<Record<string, unknown>>;
+  return decodeValue(outcome.result) as Readonly<Record<string, unknown>>;
 }

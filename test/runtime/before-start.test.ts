@@ -1,6 +1,7 @@
 import { rmSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { defaultRetry } from "../../src/core/model/retry.ts";
+import type { EncodedValue } from "../../src/core/values/encoded-value.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
 import { maxQueuedRequests } from "../../src/ipc/protocol.ts";
 import { KronError } from "../../src/primitives/errors.ts";
@@ -18,7 +19,14 @@ test.after(removeDirectories);
 
 function registrationOf(id: string, payloadBytes: number): Registration {
   const definition = definitionOf({ retry: defaultRetry });
-  return { id, definition, key: "", atMs: undefined, payload: undefined, payloadBytes, requestedAtMs: 0 };
+  return {
+    id,
+    definition,
+    key: "",
+    atMs: undefined,
+    payload: new Uint8Array(payloadBytes) as EncodedValue,
+    requestedAtMs: 0,
+  };
 }
 
 const rejectUnexpectedCall = () => Promise.reject(new Error("no files are read"));
@@ -36,7 +44,8 @@ test("limits the bytes in flight when applying queued changes, and preserves the
   let peakBytes = 0;
   const runtime = {
     ...unusedMethods,
-    async schedule({ id, payloadBytes }: Registration) {
+    async schedule({ id, payload }: Registration) {
+      const payloadBytes = payload?.length ?? 0;
       ids.push(id);
       bytes += payloadBytes;
       peakBytes = Math.max(peakBytes, bytes);
@@ -63,7 +72,8 @@ test("retrying a change also repeats later changes to the same timer, even if th
   const runtime = {
     ...unusedMethods,
     register: async () => undefined,
-    async schedule({ id, payloadBytes }: Registration) {
+    async schedule({ id, payload }: Registration) {
+      const payloadBytes = payload?.length ?? 0;
       if (sent.push(payloadBytes) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No response");
       return { timerId: id, action: "created" } as const;
     },

@@ -124,7 +124,7 @@ test("the next checkpoint relocates payloads that another process stored differe
   await store.write(async (batch) => batch.put(payloadKeyOf(0), packCopy("small")));
   const loaded = await load(store);
   assert.is(loaded.timers.payload(0), "small");
-  restorePayload(loaded, 1, "y".repeat(5_000), false);
+  restorePayload(loaded, 1, packCopy("y".repeat(5_000)), false);
   await writeCheckpoint(contextOf(loaded, store), 0);
   assert.is(store.get(payloadKeyOf(0)), undefined);
   assert.is(digest(await load(store)), digest(loaded));
@@ -240,8 +240,8 @@ test("rejects malformed pages", async () => {
   await assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
   await assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
   await assertRejected([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
-  await assertRejected([2], /unknown version/);
-  for (const flags of [2, 33]) await assertRejected([1, flags], /unknown row type/);
+  await assertRejected([3], /unknown version/);
+  for (const flags of [2, 65]) await assertRejected([1, flags], /unknown row type/);
   await assertRejected([1, 1, 0, 0, 0, 0, 0], /invalid length/);
 });
 

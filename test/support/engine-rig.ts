@@ -5,7 +5,6 @@
 
 import { definitionKey } from "../../src/core/model/definition-codec.ts";
 import { defaultRetention } from "../../src/core/model/history.ts";
-import { toLoggedPayload } from "../../src/core/model/payload.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
@@ -263,7 +262,7 @@ export class EngineRig {
   registrationOf(id: string, options: ScheduleOptions): Registration {
     const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
     const key = definitionKey(request.definition);
-    return { ...request, key, payload: toLoggedPayload(request.payload), requestedAtMs: this.clock.nowMs() };
+    return { ...request, key, requestedAtMs: this.clock.nowMs() };
   }
 
   /** Defines a task in the current process. */

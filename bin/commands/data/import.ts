@@ -4,6 +4,7 @@ import { createReadStream } from "node:fs";
 import { type ImportedQueue, type ImportedTimer, ImportParser, type NumberedLine } from "../../../src/admin/import.ts";
 import { inBatches } from "../../../src/admin/timer-store.ts";
 import type { Caller } from "../../../src/api/contract/operations.ts";
+import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Progress } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -150,7 +151,7 @@ function printSummary(context: CommandContext, parser: ImportParser, counts: Imp
 }
 
 /** Large enough for the biggest payload, even if every character is escaped. */
-const maxLineBytes = 4 * 1024 * 1024;
+const maxLineBytes = 8 * maxPayloadBytes;
 
 const newline = 0x0a;
 

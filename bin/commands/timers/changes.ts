@@ -9,7 +9,7 @@ import {
   type RuntimeClient,
   type TimerOperationName,
 } from "../../../src/api/contract/operations.ts";
-import { toLoggedPayload } from "../../../src/core/model/payload.ts";
+import { copyPayload } from "../../../src/core/model/payload.ts";
 import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
 import type { AttemptView, HistoryEntry } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -92,7 +92,7 @@ export async function timerTrigger(
   const timeoutMs = parseWaitTimeout(options);
   const payload = parsePayloadOption(options.payload);
   return await withConnection(context, "runtime", async (connection) => {
-    const request = { id, by: userName(), ...(payload !== undefined && { payload: toLoggedPayload(payload) }) };
+    const request = { id, by: userName(), ...(payload !== undefined && { payload: copyPayload(payload) }) };
     const triggered = await connection.client.call("timer.trigger", request);
     // The run was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy =

@@ -1,6 +1,6 @@
 /** Parses payloads given on the command line. */
 
-import { decodePayloadJson } from "../../../src/admin/payload-json.ts";
+import { fromTaggedJson } from "../../../src/core/values/json.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { parseExactJson } from "../../../src/primitives/exact-json.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
@@ -21,5 +21,5 @@ export function parsePayloadOption(text: string | undefined, name = "--payload")
       `Quote it for the shell: ${name.startsWith("-") ? `${name} ` : ""}'{"to":"ada@example.org"}'`,
     );
   }
-  return decodePayloadJson(value);
+  return fromTaggedJson(value);
 }

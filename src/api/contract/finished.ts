@@ -10,7 +10,7 @@ import { describe } from "../../primitives/describe.ts";
 export interface RunResult<Result = unknown> {
   /** `"SUCCEEDED"`, `"DEAD"` if the last attempt failed, `"CANCELLED"`, or the reason the occurrence never ran. */
   readonly outcome: RunOutcome;
-  /** The handler's return value, up to 16 KiB. */
+  /** The handler's return value, up to 256 KiB. */
   readonly result: Result | undefined;
   /** Explains why `result` is missing, if it couldn't be stored. */
   readonly resultOmittedReason?: string;

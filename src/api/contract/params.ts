@@ -3,7 +3,7 @@
  * methods.
  */
 
-import { checkPayload, copyPayload } from "../../core/model/payload.ts";
+import { copyPayload, maxPayloadBytes } from "../../core/model/payload.ts";
 import {
   isPlainObject,
   optionError,
@@ -17,8 +17,10 @@ import type { InstantInput, TimerOptions } from "../../core/options/options.ts";
 import { rejectRetryWhen } from "../../core/options/policy-options.ts";
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
+import { copyValue } from "../../core/values/encoded-value.ts";
 import type { RunView, TimerState } from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
+import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerOperationName } from "./operations.ts";
 
 /** The default limit. It leaves room for a cursor, which can hold a sort key, a tenant, and a timer ID of 1,024 bytes. */
@@ -37,7 +39,10 @@ export function parseInput<Name extends MethodName>(name: Name, params: unknown)
     if (input[property] !== undefined || required.includes(property))
       validateProperty(input[property], property, schema as PropertySchema);
   }
-  return input as InputOf<Name>;
+
+  // Null stands for a missing parameter, but it's a valid payload.
+  const hasNullPayload = "payload" in properties && (params as RawOptions | undefined)?.payload === null;
+  return (hasNullPayload ? { ...input, payload: null } : input) as InputOf<Name>;
 }
 
 /** Builds the input for a single-timer change from `Kron` or `Client` method arguments. Throws `KRON_OPTION_INVALID`. */
@@ -294,9 +299,8 @@ export function toPlainOptions(options: TimerChanges): RawOptions {
     starts: starts === undefined || starts === null ? starts : formatInstant(parseInstant(starts, "starts")),
     module: typeof module === "object" && module !== null ? module.href : module,
   };
-  checkPayload(plain, "options");
-  if (payload !== undefined) checkPayload(payload, "payload");
-  return copyPayload({ ...plain, payload }) as RawOptions;
+  const copy = copyValue(plain, "options", maxPayloadBytes) as RawOptions;
+  return { ...copy, ...omitUndefined({ payload: copyPayload(payload) }) };
 }
 
 interface PropertySchema {

@@ -161,6 +161,7 @@ const report = object({
     "`interrupted` means that the worker stopped the attempt to shut down, so it doesn't count. `released` means that the worker never started the attempt",
   ),
   result: optional(anything()),
+  resultOmittedReason: optional(string("Why the worker couldn't send the result", { max: 16_384 })),
   error: optional(
     object({
       name: optional(string()),
@@ -291,7 +292,7 @@ export const runRouteSchemas = {
   },
   "run.succeed": {
     id: "succeedRun",
-    body: object({ workerId, fencingToken, result: optional(anything("Stored in the history, up to 16 KiB")) }),
+    body: object({ workerId, fencingToken, result: optional(anything("Stored in the history, up to 256 KiB")) }),
     response: okResponse,
   },
   "run.fail": {

@@ -2,9 +2,10 @@
 
 import { isHandlerTarget } from "../../core/model/definition.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
-import { fromLoggedPayload, payloadOfRun } from "../../core/model/payload.ts";
+import { payloadOfRun } from "../../core/model/payload.ts";
 import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
+import { decodeValue } from "../../core/values/encoded-value.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -41,13 +42,13 @@ export async function explainRun(
   const liveDetails = live && {
     run: viewRun(engine, live),
     timerGroup: grouping.ofTimerIndex(live.timerIndex),
-    payload: fromLoggedPayload(payloadOfRun(live.payload, data.timers.payload(live.timerIndex))),
+    payload: decodeValue(payloadOfRun(data, live)),
   };
   const liveTarget = live && data.definitionOf(live.timerIndex).target;
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
   const details =
     liveDetails ??
-    (row && { entry: viewRow(id, row), timerGroup: grouping.ofRow(row), payload: fromLoggedPayload(row.payload) });
+    (row && { entry: viewRow(id, row), timerGroup: grouping.ofRow(row), payload: decodeValue(row.payload) });
   if (details === undefined) {
     const message = `${runId === undefined ? "No runs" : `Run ${quote(runId)} not`} found for ${quote(timerId)}`;
     throw new KronError("KRON_RUN_NOT_FOUND", message, {

@@ -5,7 +5,7 @@ import { decodeDefinition, definitionKey } from "../../core/model/definition-cod
 import { scopeToTenant, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
-import { fromLoggedPayload, loggedPayloadBytes, toLoggedPayload } from "../../core/model/payload.ts";
+import { encodePayload } from "../../core/model/payload.ts";
 import { Kind, type NotifyRule } from "../../core/model/record.ts";
 import { noRetry } from "../../core/model/retry.ts";
 import { parseRunId } from "../../core/model/run.ts";
@@ -65,9 +65,8 @@ export const handlers = {
     commands.change(id, planDismiss(by), timerRequestKey("dismiss", id, requestId)),
   "timer.remove": ({ commands }, { id, requestId }) => commands.remove(id, timerRequestKey("remove", id, requestId)),
   "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
-    const bytes = loggedPayloadBytes(payload);
     const request = timerRequestKey("trigger", id, requestId);
-    return commands.trigger(id, toLoggedPayload(payload), bytes, request, by, parseTraceparent(traceparent), targets);
+    return commands.trigger(id, encodePayload(payload), request, by, parseTraceparent(traceparent), targets);
   },
   "timer.retry": (context, { id, by, requestId }) =>
     runCommands(context).retry(id, timerRequestKey("retry", id, requestId), by),
@@ -195,7 +194,6 @@ async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promi
   return new Jobs(engine).enqueue(withBatchRequestId(scoped, () => input.requestId));
 }
 
-/** Copies on the server, because a payload's types wouldn't survive a round trip through the browser's JSON. */
 async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy">): Promise<ScheduleResult> {
   const { definition, timer } = (await getTimer(context, { id })) as TimerRow;
   const { target } = definition;
@@ -294,7 +292,7 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
         hint,
       });
     }
-    const payload = fromLoggedPayload(data.timers.payload(timerIndex));
+    const payload = data.timers.payload(timerIndex);
     const labels = { tags: data.timers.ownTags(timerIndex), group: data.timers.groups.get(timerIndex) };
     const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(timerIndex)), payload, ...labels };
     // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
@@ -376,9 +374,9 @@ async function sendTestNotification(
   const atMs = engine.clock.nowMs();
   const times = { firstAtMs: atMs, lastAtMs: atMs };
   const ruleFields = { ...(name !== "" && { name }), ...(dashboardUrl && { dashboardUrl }) };
-  const payload: NotificationFacts = { event: "test", ...ruleFields, count: 1, ...times, timers: [] };
+  const facts: NotificationFacts = { event: "test", ...ruleFields, count: 1, ...times, timers: [] };
   const key = definitionKey(definition);
-  await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload, payloadBytes: 512, requestedAtMs: atMs }]);
+  await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload: encodePayload(facts), requestedAtMs: atMs }]);
   return notification;
 }
 

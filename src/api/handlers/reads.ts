@@ -9,7 +9,6 @@
 import type { HistoryGaps, HistorySource } from "../../core/model/history.ts";
 import { hasPrefix, splitScopedId } from "../../core/model/ids.ts";
 import { finishedStates } from "../../core/model/outcome.ts";
-import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -270,7 +269,7 @@ async function* findEvicted(
         bytes < maxEvictedBytes && tombstone.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;
       if (evicted === undefined) continue;
       evictedById.set(row.timerId, evicted);
-      bytes += evictedOverheadBytes + loggedPayloadBytes(row.payload);
+      bytes += evictedOverheadBytes + (row.payload?.length ?? 0);
     }
     yield [];
   }

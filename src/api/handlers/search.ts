@@ -8,7 +8,7 @@
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
 import { hasPrefix, lookupId, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
-import { fromLoggedPayload, payloadOfRun } from "../../core/model/payload.ts";
+import { payloadOfRun } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
 import { lateMsOf } from "../../core/model/run-details.ts";
@@ -18,6 +18,7 @@ import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { parseInstant } from "../../core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
+import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { mergeFilters, parseSearchQuery, type SearchFilter } from "../../core/views/search-syntax.ts";
 import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -221,7 +222,7 @@ export class Matcher {
   }
 
   /** Checks the group, prefix, error and text conditions, reading only the properties it needs. */
-  matchesText(searchable: SearchableFields, readPayload: () => unknown): boolean {
+  matchesText(searchable: SearchableFields, readPayload: () => EncodedValue | undefined): boolean {
     const { group, prefix } = this.filter;
     if (group !== undefined && searchable.group !== group) return false;
     const { tenant, name } = splitScopedId(searchable.timerId);
@@ -237,7 +238,7 @@ export class Matcher {
     if (missing.length === 0) return true;
 
     // The payload comes last, because it may be large and on disk.
-    const payload = fromLoggedPayload(readPayload());
+    const payload = decodeValue(readPayload());
     return missing.every((word) => containsWord(payload, word));
   }
 }
@@ -322,12 +323,13 @@ class UnfinishedCollector {
     const timerIndex = this.#engine.data.timers.indexOf(id);
     if (timerIndex === undefined) return undefined;
 
-    const payload = fromLoggedPayload(this.#readPayload(timerIndex, run));
+    const payload = decodeValue(this.#readPayload(timerIndex, run));
     return payload === undefined ? item : { ...item, payload };
   }
 
-  #readPayload(timerIndex: number, run: Run | undefined): unknown {
-    return payloadOfRun(run?.payload, this.#engine.data.timers.payload(timerIndex));
+  #readPayload(timerIndex: number, run: Run | undefined): EncodedValue | undefined {
+    const { data } = this.#engine;
+    return run === undefined ? data.timers.payloads.get(timerIndex) : payloadOfRun(data, run);
   }
 
   #itemOf({ timerIndex, run }: Candidate): SearchItem | undefined {
@@ -393,7 +395,7 @@ function finishedItem(row: FinishedRun): SearchItem {
   const entry = viewRow(row.timerId, row);
   const { outcome, runId, finishedAtMs, failures } = entry;
   const error = outcome === "SUCCEEDED" ? undefined : failures.at(-1)?.error;
-  const payload = fromLoggedPayload(row.payload);
+  const payload = decodeValue(row.payload);
   return itemOf(row, { payload, state: "finished", atMs: finishedAtMs, runId, outcome, error, entry });
 }
 

@@ -1,10 +1,10 @@
 /** Implements the operations on access tokens. Callers generate the secrets, so these operations only see digests. */
 
-import { isEqualPayload } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { isLoggedToken } from "../../core/model/record-shape.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { type LoggedToken, maxTokens, toLoggedToken } from "../../core/state/tokens.ts";
+import { isEqualData } from "../../core/values/plain-data.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
@@ -56,7 +56,7 @@ export async function importTokens(
   engine.requireWritable();
   if (engine.data.tokens === undefined)
     await engine.logWriter.submit([Kind.TOKENS_IMPORTED, tokens], roughBytes(tokens));
-  return { isImported: isEqualPayload(engine.data.tokens?.map(toLoggedToken), tokens) };
+  return { isImported: isEqualData(engine.data.tokens?.map(toLoggedToken), tokens) };
 }
 
 function validateToken(token: LoggedToken): void {

@@ -8,7 +8,6 @@
 
 import type { Outcome, Rejection } from "../../core/apply/applied.ts";
 import { lookupId, splitScopedId } from "../../core/model/ids.ts";
-import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
 import type { TimerRow } from "../../core/views/views.ts";
@@ -204,7 +203,7 @@ class JobChange {
 
   #addEvicted(evicted: EvictedJob): Promise<void> | undefined {
     const { row, state } = evicted;
-    return this.#add({ id: row.timerId, state, evicted }, loggedPayloadBytes(row.payload));
+    return this.#add({ id: row.timerId, state, evicted }, row.payload?.length ?? 0);
   }
 
   #add(match: Match, bytes: number): Promise<void> | undefined {

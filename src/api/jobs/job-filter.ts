@@ -192,7 +192,7 @@ export class JobFilter {
     const error = lastErrorOf(data, timerIndex);
     const detail = error && { failures: [{ error }] };
     const searchable = { timerId, task, group, tags: data.tagsOf(timerIndex), detail };
-    return this.#matcher.matchesText(searchable, () => data.timers.payload(timerIndex));
+    return this.#matcher.matchesText(searchable, () => data.timers.payloads.get(timerIndex));
   }
 }
 

@@ -7,7 +7,7 @@
  */
 
 import { wellFormed } from "../../core/model/logged-error.ts";
-import { checkPayload, copyPayload } from "../../core/model/payload.ts";
+import { copyValue } from "../../core/values/encoded-value.ts";
 import { type EventName, typeOfEvent } from "../../engine/events/event-hub.ts";
 import { type EventPosition, endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
 import type { EventType } from "../../engine/events/event-types.ts";
@@ -240,8 +240,7 @@ function toPlainLine({ fields, message, ...line }: OutputEvent): object {
   const text = { ...line, message: wellFormed(String(message)) };
   if (fields === undefined) return text;
   try {
-    checkPayload(fields, "fields", maxLogFieldsBytes);
-    return { ...text, fields: copyPayload(fields) };
+    return { ...text, fields: copyValue(fields, "fields", maxLogFieldsBytes) };
   } catch (error) {
     return { ...text, fieldsNote: error instanceof Error ? error.message : "The fields could not be read" };
   }

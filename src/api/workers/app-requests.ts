@@ -11,7 +11,7 @@ import {
   splitScopedId,
 } from "../../core/model/ids.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
-import { copyPayload, loggedPayloadBytes } from "../../core/model/payload.ts";
+import { maxPayloadBytes } from "../../core/model/payload.ts";
 import type { NotifyRule } from "../../core/model/record.ts";
 import { isNotifyRule } from "../../core/model/record-shape.ts";
 import { lineLevels, maxNameChars } from "../../core/model/run-details.ts";
@@ -20,6 +20,7 @@ import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isQueueDeclaration, type QueueDeclaration } from "../../core/policy/queue.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
+import { parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import {
   FromApp,
@@ -99,8 +100,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     definition,
     key: definitionKey(definition),
     atMs: atMs ?? undefined,
-    payload: copyPayload(payload),
-    payloadBytes: loggedPayloadBytes(payload),
+    payload: payload === null ? undefined : parseEncodedValue(payload, "payload", maxPayloadBytes),
     tags: tags === null ? undefined : parseTags(tags),
     group: group === null ? undefined : parseGroup(group),
     traceparent: parseTraceparent(traceparent),
@@ -122,7 +122,8 @@ export function unpackJobs(params: unknown, nowMs: number): readonly Registratio
 /** Parses the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
 export function parseAttachRequest(params: unknown): AppRequest {
   if (!isPlainObject(params)) throw malformedRequest();
-  const { tokens, format, key, instance, process } = params;
+  // Version 0.1 didn't encode payloads. It called this field `format`, so neither version accepts the other's apps.
+  const { tokens, maxFormat: format, key, instance, process } = params;
   const id = parseAppId(params);
   if (!isNonNegativeInteger(format) || !Array.isArray(tokens) || !tokens.every(isNonNegativeInteger))
     throw malformedRequest();

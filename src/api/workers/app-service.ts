@@ -4,7 +4,7 @@
  *
  * | method         | parameters                   | effect                                                           |
  * | -------------- | ---------------------------- | ---------------------------------------------------------------- |
- * | `app.attach`   | `{ id, tokens, format, … }`  | opens the attempt link (see `engine/execution/app-protocol.ts`)  |
+ * | `app.attach`   | `{ id, maxFormat, … }`       | opens the attempt link (see `engine/execution/app-protocol.ts`)  |
  * | `app.schedule` | a registration, as a tuple   | schedules a timer, and registers its callback if it has one      |
  * | `app.register` | `{ ids }`                    | registers this app's callbacks for existing timers               |
  * | `app.tasks`    | `{ tasks, queues, options }` | registers the tasks that this app handles                        |

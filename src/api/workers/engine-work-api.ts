@@ -3,7 +3,7 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { lookupId, parseName, scopedId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
-import { checkPayload, copyPayload } from "../../core/model/payload.ts";
+import { encodeResult } from "../../core/model/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/model/record.ts";
 import { SnoozeError } from "../../core/model/retry.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
@@ -11,6 +11,7 @@ import { toStoredLine } from "../../core/model/run-details.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
+import { copyValue } from "../../core/values/encoded-value.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { abortError } from "../../engine/execution/attempt.ts";
 import type { ResultRecorder } from "../../engine/execution/result-recorder.ts";
@@ -147,10 +148,7 @@ function recordOutput(
     .filter(({ level }) => level !== "debug")
     .map((line) => toStoredLine({ ...line, attempt: run.attempt }));
   if (lines.length > 0) output.addLines(run, { lines, droppedCount: droppedLineCount });
-  if (progress === undefined) return;
-  checkPayload(progress, "progress", maxProgressBytes);
-  // Copy it, because it may be a view into the whole request's buffer.
-  output.setProgress(run, copyPayload(progress));
+  if (progress !== undefined) output.setProgress(run, copyValue(progress, "progress", maxProgressBytes));
 }
 
 type RejectionReason = NonNullable<ReportResult["reason"]>;
@@ -245,12 +243,9 @@ class ReportRecorder {
     }
     if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], estimatedBytes: 64 };
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
-      return this.#resultRecorder.recordFor(run, token, {
-        kind: "succeeded",
-        durationUs,
-        result: report.result,
-        note: undefined,
-      });
+      const note = report.resultOmittedReason?.toWellFormed();
+      const stored = note === undefined ? encodeResult(report.result) : { result: undefined, note };
+      return this.#resultRecorder.recordFor(run, token, { kind: "succeeded", durationUs, ...stored });
     }
     const error = report.outcome === "succeeded" ? toLoggedError(abortError(spec, "timeout")) : loggedErrorOf(report);
     const isFinal = report.outcome === "failed" && report.noRetry === true;

@@ -6,10 +6,11 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
-import { fromLoggedPayload, payloadOfRun } from "../../core/model/payload.ts";
+import { payloadOfRun } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
+import { decodeValue } from "../../core/values/encoded-value.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { Executor, TenantScope } from "../../engine/scheduling/task-router.ts";
 import type { CancelWait } from "../../ports.ts";
@@ -248,7 +249,7 @@ class ClaimBatch {
   };
 }
 
-/** Builds the claim for a run's current attempt. The payload is owned by the log and must not be mutated. */
+/** Builds the claim for a run's current attempt. */
 function createClaim({ data: state, notificationContext }: Engine, run: Run): Claim {
   const { timers, workers } = state;
   const definition = state.definitionOf(run.timerIndex);
@@ -262,9 +263,7 @@ function createClaim({ data: state, notificationContext }: Engine, run: Run): Cl
     tenantId: tenant,
     runId,
     task: target.kind === "task" ? target.task : "",
-    payload: fromLoggedPayload(
-      payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.timerIndex), notificationContext)),
-    ),
+    payload: decodeValue(payloadToSend({ definition, run }, payloadOfRun(state, run), notificationContext)),
     attempt: run.attempt,
     maxAttempts: attemptLimitOf(run, retry),
     snoozeCount: run.metadata?.snoozeCount,

@@ -15,7 +15,7 @@ import { encodeDefinition } from "../model/definition-codec.ts";
 import { lookupId, splitScopedId } from "../model/ids.ts";
 import type { DeadJob, NotifiedTimer } from "../model/notification.ts";
 import { Status } from "../model/outcome.ts";
-import { checkPayload, fromLoggedPayload, payloadOfRun } from "../model/payload.ts";
+import { maxPayloadBytes, payloadOfRun } from "../model/payload.ts";
 import {
   type AllResumed,
   type DeadlinesPassed,
@@ -33,6 +33,7 @@ import { formatRunId, type Run } from "../model/run.ts";
 import { policyOptions } from "../options/option-table.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
+import { decodeValue, encodeValue } from "../values/encoded-value.ts";
 import type { Outcome } from "./applied.ts";
 import {
   type AlertEvent,
@@ -131,14 +132,23 @@ function createOnDeadJob(context: ApplyContext, run: Run, task: string, error: D
     concurrency: 0,
     inheritedOptions: retry.inheritBit + timeout.inheritBit + grace.inheritBit + expect.inheritBit,
   });
-  const payload = fromLoggedPayload(payloadOfRun(run.payload, state.timers.payload(run.timerIndex)));
-  createJob(context, lookupId(tenant, `kron:dead:${runId}`) as string, definition, atMs, withPayload(job, payload));
+  const payload = decodeValue(payloadOfRun(state, run));
+  const maxBytes = state.format === 1 ? format1MaxPayloadBytes : maxPayloadBytes;
+  createJob(
+    context,
+    lookupId(tenant, `kron:dead:${runId}`) as string,
+    definition,
+    atMs,
+    withPayload(job, payload, maxBytes),
+  );
 }
 
-function withPayload(job: DeadJob, payload: unknown): DeadJob {
+const format1MaxPayloadBytes = 256 * 1024;
+
+function withPayload(job: DeadJob, payload: unknown, maxBytes: number): DeadJob {
   if (payload === undefined) return job;
   try {
-    checkPayload({ ...job, payload }, "payload");
+    encodeValue({ ...job, payload }, "payload", maxBytes);
     return { ...job, payload };
   } catch {
     // The payload is still available in the dead run's history.

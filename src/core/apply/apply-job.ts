@@ -16,6 +16,7 @@ import { noPayload } from "../model/payload.ts";
 import type { CancelReason } from "../model/record.ts";
 import { hasStarted, type Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 import type { TimerChange } from "./applied.ts";
 import {
   cancelRuns,
@@ -165,9 +166,13 @@ export function cancelUnstartedRun({ state, atMs, timerIndex }: TimerChange, rea
 
 /** Pins the timer's current payload to its unfinished runs, because the next one belongs to different work. */
 export function pinPayload(state: State, timerIndex: number): void {
-  const payload = state.timers.payload(timerIndex) ?? noPayload;
+  let payload: EncodedValue | undefined;
   for (const run of state.runs.ofTimer(timerIndex)) {
     state.changes.touch(timerIndex, run);
-    if (run.payload === null) state.runs.update(run, { payload });
+    if (run.payload !== null) continue;
+
+    // Copy it, because the table may return a view of a much larger buffer.
+    payload ??= new Uint8Array(state.timers.payloads.get(timerIndex) ?? noPayload) as EncodedValue;
+    state.runs.update(run, { payload });
   }
 }

@@ -26,6 +26,8 @@ import { maxInterruptionsOf } from "../model/retry.ts";
 import { attemptLimitOf, type Run } from "../model/run.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
+import { fromStoredField } from "../values/format-1.ts";
 import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
 import { absorbCoalescedRun, movePendingRun, reactivate } from "./apply-job.ts";
 import { setPayload } from "./define-timer.ts";
@@ -240,7 +242,7 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
     scheduledAtMs: newRun.scheduledAtMs,
     dueAtMs: atMs,
     missedCount: newRun.missedCount,
-    payload: newRun.payload,
+    payload: fromStoredField(newRun.payload, state.format),
     state: startsNow ? "running" : "waiting",
     attempt: startsNow ? 1 : 0,
     token: startsNow ? sequence : 0,
@@ -339,14 +341,18 @@ function succeed(state: State, atMs: number, record: RunSucceeded, applied: Appl
   state.changes.touch(run.timerIndex, run);
   state.timers.succeededCount.add(run.timerIndex, 1);
   const isPlain = run.failures === null && result === null && resultOmittedReason === null;
-  const detail = isPlain ? undefined : successDetail(run, result, resultOmittedReason);
+  const detail = isPlain ? undefined : successDetail(run, fromStoredField(result, state.format), resultOmittedReason);
   return finishRun(state, atMs, run, { outcome: "SUCCEEDED", durationUs, nextAtMs, detail }, applied);
 }
 
-function successDetail(run: Run, result: unknown, resultOmittedReason: string | null): HistoryDetail {
+function successDetail(
+  run: Run,
+  encodedResult: EncodedValue | null,
+  resultOmittedReason: string | null,
+): HistoryDetail {
   return {
     ...(run.failures !== null && { failures: run.failures.list() }),
-    ...(result !== null && { result }),
+    ...(encodedResult !== null && { encodedResult }),
     ...(resultOmittedReason !== null && { resultOmittedReason }),
   };
 }

@@ -4,7 +4,6 @@ import { unreachable } from "../../primitives/assert.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { isStorableId } from "../model/ids.ts";
 import { isFinishedStatus, Status } from "../model/outcome.ts";
-import { noPayload } from "../model/payload.ts";
 import {
   CancelMode,
   JobIntent,
@@ -314,8 +313,10 @@ export function wouldRedirectPayload(
 ): boolean {
   if (!isPrivilegeChange(state.definitionOf(timerIndex).target.kind, target.kind)) return false;
   const keepsPayload = change[0] === Kind.TIMER_CREATED || intentOf(change) !== JobIntent.MOVE;
-  const inherited = keepsPayload ? state.timers.payload(timerIndex) : null;
-  return state.runs.ofTimer(timerIndex).some((run) => (run.payload ?? inherited ?? noPayload) !== noPayload);
+  const inheritsPayload = keepsPayload && state.timers.payloads.has(timerIndex);
+  return state.runs
+    .ofTimer(timerIndex)
+    .some(({ payload }) => (payload === null ? inheritsPayload : payload.length > 0));
 }
 
 const payloadInUse = rejected("KRON_CONFLICT", "an unfinished run has a payload for a different kind of target");

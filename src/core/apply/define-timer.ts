@@ -2,6 +2,7 @@
 
 import type { TimerDefinition } from "../model/definition.ts";
 import type { State } from "../state/state.ts";
+import { fromStoredField } from "../values/format-1.ts";
 
 /** Replaces the timer's definition. */
 export function setDefinition(state: State, timerIndex: number, definition: TimerDefinition): void {
@@ -14,11 +15,11 @@ export function setDefinition(state: State, timerIndex: number, definition: Time
   if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
 }
 
-/** Replaces the timer's payload. */
+/** Replaces the timer's payload with a record's. */
 export function setPayload(state: State, timerIndex: number, payload: unknown): void {
   const { payloads, revision } = state.timers;
   const hadLarge = payloads.hasLarge(timerIndex);
-  payloads.set(timerIndex, payload);
+  payloads.set(timerIndex, fromStoredField(payload, state.format));
   state.evictable.recount(timerIndex);
   revision.set(timerIndex, state.recordCount);
   if (hadLarge || payloads.hasLarge(timerIndex)) state.changes.touchLargePayload(timerIndex);

@@ -7,6 +7,7 @@ import { type Cancellation, keyRunOf, type Run } from "../model/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { maxDurationMs } from "../time/duration.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 import type { Applied } from "./applied.ts";
 
 /** How a run finished. */
@@ -218,7 +219,7 @@ export function recordUnstartedOccurrences(
   });
 }
 
-function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayload: unknown = null): void {
+function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayload: EncodedValue | null = null): void {
   const { timers } = state;
   const failure = row.detail?.failures?.at(-1);
   if (failure !== undefined) timers.lastErrors.set(timerIndex, failure.error);

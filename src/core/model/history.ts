@@ -3,6 +3,7 @@
  * stores the rows, and all reads go through `HistorySource`.
  */
 
+import type { EncodedValue } from "../values/encoded-value.ts";
 import type { TimerDefinition } from "./definition.ts";
 import type { Tenant } from "./ids.ts";
 import type { RunOutcome, Termination } from "./outcome.ts";
@@ -12,7 +13,7 @@ import type { RunMetadata } from "./run-details.ts";
 /** Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting them to undefined. */
 export interface HistoryDetail extends RunMetadata {
   readonly failures?: readonly AttemptRecord[];
-  readonly result?: unknown;
+  readonly encodedResult?: EncodedValue;
   /** Why the handler's result wasn't stored. */
   readonly resultOmittedReason?: string;
   /** Why occurrences were missed or the run was cancelled. */
@@ -52,7 +53,7 @@ export interface HistoryRow {
 /** Receives each new row during `apply`. It must not throw or change the state. */
 export interface HistorySink {
   /** The row's sequence number is `State.historyCount`. `ownPayload` is the run's `Run.payload`. */
-  add(timerIndex: number, row: HistoryRow, ownPayload: unknown): void;
+  add(timerIndex: number, row: HistoryRow, ownPayload: EncodedValue | null): void;
 }
 
 /**
@@ -68,11 +69,8 @@ export interface FinishedRun extends HistoryRow {
   readonly tags: readonly string[];
   readonly group?: string | undefined;
   readonly isOneShot: boolean;
-  /**
-   * In its logged form, or undefined if there's none. If it comes from a recurring timer and isn't packed (see `payload-table.ts`), it's
-   * only stored for dead runs.
-   */
-  readonly payload: unknown;
+  /** Undefined if there's none. A recurring timer's large payload (see `payload-table.ts`) is only stored for dead runs. */
+  readonly payload: EncodedValue | undefined;
   /** Whether the payload belongs to this run rather than to its timer. */
   readonly hasOwnPayload: boolean;
   /** Only set for one-time timers. Contains unredacted secrets. */

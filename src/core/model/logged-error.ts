@@ -2,7 +2,8 @@
 
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
 import { pluralize } from "../../text/format.ts";
-import { checkPayload, copyPayload } from "./payload.ts";
+import { typeTagOf } from "../values/built-ins.ts";
+import { copyValue, encodeValue } from "../values/encoded-value.ts";
 import type { LoggedDetails, LoggedError } from "./record.ts";
 
 /** The size limit for an error's details, in msgpack bytes. Properties that don't fit are dropped. */
@@ -56,18 +57,23 @@ export function withDetailsOf(error: LoggedError, { 4: details }: LoggedError): 
 export function isLoggedDetails(value: unknown): value is LoggedDetails {
   try {
     if (!isRecord(value)) return false;
-    checkPayload(value, "details", maxDetailsBytes);
+    encodeValue(value, "details", maxDetailsBytes);
     return true;
   } catch {
     return false;
   }
 }
 
+/** Returns a copy of details that have passed `isLoggedDetails`. */
+export function copyDetails(details: LoggedDetails): LoggedDetails {
+  return copyValue(details, "details", maxDetailsBytes) as LoggedDetails;
+}
+
 function detailsOf(error: Error): LoggedDetails | undefined {
   try {
     const { details } = error as { details?: unknown };
     if (!isRecord(details)) return undefined;
-    const copy = isLoggedDetails(details) ? copyPayload(details) : copyPayload(trimDetails(details));
+    const copy = copyDetails(isLoggedDetails(details) ? details : trimDetails(details));
     // Check the copy too, because a getter can return a different value each time.
     return isLoggedDetails(copy) && Object.keys(copy).length > 0 ? copy : undefined;
   } catch {
@@ -87,7 +93,7 @@ function trimDetails(details: Readonly<Record<string, unknown>>): Record<string,
 }
 
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value);
+  return typeof value === "object" && value !== null && typeTagOf(value) === "[object Object]";
 }
 
 /** Rebuilds an `Error` from its logged form. The inverse of `toLoggedError`. */

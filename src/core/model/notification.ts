@@ -9,12 +9,15 @@ import { formatCount, formatShortDuration } from "../../text/format.ts";
 import { truncateWithEllipsis } from "../apply/error-pattern.ts";
 import { formatInstant } from "../time/instant.ts";
 import type { Zone } from "../time/zone.ts";
+import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
 import { redactErrorText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
 import type { TimerDefinition } from "./definition.ts";
 import type { Tenant } from "./ids.ts";
 import { dashboardRoute, retryCommands } from "./next-steps.ts";
+import { encodePayload } from "./payload.ts";
 import { type MissReason, missReasons } from "./record.ts";
+import type { Run } from "./run.ts";
 
 /** An event that a notification rule can subscribe to. */
 export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "quorum-lost" | "recovered";
@@ -106,14 +109,21 @@ export interface NotificationContext {
   readonly queueOf: (task: string, tenant: Tenant) => string;
 }
 
-/** Returns the payload to pass to an attempt. For a notification, this renders the text and redacts secrets from its errors. */
+/** Returns what to pass to an attempt, given its `payloadOfRun`. */
 export function payloadToSend(
-  { notification }: TimerDefinition,
-  payload: unknown,
+  { definition, run }: { readonly definition: TimerDefinition; readonly run: Run },
+  payload: EncodedValue | undefined,
+  context: NotificationContext,
+): EncodedValue | undefined {
+  if (definition.notification === undefined || run.payload !== null) return payload;
+  return encodePayload(renderNotification(decodeValue(payload) as NotificationFacts, context));
+}
+
+/** Adds the text to a notification, and redacts secrets from its errors. */
+export function renderNotification(
+  { dashboardUrl, ...stored }: NotificationFacts,
   { zoneOf, queueOf }: NotificationContext,
-): unknown {
-  if (notification === undefined) return payload;
-  const { dashboardUrl, ...stored } = payload as NotificationFacts;
+): Notification {
   const facts = { ...redactError(stored), timers: stored.timers.map(redactError) };
   const commands = facts.event === "dead" ? retryCommands(facts.timers) : [];
   const url = dashboardUrl && `${dashboardUrl}${dashboardRoute(facts, queueOf)}`;
@@ -123,7 +133,7 @@ export function payloadToSend(
     text: lines.flat().join("\n"),
     ...(url && { url }),
     ...(commands.length > 0 && { retryCommands: commands }),
-  } satisfies Notification;
+  };
 }
 
 function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts): Facts {

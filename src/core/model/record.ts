@@ -5,6 +5,8 @@
  * numbers are never reused, and fields are only ever appended, with a new format (`format.ts`). Records refer to timers by reference (see
  * `timer-table.ts`) and to runs by ID. A time of 0 means "none".
  *
+ * A payload or result is an `EncodedValue`, or null for none. Format 1 differs, so read it with `fromStoredField`.
+ *
  * One record can represent two events, which halves the bytes per run: `RUN_DUE` can also start attempt 1, and a failure also says whether
  * the run is retrying or dead.
  *
@@ -347,8 +349,7 @@ export type RunStarted = readonly [
   waitedFor?: number,
 ];
 /**
- * An attempt succeeded after `durationUs` microseconds. `nextAtMs` is a fixed-delay timer's next due time, or 0. `result` comes from
- * `toLoggedPayload`.
+ * An attempt succeeded after `durationUs` microseconds. `nextAtMs` is a fixed-delay timer's next due time, or 0.
  */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,
@@ -634,6 +635,11 @@ export function recordOf<const Fields extends LogRecord>(...fields: Fields): Fie
 export function workerOf(record: RunDue | RunTriggered | RunStarted | RunClaimed): number {
   if (record[0] === Kind.RUN_STARTED) return 0;
   return (record[0] === Kind.RUN_DUE ? record[6] : record[0] === Kind.RUN_TRIGGERED ? record[4] : record[3]) ?? 0;
+}
+
+/** Returns the size of a new record's payload or result, or 0 if it has none. No other field is binary. */
+export function payloadBytesOf(record: LogRecord): number {
+  return (record as readonly unknown[]).find((field): field is Uint8Array => field instanceof Uint8Array)?.length ?? 0;
 }
 
 /** Returns the attempt's fencing token. */

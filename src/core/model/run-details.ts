@@ -3,10 +3,10 @@
 import { truncateText } from "../../primitives/describe.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { maxInstantMs } from "../time/instant.ts";
+import { toPlainData } from "../values/plain-data.ts";
 import { isSecretName, redactedPlaceholder, redactText } from "../views/redact-text.ts";
 import type { LogLine, ProcessName, WaitReason } from "../views/views.ts";
 import { wellFormed } from "./logged-error.ts";
-import { checkPayload } from "./payload.ts";
 
 /** The reasons for a delayed start, worded to follow "waited for". The log stores their 1-based position, so only append to this list. */
 export const waitReasons: Readonly<Record<WaitReason, string>> = {
@@ -162,9 +162,9 @@ function sanitizeText(text: string): string {
 
 /** Parses a line's fields. Returns undefined unless `json` is an object within the size and depth limits. */
 function parseFields(json: string, maxChars = maxLineChars): LogLine["fields"] {
+  if (json.length > maxChars) return undefined;
   try {
-    const fields: unknown = json.length > maxChars ? undefined : JSON.parse(json);
-    checkPayload(fields, "fields");
+    const fields = toPlainData(JSON.parse(json), "fields", maxChars);
     return json.startsWith("{") && depthOf(fields) <= maxFieldsDepth ? (fields as LogLine["fields"]) : undefined;
   } catch {
     // Invalid JSON, or a `__proto__` key.

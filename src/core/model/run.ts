@@ -1,6 +1,7 @@
 /** A live run, from the record that creates it until it has an outcome. */
 
 import { formatInstant } from "../time/instant.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 import type { Failures } from "./failures.ts";
 import type { AttemptOutcome, RunOutcome, Termination } from "./outcome.ts";
 import { type CancelReason, Kind, type LoggedError, type LogRecord } from "./record.ts";
@@ -59,7 +60,7 @@ export interface Run {
   readonly dueAtMs: number;
   readonly missedCount: number;
   /** The run's own payload, from a manual trigger or pinned when a newer run superseded it. Null means the timer's. See `payloadOfRun`. */
-  payload: unknown;
+  payload: EncodedValue | null;
   state: RunState;
   /** The current or latest attempt number, or 0 before the first. */
   attempt: number;

@@ -2,7 +2,6 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
-import { copyPayload } from "../model/payload.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
 import { bytesPerMiB } from "./option-parser.ts";
@@ -55,7 +54,7 @@ export function createOptionsFormatter(): (
   return (definition, anchorMs, { payload, tags, group }) => {
     let options = cache.get(definition);
     if (options === undefined) {
-      options = copyPayload(scheduleOptionsOf(definition, anchorMs)) as ScheduleOptions;
+      options = frozenCopy(scheduleOptionsOf(definition, anchorMs)) as ScheduleOptions;
       cache.set(definition, options);
     }
     if (options.at === undefined && payload === undefined && tags.length === 0 && group === undefined) return options;
@@ -65,6 +64,15 @@ export function createOptionsFormatter(): (
       Object.assign({}, options, at, tagged, group !== undefined && { group }, payload !== undefined && { payload }),
     ) as ScheduleOptions;
   };
+}
+
+/** Options are shared between views, and parts of them belong to the state. */
+function frozenCopy(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return Object.freeze(value.map(frozenCopy));
+
+  const defined = Object.entries(value).filter(([, property]) => property !== undefined);
+  return Object.freeze(Object.fromEntries(defined.map(([name, property]) => [name, frozenCopy(property)])));
 }
 
 function scheduleOf({ schedule }: TimerDefinition, anchorMs: number): ScheduleOptions {

@@ -2,7 +2,8 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
-import { parseSchemaOption, type StandardSchema } from "../model/payload.ts";
+import { parseSchemaOption, type StandardSchema } from "../model/payload-schema.ts";
+
 import type { DurationInput } from "../time/duration.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";

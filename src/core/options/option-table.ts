@@ -140,7 +140,7 @@ export const policyOptions = {
     help: "who the work is for, such as a customer; groups take turns in their queue",
     isJobOption: true,
   },
-  payload: { type: json, help: "JSON to pass to each run, up to 256 KiB", isJobOption: true },
+  payload: { type: json, help: "JSON to pass to each run, up to 4 MiB", isJobOption: true },
   tags: {
     type: { kind: "list", label: "tag", maxLength: maxTagChars, maxItems: maxTags },
     help: "labels to search by, such as customer:4711",

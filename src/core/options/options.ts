@@ -16,11 +16,12 @@ import {
 import { ownDefinition } from "../model/definition-codec.ts";
 import { parseGroup } from "../model/group.ts";
 import { parseNewTimerId } from "../model/ids.ts";
-import { checkPayload } from "../model/payload.ts";
+import { encodePayload } from "../model/payload.ts";
 import { inheritRetry, type RetryPolicy } from "../model/retry.ts";
 import { parseTags } from "../model/tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 import {
   identityLabel,
   isPlainObject,
@@ -205,7 +206,7 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
    * environment variable.
    */
   readonly heartbeat?: string | undefined;
-  /** Plain data to pass to every run, up to 256 KiB and 28 levels deep. Lone surrogates are replaced with U+FFFD. */
+  /** Data to pass to every run: JSON values, dates, bigints, and buffers, up to 4 MiB. See docs/guide/payloads.md. */
   readonly payload?: (Payload & Storable<Payload>) | undefined;
 }
 
@@ -232,10 +233,7 @@ export interface ParsedScheduleOptions {
   readonly definition: TimerDefinition;
   /** The value of `at`, or undefined for other schedules. */
   readonly atMs: number | undefined;
-  /** The caller's own object, not a copy. Undefined if there's no payload. */
-  readonly payload: unknown;
-  /** The payload's size in msgpack bytes, or 0 if there's none. */
-  readonly payloadBytes: number;
+  readonly payload: EncodedValue | undefined;
   readonly tags?: readonly string[];
   readonly group?: string;
 }
@@ -255,8 +253,7 @@ const optionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
 /**
  * Parses the options of `schedule`. `compile` validates a cron schedule's expression and time zone.
  *
- * Throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_PAYLOAD_INVALID`, or whatever `compile` throws. The
- * payload is validated but not copied, so encode it before the caller can change it.
+ * Throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_PAYLOAD_INVALID`, or whatever `compile` throws.
  */
 export function parseScheduleOptions(
   id: unknown,
@@ -286,9 +283,8 @@ export function parseScheduleOptions(
   if (inheritedOptions !== 0) fields.inheritedOptions = inheritedOptions;
   // Every required field has a row with a default or a parser.
   const definition = fields as unknown as TimerDefinition;
-  const payload = raw.payload;
-  const payloadBytes = payload === undefined ? 0 : checkPayload(payload, labelFor("payload"));
-  const request = { id: timerId, definition, atMs, payload, payloadBytes };
+  const payload = encodePayload(raw.payload, labelFor("payload"));
+  const request = { id: timerId, definition, atMs, payload };
   if (raw.tags === undefined && raw.group === undefined) return request;
   return {
     ...request,

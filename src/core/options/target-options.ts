@@ -1,8 +1,7 @@
 /** The options that choose what a timer executes (`module`, `command`, `http`, or `task`), and the options that go with each. */
 
 import { utf8Length } from "../../primitives/bytes.ts";
-import { describe, quote, unsafeCharacterAt } from "../../primitives/describe.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import {
   encodeTarget,
   type HttpTarget,
@@ -12,7 +11,8 @@ import {
   type TargetSpec,
 } from "../model/definition.ts";
 import { tenantSeparator } from "../model/ids.ts";
-import { checkPayload, copyPayload } from "../model/payload.ts";
+import { copyValue, encodeValue } from "../values/encoded-value.ts";
+import { toJsonValue } from "../values/json.ts";
 import { isEnvReference } from "../views/redact.ts";
 import {
   bytesPerMiB,
@@ -222,7 +222,7 @@ export function parseTaskName(value: unknown, label: string): string {
 /** Each string has been checked individually, but together they must also fit in a log entry. */
 function checkSize(target: TargetSpec, kind: string): void {
   try {
-    checkPayload(encodeTarget(target), kind, maxTargetBytes);
+    encodeValue(encodeTarget(target), kind, maxTargetBytes);
   } catch {
     // At this point, only the size check can fail.
     throw optionError(
@@ -398,28 +398,11 @@ function parseHeaderValue(value: unknown, label: string): string {
   throw optionError(label, `Expected ${label} to be a single line of at most ${maxHeaderLength} Latin-1 characters`);
 }
 
-/** Returns a copy, since the caller may mutate the original. */
+const maxBodyBytes = 256 * 1024;
+
+/** Returns the JSON value to send. It's a copy, since the caller may mutate the original. */
 function parseBody(value: unknown, label: string): unknown {
-  checkPayload(value, label);
-  return jsonCopy(copyPayload(value), label);
-}
-
-/** Copies plain data the way JSON would represent it. It avoids `JSON.stringify`, which a `toJSON` method could subvert. */
-function jsonCopy(value: unknown, path: string): unknown {
-  if (value === null || typeof value === "string" || typeof value === "boolean") return value;
-  // JSON has no -0.
-  if (typeof value === "number") return value + 0;
-  if (typeof value !== "object" || value instanceof Uint8Array) throw notJsonError(value, path);
-  if (Array.isArray(value)) return value.map((element, index) => jsonCopy(element, `${path}[${index}]`));
-  const entries = Object.entries(value).filter(([, property]) => property !== undefined);
-  return Object.fromEntries(entries.map(([key, property]) => [key, jsonCopy(property, `${path}.${key}`)]));
-}
-
-function notJsonError(value: unknown, path: string): KronError {
-  return new KronError("KRON_PAYLOAD_INVALID", `Expected ${quote(path)} to be JSON data, got ${describe(value)}`, {
-    hint: "Convert bigints to strings, and bytes to base64",
-    details: { path },
-  });
+  return toJsonValue(copyValue(value, label, maxBodyBytes), "plain");
 }
 
 function parseSuccess(value: unknown, label: string): [number, number][] {

@@ -26,7 +26,7 @@ import { type PlanContext, planMissedOccurrences, planStaleDueTime } from "./sch
  *   Any later schedule also starts after the skipped occurrences.
  * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `anchorAndFirstDueMs`, and any due
  *   occurrences need `missedRecords` first. It also replaces the definition and payload. To keep them, pass
- *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
+ *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payloads.get(timerIndex) ?? null`.
  */
 export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
 
@@ -94,7 +94,9 @@ export function planPrioritize(priority: number): ChangePlan {
     if (before.priority === priority && !isInherited(before, policyOptions.priority)) return [];
     const definition = encodeDefinition(withOwnPriority(before, priority));
     const { timers } = state;
-    return [[Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, -1, timers.payload(timerIndex) ?? null]];
+    return [
+      [Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, -1, timers.payloads.get(timerIndex) ?? null],
+    ];
   };
 }
 

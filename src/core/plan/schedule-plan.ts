@@ -14,7 +14,6 @@ import type { RecurrenceOf } from "../checks/verify-timers.ts";
 import { defaultMisfire, oneShotMisfire, type TimerDefinition } from "../model/definition.ts";
 import { definitionKey, ownDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
-import { isEqualPayload } from "../model/payload.ts";
 import {
   JobIntent,
   Kind,
@@ -30,6 +29,7 @@ import {
 } from "../model/record.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import type { State } from "../state/state.ts";
+import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
 import { missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";
 import {
   firstDueMs,
@@ -49,7 +49,7 @@ export interface TimerRequest {
   readonly key: string;
   /** The value of `at`, or undefined for other schedules. */
   readonly atMs: number | undefined;
-  readonly payload: unknown;
+  readonly payload: EncodedValue | undefined;
   readonly tags?: readonly string[] | undefined;
   readonly group?: string | undefined;
   /** The caller's trace context. A one-time timer's run is linked to it. */
@@ -191,7 +191,12 @@ function planEdit(
   const isSameDefinition =
     state.definitions.keyOf(timers.definition.get(timerIndex)) === key || isSameExceptInherited(before, definition);
   const isSameAnchor = anchorMs === 0 || anchorMs === timers.anchorMs.get(timerIndex);
-  if (isSameDefinition && isSameAnchor && labels.length === 0 && isEqualPayload(timers.payload(timerIndex), payload)) {
+  if (
+    isSameDefinition &&
+    isSameAnchor &&
+    labels.length === 0 &&
+    isEqualValue(timers.payloads.get(timerIndex), request.payload)
+  ) {
     return undefined;
   }
   const timer = timers.reference(timerIndex);

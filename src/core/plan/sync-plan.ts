@@ -7,10 +7,10 @@
 import { stableHash } from "../../primitives/hash.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { definitionKey, encodeDefinition, ownDefinition } from "../model/definition-codec.ts";
-import { isEqualPayload } from "../model/payload.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
 import { isPlainObject } from "../options/option-parser.ts";
+import { isEqualData } from "../values/plain-data.ts";
 import { redactDefinition, redactedOptions } from "../views/redact.ts";
 import { isOneShot, isSameRecurrence } from "./recurrence.ts";
 
@@ -178,7 +178,7 @@ function isUpToDate(declared: DeclaredTimer, recorded: StoredTimer): boolean {
   if (keys[0] !== keys[1]) return false;
   if (declared.atMs !== undefined && declared.atMs !== recorded.anchorMs) return false;
   if (declared.group !== recorded.group) return false;
-  return isEqualPayload(declared.payload, recorded.payload) && isSameTags(declared.tags, recorded.tags);
+  return isEqualData(declared.payload, recorded.payload) && isSameTags(declared.tags, recorded.tags);
 }
 
 /** The options that differ between a stored timer and its declaration. Compares the real values, but reports redacted ones. */
@@ -194,7 +194,7 @@ export function optionChanges(recorded: StoredTimer, declared: DeclaredTimer): O
     declared.atMs ?? 0,
   );
   return [...new Set([...before.keys(), ...after.keys()])]
-    .filter((option) => !isEqualPayload(before.get(option), after.get(option)))
+    .filter((option) => !isEqualData(before.get(option), after.get(option)))
     .map((option) => ({ option, before: shownBefore.get(option), after: shownAfter.get(option) }));
 }
 

@@ -6,6 +6,8 @@
  */
 
 import type { AttemptRecord, Run } from "../model/run.ts";
+import { isDate } from "../values/built-ins.ts";
+import { toStoredField } from "../values/format-1.ts";
 import { adminListsOf } from "./admin-lists.ts";
 import { untrustedClockFields } from "./clock-history.ts";
 import type { State } from "./state.ts";
@@ -60,7 +62,7 @@ function hashTimers(hasher: Hasher, state: State): void {
     hasher.text(id);
     for (const number of timers.numbers(timerIndex)) hasher.number(number);
     hasher.value(timers.retryNumbers(timerIndex));
-    hasher.value(timers.payload(timerIndex));
+    hasher.value(toStoredField(timers.payloads.peek(timerIndex) ?? null, state.format));
     hasher.value(timers.lastErrors.get(timerIndex));
     if (timers.runCounts.has(timerIndex)) hasher.value(timers.runCounts.get(timerIndex));
     if (timers.traceparents.has(timerIndex)) hasher.value(timers.traceparents.get(timerIndex));
@@ -73,7 +75,7 @@ function hashTimers(hasher: Hasher, state: State): void {
 function hashRuns(hasher: Hasher, state: State): void {
   const runs = [...state.runs.values()].sort((a, b) => a.id - b.id);
   hasher.number(runs.length);
-  for (const run of runs) hashRun(hasher, run);
+  for (const run of runs) hashRun(hasher, run, state.format);
 }
 
 function hashWorkersAndRequests(hasher: Hasher, { workers, requests, queueStarts, pauses }: State): void {
@@ -83,7 +85,7 @@ function hashWorkersAndRequests(hasher: Hasher, { workers, requests, queueStarts
   for (const [queueKey, { withinMs, timesMs }] of queueStarts.entries()) hasher.value([queueKey, withinMs, timesMs]);
 }
 
-function hashRun(hasher: Hasher, run: Run): void {
+function hashRun(hasher: Hasher, run: Run, format: number): void {
   hasher.text(run.state);
   for (const number of [run.id, run.timerIndex, run.timer, run.isManual ? 1 : 0, run.scheduledAtMs, run.dueAtMs]) {
     hasher.number(number);
@@ -91,7 +93,8 @@ function hashRun(hasher: Hasher, run: Run): void {
   for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) hasher.number(number);
   hasher.number(run.worker);
   hasher.number(run.interruptions);
-  hasher.value([run.payload, run.process, run.waitedFor, run.metadata, run.isSnoozed, run.cancellation]);
+  const payload = toStoredField(run.payload, format);
+  hasher.value([payload, run.process, run.waitedFor, run.metadata, run.isSnoozed, run.cancellation]);
   hashFailures(hasher, run.failures?.list());
 }
 
@@ -164,12 +167,12 @@ class Hasher {
     if (value instanceof Uint8Array) {
       this.#word(Tag.BYTES);
       this.#word(value.length);
-      for (const byte of value) this.#word(byte);
+      for (let i = 0; i < value.length; i++) this.#word(value[i] as number);
     } else if (Array.isArray(value)) {
       this.#word(Tag.ARRAY);
       this.#word(value.length);
       for (const element of value as unknown[]) this.value(element);
-    } else if (Object.prototype.toString.call(value) === "[object Date]") {
+    } else if (isDate(value)) {
       this.#word(Tag.DATE);
       this.number(Number(value));
     } else {

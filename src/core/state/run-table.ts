@@ -1,7 +1,6 @@
 /** The live runs, and the memory that they take. */
 
 import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
-import { loggedPayloadBytes } from "../model/payload.ts";
 import type { Run } from "../model/run.ts";
 import { charsOf } from "../model/run-details.ts";
 import { floatColumn } from "./column.ts";
@@ -78,7 +77,7 @@ export class RunTable {
   }
 
   #count({ payload, failures, metadata }: Run, sign: 1 | -1): void {
-    const payloadBytes = loggedPayloadBytes(payload);
+    const payloadBytes = payload?.length ?? 0;
     const failureBytes = failures === null ? 0 : retryBytes + failures.bytes;
     const lines = metadata?.log?.lines;
     const logBytes = lines === undefined ? 0 : lines.length * logLineBytes + charsOf(lines);

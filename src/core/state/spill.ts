@@ -14,9 +14,6 @@ export interface Spill {
   readonly failure: KronError | undefined;
   /** Called in a microtask after `failure` is set. */
   onFailed: (error: KronError) => void;
-  /** Converts a payload to msgpack, which is valid until the next call, and back. */
-  encode(payload: unknown): Uint8Array;
-  decode(bytes: Uint8Array): unknown;
   /** Returns a handle to a copy of `bytes`, or undefined if the caller has to keep them. Never throws, because `apply` can't fail. */
   write(bytes: Uint8Array): number | undefined;
   /** Returns a view that's valid until the next read. Throws `failure`, or `KRON_STOPPED` after `close`. */

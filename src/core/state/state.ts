@@ -4,7 +4,6 @@ import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
-import { loggedPayloadBytes } from "../model/payload.ts";
 import type { Run } from "../model/run.ts";
 import { charsOf } from "../model/run-details.ts";
 import { maxQueueLimit } from "../policy/queue.ts";
@@ -134,8 +133,7 @@ export class State {
 
   /** Returns the size of the payload that a run gets, or else the timer's next run, without reading it. */
   payloadBytesOf(timerIndex: number, run?: Run): number {
-    const hasOwn = run !== undefined && run.payload !== null;
-    return hasOwn ? loggedPayloadBytes(run.payload) : this.timers.payloads.bytesOf(timerIndex);
+    return run?.payload?.length ?? this.timers.payloads.bytesOf(timerIndex);
   }
 
   /** Estimates how much cancelling a timer would copy into the history. */

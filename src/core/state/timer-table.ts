@@ -13,6 +13,7 @@ import { type Tenant, tenantSeparator } from "../model/ids.ts";
 import type { LoggedError } from "../model/record.ts";
 import { noTags } from "../model/tags.ts";
 import { hourMs } from "../time/units.ts";
+import { decodeValue, encodeTrusted } from "../values/encoded-value.ts";
 import type { Span } from "./clock-history.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { GroupTable } from "./group-table.ts";
@@ -214,18 +215,18 @@ export class TimerTable {
     return toMs === 0 ? undefined : { fromMs: this.aheadFromMs.get(timerIndex), toMs };
   }
 
-  /** Returns the payload, or undefined if there's none. To check without decoding it, call `payloads.has`. */
+  /** Decodes a copy of the payload, or returns undefined if there's none. Use `payloads` unless you need the value itself. */
   payload(timerIndex: number): unknown {
-    return this.payloads.get(timerIndex);
+    return decodeValue(this.payloads.get(timerIndex));
   }
 
   /** Returns the timer's own tags. `State.tagsOf` also includes its task's. */
   ownTags(timerIndex: number): readonly string[] {
-    return (this.tags.get(timerIndex) as readonly string[] | undefined) ?? noTags;
+    return (decodeValue(this.tags.get(timerIndex)) as readonly string[] | undefined) ?? noTags;
   }
 
   setTags(timerIndex: number, tags: readonly string[]): void {
-    this.tags.set(timerIndex, tags.length === 0 ? undefined : tags);
+    this.tags.set(timerIndex, tags.length === 0 ? null : encodeTrusted(tags));
   }
 
   setTraceparent(timerIndex: number, traceparent: string | undefined): void {

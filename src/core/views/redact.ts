@@ -6,7 +6,6 @@
  */
 
 import type { CommandTarget, HttpTarget, TargetSpec, TimerDefinition } from "../model/definition.ts";
-import { copyPayload } from "../model/payload.ts";
 import { isPlainObject, optionError } from "../options/option-parser.ts";
 import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
 
@@ -113,7 +112,7 @@ function redactWebhooks(value: unknown): unknown {
 /** `option` is the option that holds `text`. `index` is set for a command's arguments. */
 type MapString = (text: string, option: string, index?: number) => string;
 
-/** Returns a frozen copy of `target`, with `map` applied to each string that can hold a secret. */
+/** Returns a copy of `target`, with `map` applied to each string that can hold a secret. */
 function mapStrings(target: TargetSpec, map: MapString): TargetSpec {
   if (target.kind === "command") return mapCommand(target, map);
   return target.kind === "http" ? mapRequest(target, map) : target;
@@ -134,7 +133,7 @@ function mapRequest(target: HttpTarget, map: MapString): HttpTarget {
     ...target,
     url: map(url, "http.url"),
     headers: headers.map(([name, text]) => Object.freeze([name, map(text, `http.headers.${name}`)] as const)),
-    body: copyPayload(body),
+    body: body === undefined ? undefined : JSON.parse(JSON.stringify(body)),
     success: success.map(([from, to]) => [from, to] as const),
   });
 }

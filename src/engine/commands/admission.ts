@@ -11,8 +11,7 @@
 
 import { backlogAdvice, describeBacklog } from "../../core/health/describe-backlog.ts";
 import type { BacklogResource, BacklogUsage } from "../../core/health/health.ts";
-import { loggedPayloadBytes } from "../../core/model/payload.ts";
-import { Kind, type LogRecord, timerOf } from "../../core/model/record.ts";
+import { Kind, type LogRecord, payloadBytesOf, timerOf } from "../../core/model/record.ts";
 import { baseRunBytes } from "../../core/state/run-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -160,14 +159,6 @@ export class Admission {
       disk: copiesOnDisk * (timerCount * storedTimerBytes + labelBytes + payloadBytes + runBytes),
     };
   }
-}
-
-/** Returns the size of the payload that a change carries, or 0 if it has none. */
-export function payloadBytesOf(record: LogRecord): number {
-  const { 5: defined } = record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED ? record : [];
-  const { 3: triggered } = record[0] === Kind.RUN_TRIGGERED ? record : [];
-  const { 2: reopened } = record[0] === Kind.RUN_REOPENED ? record : [];
-  return loggedPayloadBytes(defined ?? triggered ?? reopened);
 }
 
 /** Whether a change was rejected for being larger than `maxBacklog` on its own, so that waiting won't help. */

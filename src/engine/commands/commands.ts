@@ -11,6 +11,7 @@ import {
   Kind,
   type LogRecord,
   nextAtMsOf,
+  payloadBytesOf,
   previousTimer,
   type RunTriggered,
   timerOf,
@@ -28,10 +29,11 @@ import {
 import { declaredTimeOf, type PlanContext, planSchedule, type SchedulePlan } from "../../core/plan/schedule-plan.ts";
 import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
-import { type Growth, payloadBytesOf } from "./admission.ts";
+import type { Growth } from "./admission.ts";
 import { findTimer, isEvicted } from "./find-timer.ts";
 import type { KeyedMutex } from "./keyed-mutex.ts";
 import {
@@ -85,8 +87,7 @@ interface ScheduleCall {
 /** The arguments of `trigger`. */
 interface TriggerCall {
   readonly id: string;
-  readonly payload: unknown;
-  readonly payloadBytes: number;
+  readonly payload: EncodedValue | undefined;
   readonly requestId: string | undefined;
   readonly by: string | undefined;
   readonly traceparent: string | undefined;
@@ -398,8 +399,7 @@ export class Commands {
    */
   async trigger(
     id: string,
-    payload: unknown,
-    payloadBytes: number,
+    payload: EncodedValue | undefined,
     requestId?: string,
     by?: string,
     traceparent?: string,
@@ -407,7 +407,7 @@ export class Commands {
   ): Promise<TriggerResult> {
     const originalRun = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
     if (originalRun !== undefined) return this.#triggerResult(id, originalRun);
-    const call: TriggerCall = { id, payload, payloadBytes, requestId, by, traceparent, allowed };
+    const call: TriggerCall = { id, payload, requestId, by, traceparent, allowed };
     const { data } = this.#engine;
     const timerIndex = this.#timers.indexOf(id);
     const isRecurring = timerIndex !== undefined && !data.isJob(timerIndex);
@@ -579,7 +579,7 @@ export class Commands {
   }
 
   /** Returns a plan that triggers a run without starting it in the same entry. The plan throws the same errors as `trigger`. */
-  planTrigger(payload: unknown, by?: string, traceparent?: string): ChangePlan {
+  planTrigger(payload: EncodedValue | undefined, by?: string, traceparent?: string): ChangePlan {
     return (context, timerIndex) => {
       const { state } = context;
       const record = triggerRecord(this.#timers.reference(timerIndex), payload, undefined, by, traceparent);
@@ -653,7 +653,7 @@ export class Commands {
 /** If `worker` is set, it starts the first attempt immediately. Otherwise the run waits. */
 function triggerRecord(
   timer: number,
-  payload: unknown,
+  payload: EncodedValue | undefined,
   worker: number | undefined,
   by: string | undefined,
   traceparent?: string,

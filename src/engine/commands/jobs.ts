@@ -7,7 +7,7 @@ import { definitionKey, encodeDefinition } from "../../core/model/definition-cod
 import { parseGroup } from "../../core/model/group.ts";
 import { parseNewTimerId, tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { checkPayload, toLoggedPayload } from "../../core/model/payload.ts";
+import { encodePayload } from "../../core/model/payload.ts";
 import { atomicBatch, Kind, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
@@ -54,14 +54,12 @@ export function parseJobRegistration(
   }
   const { definition, key } = cached;
   const timerId = parseNewTimerId(id);
-  const payloadBytes = payload === undefined ? 0 : checkPayload(payload, "payload");
   return {
     id: timerId,
     definition,
     key,
     atMs: undefined,
-    payload: toLoggedPayload(payload),
-    payloadBytes,
+    payload: encodePayload(payload),
     tags: tags === undefined ? undefined : parseTags(tags),
     group: group === undefined ? undefined : parseGroup(group),
     requestedAtMs: nowMs,

@@ -3,7 +3,6 @@
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey } from "../../core/model/definition-codec.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { toLoggedPayload } from "../../core/model/payload.ts";
 import { isPlainObject, optionError, parseBoolean } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
@@ -20,8 +19,6 @@ import type { Recurrences } from "../scheduling/recurrences.ts";
 
 /** A parsed and validated `schedule` call. */
 export interface Registration extends TimerRequest {
-  /** The payload's encoded size. */
-  readonly payloadBytes: number;
   /** Deduplicates a call that may be resent because its response was lost. */
   readonly requestId?: string | undefined;
   /** Whether this came from an outbox row, which may only change jobs. See `checkOutboxRowChange`. */
@@ -59,7 +56,7 @@ export function checkOutboxRowChange(
   });
 }
 
-/** Parses `id` and `options`, and copies the payload. Throws the same errors as `parseScheduleOptions`. */
+/** Parses `id` and `options`, and encodes the payload. Throws the same errors as `parseScheduleOptions`. */
 export function parseRegistration(
   id: unknown,
   options: unknown,
@@ -73,7 +70,7 @@ export function parseRegistration(
     // The ID has been validated by now.
     recurrences.compile(id as string, schedule),
   );
-  const { definition, atMs, payload, payloadBytes, tags, group } = request;
+  const { definition, atMs, payload, tags, group } = request;
   rejectRedacted(
     definition.target,
     "Timers are displayed with their secrets redacted. Pass the target with the real values",
@@ -85,8 +82,7 @@ export function parseRegistration(
     definition,
     key: definitionKey(definition),
     atMs,
-    payload: toLoggedPayload(payload),
-    payloadBytes,
+    payload,
     tags,
     group,
     requestedAtMs,
@@ -179,6 +175,6 @@ export function estimateRecordBytes(registration: Registration): number {
 }
 
 /** Returns the size of a registration's payload, ID, tags, and group. */
-export function dataBytesOf({ id, payloadBytes, tags, group = "" }: Registration): number {
-  return payloadBytes + utf8Length(id) + utf8Length(tags?.join() ?? "") + utf8Length(group);
+export function dataBytesOf({ id, payload, tags, group = "" }: Registration): number {
+  return (payload?.length ?? 0) + utf8Length(id) + utf8Length(tags?.join() ?? "") + utf8Length(group);
 }

@@ -8,6 +8,7 @@ import { Kind, type LogRecord } from "../../core/model/record.ts";
 import { formatRunId, isBackingOff, keyRunOf, parseRunId, type Run } from "../../core/model/run.ts";
 import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
 import { isPrivilegeChange } from "../../core/policy/privileges.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { didYouMeanRun } from "../../primitives/suggest.ts";
 import type { Engine } from "../engine.ts";
@@ -39,7 +40,7 @@ export interface RetryResult {
 
 /** A dead run's own payload, and the task that it was for, if any. */
 interface OwnPayload {
-  readonly payload: unknown;
+  readonly payload: EncodedValue;
   readonly task: string | undefined;
 }
 

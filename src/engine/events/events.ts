@@ -2,14 +2,13 @@
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
+import { copyDetails } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
-import { copyPayload, fromLoggedPayload } from "../../core/model/payload.ts";
 import {
   durationUsOf,
   type Entry,
   Kind,
   kindName,
-  type LoggedDetails,
   type LoggedError,
   type LogRecord,
   type RecordOf,
@@ -21,6 +20,8 @@ import { formatQueueLimits, type QueueLimitOptions } from "../../core/options/qu
 import { noLimits } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
+import { decodeValue } from "../../core/values/encoded-value.ts";
+import { fromStoredField } from "../../core/values/format-1.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import type { TypesOf } from "./event-types.ts";
@@ -408,8 +409,9 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     case Kind.RUN_SUCCEEDED: {
       const event = runEvent(state, atMs, run, "RUN_SUCCEEDED", run.attempt);
       event.durationMs = durationUsOf(record) / 1_000;
-      const { 5: result } = record;
-      if (result !== null) event.result = fromLoggedPayload(result);
+      const { 5: stored } = record;
+      const result = fromStoredField(stored, state.format);
+      if (result !== null) event.result = decodeValue(result);
       sink.emit("run", event);
       break;
     }
@@ -474,7 +476,7 @@ export function errorInfo(error: LoggedError): ErrorInfo {
     message,
     ...(stack !== null && { stack }),
     ...(code !== null && { code }),
-    ...(details !== undefined && { details: copyPayload(details) as LoggedDetails }),
+    ...(details !== undefined && { details: copyDetails(details) }),
   };
 }
 

@@ -10,7 +10,7 @@
  *                [PING]                                    reply with PONG once all earlier attempts have started
  *                [CONFIRMED]                               the response to CONFIRM
  *
- * app → engine   [SUCCEEDED, run, token, durationUs, result?, note?]
+ * app → engine   [SUCCEEDED, run, token, durationUs, null?, note?, result?]
  *                [FAILED, run, token, durationUs, error, reason, isLost, termination]     reason: why it was aborted, or null
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a slot
  *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it no longer is
@@ -29,12 +29,13 @@
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { isLoggedDetails } from "../../core/model/logged-error.ts";
 import { isTermination } from "../../core/model/outcome.ts";
-import { toStoredResult } from "../../core/model/payload.ts";
+import { encodeResult, maxResultBytes, type StoredResult } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, idempotencyKeyOf } from "../../core/model/run.ts";
 import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
+import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { KronError, messageOf } from "../../primitives/errors.ts";
 import type { StoppableSpec } from "./attempt.ts";
 import type { AbortReason, ResultReport } from "./result-recorder.ts";
 import { parseTraceparent } from "./tracing.ts";
@@ -116,7 +117,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly timeoutMs: number;
   readonly graceMs: number;
   readonly wouldOverlap: boolean;
-  readonly payload: unknown;
+  readonly payload: EncodedValue | undefined;
   readonly traceparent: string | undefined;
   readonly priority: number;
   readonly group: string | undefined;
@@ -139,7 +140,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.timeoutMs = parseIntegerField(message[12]);
     this.graceMs = parseIntegerField(message[13]);
     this.wouldOverlap = message[14] === true;
-    this.payload = message[15] ?? undefined;
+    this.payload = parsePayloadField(message[15]);
     this.traceparent = parseTraceparent(message[16]);
     this.priority = Number(message[17]) | 0;
     this.group = parseOptionalStringField(message[18]);
@@ -156,33 +157,51 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   }
 }
 
-/** Encodes an attempt's result. The handler's return value is copied. */
+/** Encodes an attempt's result. */
 export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report: ResultReport): Message {
   const { durationUs } = report;
   if (report.kind !== "succeeded") {
     const { error, abortReason = null, kind, termination = null } = report;
     return [FromApp.FAILED, runNumber, fencingToken, durationUs, error, abortReason, kind === "lost", termination];
   }
-  const stored = report.note === undefined ? toStoredResult(report.result) : { note: report.note };
-  if (stored === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs];
-  const fields = "note" in stored ? [null, stored.note] : [stored.value];
-  return [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs, ...fields];
+
+  const succeeded = [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs];
+  if (report.note !== undefined) return [...succeeded, null, report.note];
+  return report.result === undefined ? succeeded : [...succeeded, null, null, report.result];
 }
 
 /** The inverse of `resultMessage`. Throws `KRON_IPC_PROTOCOL`. */
 export function parseResultMessage(message: Message): ResultReport {
   const { 0: kind, 3: rawDurationUs } = message;
   const durationUs = parseIntegerField(rawDurationUs);
-  if (kind === FromApp.SUCCEEDED) {
-    const { 4: result, 5: note } = message;
-    return { kind: "succeeded", durationUs, result, note: parseOptionalStringField(note) };
-  }
+  if (kind === FromApp.SUCCEEDED) return { kind: "succeeded", durationUs, ...parseResultFields(message) };
+
   const { 4: rawError, 5: rawAbortReason, 6: isLost, 7: rawTermination = null } = message;
   const error = parseErrorField(rawError);
   const abortReason = rawAbortReason === null ? undefined : parseAbortReason(rawAbortReason);
   const termination = parseOptionalStringField(rawTermination);
   if (termination !== undefined && !isTermination(termination)) throw malformedMessageError("a termination method");
   return { kind: isLost === true ? "lost" : "failed", durationUs, error, abortReason, termination };
+}
+
+/** Version 0.1 sent results inline, and may have left some in a spool file. */
+function parseResultFields({ 4: inline, 5: rawNote, 6: encoded }: Message): StoredResult {
+  const note = parseOptionalStringField(rawNote);
+  if (note !== undefined) return { result: undefined, note };
+  if (encoded === undefined) return encodeResult(inline);
+
+  try {
+    return { result: parseEncodedValue(encoded, "result", maxResultBytes) };
+  } catch (error) {
+    return { result: undefined, note: messageOf(error) };
+  }
+}
+
+/** The engine validated the payload when it was enqueued. */
+function parsePayloadField(value: unknown): EncodedValue | undefined {
+  if (value === null) return undefined;
+  if (value instanceof Uint8Array) return value as EncodedValue;
+  throw malformedMessageError("an encoded payload");
 }
 
 /** Parses a non-negative integer. Like the other parsers here, it throws `KRON_IPC_PROTOCOL`. */

@@ -19,6 +19,7 @@ import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, type Run } fro
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Logger, Runner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { StallAllowance } from "../../primitives/event-loop-stall.ts";
@@ -372,7 +373,7 @@ export class RunAttemptSpec implements StoppableSpec {
   readonly run: Run;
   readonly definition: TimerDefinition;
   span: AttemptSpan | undefined;
-  readonly #timerPayload: unknown;
+  readonly #payload: EncodedValue | undefined;
   readonly #notificationContext: NotificationContext;
 
   constructor(state: State, run: Run, startedAtMs: number, notificationContext: NotificationContext) {
@@ -387,7 +388,7 @@ export class RunAttemptSpec implements StoppableSpec {
     this.maxAttempts = attemptLimitOf(run, this.definition.retry);
     this.startedAtMs = startedAtMs;
     this.group = state.timers.groups.get(run.timerIndex);
-    this.#timerPayload = state.timers.payload(run.timerIndex);
+    this.#payload = payloadOfRun(state, run);
   }
 
   get timerIndex(): number {
@@ -440,11 +441,8 @@ export class RunAttemptSpec implements StoppableSpec {
     return !isOneShot(definition) || this.attempt < this.maxAttempts;
   }
 
-  get payload(): unknown {
-    return payloadOfRun(
-      this.run.payload,
-      payloadToSend(this.definition, this.#timerPayload, this.#notificationContext),
-    );
+  get payload(): EncodedValue | undefined {
+    return payloadToSend(this, this.#payload, this.#notificationContext);
   }
 
   get notification(): NotificationFormat | undefined {

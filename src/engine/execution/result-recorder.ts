@@ -3,7 +3,7 @@
 import { errorPattern } from "../../core/apply/error-pattern.ts";
 import { maxDetailsBytes } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
-import { toLoggedPayload, toStoredResult } from "../../core/model/payload.ts";
+import type { StoredResult } from "../../core/model/payload.ts";
 import {
   type CancelReason,
   Kind,
@@ -21,10 +21,10 @@ import {
   retryDelayMs,
   snoozeMsOf,
 } from "../../core/model/retry.ts";
-import { attemptLimitOf, type Run } from "../../core/model/run.ts";
+import { attemptLimitOf, formatRunId, type Run } from "../../core/model/run.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
-import type { Clock } from "../../ports.ts";
+import type { Clock, Logger } from "../../ports.ts";
 import type { Admission } from "../commands/admission.ts";
 import type { RunOutput } from "./run-output.ts";
 
@@ -33,13 +33,7 @@ export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
 
 /** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
 export type ResultReport =
-  /** `note` explains why a returned value was discarded. */
-  | {
-      readonly kind: "succeeded";
-      readonly durationUs: number;
-      readonly result: unknown;
-      readonly note: string | undefined;
-    }
+  | ({ readonly kind: "succeeded"; readonly durationUs: number } & StoredResult)
   | {
       readonly kind: "failed" | "lost";
       readonly durationUs: number;
@@ -72,8 +66,10 @@ export class ResultRecorder {
   readonly #clock: Clock;
   readonly #output: RunOutput;
   readonly #admission: Admission;
+  readonly #logger: Logger;
 
-  constructor(state: State, clock: Clock, output: RunOutput, admission: Admission) {
+  constructor(state: State, clock: Clock, output: RunOutput, admission: Admission, logger: Logger) {
+    this.#logger = logger;
     this.#admission = admission;
     this.#output = output;
     this.#state = state;
@@ -87,7 +83,7 @@ export class ResultRecorder {
     report: ResultReport,
     lostKind: LostKind = Kind.RUN_LOST,
   ): { record: LogRecord; estimatedBytes: number } {
-    if (report.kind === "succeeded") return this.#success(run, token, report.durationUs, report.result, report.note);
+    if (report.kind === "succeeded") return this.#success(run, token, report.durationUs, report);
     const { durationUs, error, termination, abortReason, isFinal } = report;
     if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
       return { record: this.#cancellation(run, abortReason, termination), estimatedBytes: 64 };
@@ -111,22 +107,33 @@ export class ResultRecorder {
     return { record, estimatedBytes: estimateFailureBytes(record) };
   }
 
-  /** Returns the record and its approximate size. `runnerNote` explains why the runner discarded the returned value. */
+  /** Returns the record and its approximate size. */
   #success(
     run: Run,
     token: number,
     durationUs: number,
-    result: unknown,
-    runnerNote?: string,
+    { result, note }: StoredResult,
   ): { record: RunSucceeded; estimatedBytes: number } {
     this.#output.write(run);
-    const stored = runnerNote === undefined ? toStoredResult(result) : { note: runnerNote };
-    const note = stored !== undefined && "note" in stored ? stored.note : null;
-    const hasValue = stored !== undefined && "value" in stored;
-    const value = hasValue ? (stored.value ?? toLoggedPayload(null)) : null;
+    if (note !== undefined) {
+      const timerId = this.#state.timers.idOf(run.timerIndex);
+      this.#logger.warn(
+        { timerId, runId: formatRunId(run.id), reason: note },
+        "The run succeeded, but its result can't be stored",
+      );
+    }
+
     return {
-      record: [Kind.RUN_SUCCEEDED, run.id, token, durationUs, this.#nextFixedDelayAtMs(run), value, note],
-      estimatedBytes: 64 + (hasValue ? stored.bytes : (note?.length ?? 0)),
+      record: [
+        Kind.RUN_SUCCEEDED,
+        run.id,
+        token,
+        durationUs,
+        this.#nextFixedDelayAtMs(run),
+        result ?? null,
+        note ?? null,
+      ],
+      estimatedBytes: 64 + ((result ?? note)?.length ?? 0),
     };
   }
 

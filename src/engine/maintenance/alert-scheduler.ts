@@ -7,11 +7,11 @@ import type { Applied } from "../../core/apply/applied.ts";
 import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/apply-alerts.ts";
 import { decodeDefinition } from "../../core/model/definition-codec.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
-import { isEqualPayload } from "../../core/model/payload.ts";
 import { type Entry, Kind, type LogRecord, type NotifyRule, startsAttempt } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { DueQueue } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
+import { isEqualData } from "../../core/values/plain-data.ts";
 import type { Clock, Heartbeat, Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
@@ -47,7 +47,7 @@ const maxLoggedTimers = 10;
 
 /** Replaces a source's rules, unless they're unchanged. */
 export function declareRules(logWriter: LogWriter, source: RuleSource, rules: readonly NotifyRule[]): void {
-  if (!isEqualPayload(logWriter.state.alerts.rulesOf(source), rules))
+  if (!isEqualData(logWriter.state.alerts.rulesOf(source), rules))
     logWriter.propose([Kind.RULES_DECLARED, source, rules]);
 }
 
@@ -74,7 +74,7 @@ export class AlertScheduler {
     // Rules that this process is about to replace are checked once their record is applied.
     const { notify } = deps;
     const isCurrent =
-      notify?.rules === undefined || isEqualPayload(this.#state.alerts.rulesOf(notify.source), notify.rules);
+      notify?.rules === undefined || isEqualData(this.#state.alerts.rulesOf(notify.source), notify.rules);
     if (isCurrent) this.#checkVariables();
   }
 

@@ -6,6 +6,7 @@
 
 import { restoreTimer } from "../../core/apply/apply-eviction.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
+import { maxFormat } from "../../core/model/format.ts";
 import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../../core/model/history.ts";
 import type { FinishedState, RunOutcome } from "../../core/model/outcome.ts";
 import { Kind, type TimerRestored } from "../../core/model/record.ts";
@@ -94,7 +95,11 @@ const sources = new WeakMap<TimerRow, EvictedTimer>();
 export function createEvictedViewer(maxPayloadBytes?: number): (evicted: EvictedTimer) => TimerRow {
   let state: State | undefined;
   return (evicted) => {
-    if (state === undefined || state.timers.size === maxScratchTimers) state = new State();
+    if (state === undefined || state.timers.size === maxScratchTimers) {
+      state = new State();
+      state.format = maxFormat;
+    }
+
     const timerIndex = restoreTimer(state, evicted.record, evicted.tombstone);
     const row = createTimerViewer(state, maxPayloadBytes)(timerIndex, undefined);
     state.timers.payloads.set(timerIndex, null);

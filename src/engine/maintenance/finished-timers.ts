@@ -7,8 +7,7 @@
 import type { Applied } from "../../core/apply/applied.ts";
 import type { HistorySource } from "../../core/model/history.ts";
 import { finishedStateOf } from "../../core/model/outcome.ts";
-import { loggedPayloadBytes } from "../../core/model/payload.ts";
-import { Kind } from "../../core/model/record.ts";
+import { Kind, payloadBytesOf } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { declaredTimeOf } from "../../core/plan/schedule-plan.ts";
 import type { State } from "../../core/state/state.ts";
@@ -218,8 +217,7 @@ export class FinishedTimers {
     const record = ((viewed && sourceOfView(viewed)) ?? (await this.#read(id)))?.record;
     if (record === undefined) return this.#state.timers.indexOf(id) !== undefined;
     this.#deps.requireWritable();
-    const { 4: payload } = record;
-    const outcome = await this.#logWriter.submit(record, restoreRecordBytes + loggedPayloadBytes(payload));
+    const outcome = await this.#logWriter.submit(record, restoreRecordBytes + payloadBytesOf(record));
     if (outcome.kind !== "rejected") return true;
     // A concurrent call restored it first.
     if (outcome.code === "KRON_CONFLICT") return this.restore(id) ?? true;

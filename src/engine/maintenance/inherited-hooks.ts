@@ -7,7 +7,6 @@
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
-import { loggedPayloadBytes } from "../../core/model/payload.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
@@ -84,8 +83,8 @@ function* timersWithHeartbeats(state: State): Generator<number> {
 
 function heartbeatRemoval(state: State, timerIndex: number): readonly [record: LogRecord, estimatedBytes: number] {
   const { heartbeat: _, ...definition } = state.definitionOf(timerIndex);
-  const payload = state.timers.payload(timerIndex);
-  const estimatedBytes = 256 + loggedPayloadBytes(payload) + 3 * definitionKey(definition).length;
+  const payload = state.timers.payloads.get(timerIndex) ?? null;
+  const estimatedBytes = 256 + (payload?.length ?? 0) + 3 * definitionKey(definition).length;
   return [
     [Kind.TIMER_UPDATED, state.timers.reference(timerIndex), encodeDefinition(definition), 0, -1, payload],
     estimatedBytes,

@@ -3,12 +3,18 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
-import { Kind, type LogRecord, previousTimer, recordOf, type TimerCreated } from "../../core/model/record.ts";
+import {
+  Kind,
+  type LogRecord,
+  payloadBytesOf,
+  previousTimer,
+  recordOf,
+  type TimerCreated,
+} from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
 import type { State } from "../../core/state/state.ts";
 import { assert } from "../../primitives/assert.ts";
-import { payloadBytesOf } from "../commands/admission.ts";
 import type { App } from "../execution/apps.ts";
 import type { Job } from "./job-table.ts";
 import type { Lane, QueueState } from "./lanes.ts";

@@ -3,37 +3,16 @@
  * an entry that recovery would reject.
  */
 
-// The main "msgpackr" entry point also loads streams and a native addon for long strings, which triples the import time.
-import { Packr, RESET_BUFFER_MODE, REUSE_BUFFER_MODE } from "msgpackr/pack";
-import { Unpackr } from "msgpackr/unpack";
 import type { Entry } from "../../core/model/record.ts";
 import { isNonNegativeInteger, isPlainObject } from "../../core/options/option-parser.ts";
+import { pack, type ReusedBuffer, unpack } from "../../core/values/msgpack.ts";
+import { hasByteOrderMark, type ScanFault, scanMsgpack } from "../../core/values/msgpack-scan.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { maxBodyBytes } from "./frame.ts";
-import { hasByteOrderMark, type ScanFault, scanMsgpack } from "./msgpack-scan.ts";
-
-// Use plain, minimal-size maps and no custom extensions. Decoded buffers are copied, because the read window gets reused.
-const packOptions = {
-  useRecords: false,
-  variableMapSize: true,
-  moreTypes: false,
-  // Otherwise msgpackr calls the `toJSON` property of any object that has its own `constructor` property, even if both are just data.
-  useToJSON: false,
-};
-const packr = new Packr({ ...packOptions, encodeUndefinedAsNil: true });
-const undefinedPackr = new Packr({ ...packOptions, encodeUndefinedAsNil: false });
-const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, copyBuffers: true });
-const packMode = REUSE_BUFFER_MODE | RESET_BUFFER_MODE;
 
 /** A range within a reused buffer. Copy it before packing anything else. */
 export interface PackedBytes {
   readonly bytes: Uint8Array;
-  readonly start: number;
-  readonly end: number;
-}
-
-/** msgpackr returns its internal buffer, with the range attached as properties. */
-interface ReusedBuffer extends Uint8Array {
   readonly start: number;
   readonly end: number;
 }
@@ -59,7 +38,7 @@ export function packValue(value: unknown, allowUndefined = false, maxBytes = max
 function packAndScan(value: unknown, allowUndefined: boolean, maxBytes: number): ScanFault | undefined {
   let buffer: ReusedBuffer;
   try {
-    buffer = (allowUndefined ? undefinedPackr : packr).pack(value, packMode) as unknown as ReusedBuffer;
+    buffer = pack(value, allowUndefined);
   } catch (cause) {
     throw new KronError("KRON_PAYLOAD_INVALID", "Cannot serialize the value as msgpack", { cause });
   }
@@ -92,8 +71,6 @@ export function packCopy(value: unknown, allowUndefined = false, maxBytes = maxB
   return new Uint8Array(bytes.subarray(start, end));
 }
 
-const range = { start: 0, end: 0 };
-
 /**
  * Validates and decodes the untrusted value in `bytes[start, end)`, allowing up to `maxContainers` arrays and maps. Throws
  * `KRON_FRAME_INVALID`.
@@ -107,32 +84,7 @@ export function unpackValue(
 ): unknown {
   const fault = scanMsgpack(bytes, start, end, maxContainers, allowUndefined);
   if (fault !== undefined) throw new KronError("KRON_FRAME_INVALID", `Invalid msgpack: ${fault}`);
-  return decode(bytes, start, end);
-}
-
-/** Decodes bytes that passed the scan. An exception here means a bug in the scanner or the decoder. */
-function decode(bytes: Uint8Array, start: number, end: number): unknown {
-  if (hasByteOrderMark()) return unpackr.unpack(preserveByteOrderMarks(bytes.subarray(start, end))) as unknown;
-  range.start = start;
-  range.end = end;
-  return unpackr.unpack(bytes, range) as unknown;
-}
-
-const byteOrderMark = Buffer.from("\ufeff");
-/** msgpackr calls `subarray` only for strings longer than this many bytes, and for timestamps, which are at most 12. */
-const maxShortStringBytes = 64;
-
-/**
- * msgpackr strips a leading byte order mark from long strings. To preserve it, we pass a copy of `bytes` whose `subarray` prepends an extra
- * one.
- */
-function preserveByteOrderMarks(bytes: Uint8Array): Uint8Array {
-  const copy = Uint8Array.from(bytes);
-  const subarray = (from: number, to: number): Uint8Array => {
-    const part = copy.slice(from, to);
-    return part.length > maxShortStringBytes ? Buffer.concat([byteOrderMark, part]) : part;
-  };
-  return Object.assign(copy, { subarray });
+  return unpack(bytes, start, end, hasByteOrderMark());
 }
 
 /** Size of a journal's UUID. */
@@ -152,7 +104,7 @@ export function unpackUuidAndNumber(bytes: Uint8Array, start: number, end: numbe
 export function tryUnpackEntry(bytes: Uint8Array, start: number, end: number): Entry | string {
   const fault = scanMsgpack(bytes, start, end);
   if (fault !== undefined) return `Invalid msgpack: ${fault}`;
-  const value = decode(bytes, start, end);
+  const value = unpack(bytes, start, end, hasByteOrderMark());
   return isEntry(value) ? value : "Expected an entry: a timestamp followed by record tuples";
 }
 

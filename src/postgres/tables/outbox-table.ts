@@ -29,7 +29,7 @@ export type OutboxResult = "taken" | "later" | { readonly rejection: string };
 type OutboxConsumer = (jobs: readonly OutboxJob[]) => Promise<readonly OutboxResult[]>;
 
 /** The maximum size of a job's JSON. Larger jobs aren't fetched, because they could exhaust the process's memory. */
-export const maxJobBytes = 1024 * 1024;
+export const maxJobBytes = 16 * 1024 * 1024;
 
 /** A transaction stops taking rows at either limit. */
 const batchSize = 200;

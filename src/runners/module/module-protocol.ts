@@ -6,6 +6,7 @@
  */
 
 import { toLoggedError } from "../../core/model/logged-error.ts";
+import type { StoredResult } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import type { OutputFile } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -54,8 +55,7 @@ export type PoolMessage =
 
 /** How an execution finished. */
 export type ExecutionResult =
-  /** `note` explains why the return value couldn't be stored. */
-  | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
+  | ({ readonly kind: "succeeded" } & StoredResult)
   | { readonly kind: "failed"; readonly error: LoggedError }
   /** The thread died. */
   | { readonly kind: "lost"; readonly error: LoggedError }

@@ -8,6 +8,7 @@
 import type { ModuleTarget } from "../../core/model/definition.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type {
   AttemptHandle,
   AttemptResult,
@@ -298,7 +299,9 @@ export class ModuleRunner implements TargetRunner {
 /** A spec's fields may be getters, which don't survive structured cloning. */
 function toPlainSpec(spec: AttemptSpec): ContextSpec {
   const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = spec;
-  const { scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group, snoozeCount } = spec;
+  const { scheduledAtMs, dueAtMs, startedAtMs, priority, group, snoozeCount } = spec;
+  // Cloning a view would copy the whole buffer behind it.
+  const payload = spec.payload && (new Uint8Array(spec.payload) as EncodedValue);
   const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
   return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group, snoozeCount };
 }

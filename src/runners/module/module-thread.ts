@@ -12,7 +12,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { type MessagePort, parentPort, receiveMessageOnPort } from "node:worker_threads";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
-import { toStoredResult } from "../../core/model/payload.ts";
+import { encodeResult } from "../../core/model/payload.ts";
 import { RunLogWriter } from "../../logs/run-log-writer.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -123,7 +123,7 @@ async function execute(execution: Execution, handler: Callback): Promise<Executi
   runCount += 1;
   try {
     const value = runInRootContext(() => storage.run(attempt, handler, asRunContext(attempt.context)));
-    attempt.result = succeeded(isThenable(value) ? await value : value);
+    attempt.result = { kind: "succeeded", ...encodeResult(isThenable(value) ? await value : value) };
   } catch (error) {
     attempt.result = { kind: "failed", error: toLoggedError(error) };
   }
@@ -137,13 +137,6 @@ function onAbort({ id, reason }: Abort): void {
   if (id !== assignment?.execution.id) return;
   isAborted = true;
   current?.context.abort(fromLoggedError(reason));
-}
-
-function succeeded(value: unknown): ExecutionResult {
-  const stored = toStoredResult(value);
-  return stored !== undefined && "note" in stored
-    ? { kind: "succeeded", result: undefined, note: stored.note }
-    : { kind: "succeeded", result: stored?.value };
 }
 
 /** An attempt's context and output. */

@@ -96,7 +96,7 @@ export class AppConnection implements AppCalls {
       const params = {
         id,
         tokens,
-        format: maxFormat,
+        maxFormat,
         process: formatProcess(processName()),
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };

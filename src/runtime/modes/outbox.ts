@@ -22,6 +22,8 @@ import type { ScheduleOptions } from "../../core/options/options.ts";
 import type { Storable } from "../../core/options/storable.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
+import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
+import { fromTaggedJson, toJsonValue } from "../../core/values/json.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { exceedsMaxBacklog } from "../../engine/commands/admission.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
@@ -49,7 +51,7 @@ import {
 } from "../../postgres/tables/outbox-table.ts";
 import { describe } from "../../primitives/describe.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode, messageOf } from "../../primitives/errors.ts";
-import { checkJsonPayload, parseExactJson } from "../../primitives/exact-json.ts";
+import { parseExactJson } from "../../primitives/exact-json.ts";
 import type { Received } from "../../runners/received.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
@@ -146,7 +148,10 @@ export class Outbox {
       if (rawJobs.length === 0) return [];
       const jobs = rawJobs.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
-      const statement = insertIntoOutbox(outbox.schema, jobs.map(toJson));
+      const statement = insertIntoOutbox(
+        outbox.schema,
+        jobs.map((job, index) => toJson(job, timers[index]?.payload)),
+      );
       await this.#ensureTable();
       await execute(statement);
       this.#pollSoon();
@@ -365,9 +370,14 @@ export class Outbox {
       const {
         tenant = null,
         traceparent,
+        taggedPayload,
         ...rawJob
       }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
-      const timer = { ...this.#parse(rawJob, tenant as Tenant), traceparent: parseTraceparent(traceparent) };
+      const payload = taggedPayload === undefined ? rawJob.payload : fromTaggedJson(taggedPayload);
+      const timer = {
+        ...this.#parse({ ...rawJob, payload }, tenant as Tenant),
+        traceparent: parseTraceparent(traceparent),
+      };
       if (isJob && rawJob.after === undefined && timer.intent === undefined) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
@@ -409,7 +419,6 @@ export class Outbox {
     // Other programs can write rows too, and must not be able to make the app send HTTP requests.
     if (rawJob.heartbeat !== undefined)
       throw optionError("heartbeat", "The heartbeat option can't be used in a transaction");
-    if (rawJob.payload !== undefined) checkJsonPayload(rawJob.payload);
     const options = withDefaultZone(rawJob, settings.timezone) as RawOptions;
     const parse = isScheduleRow(row) ? parseRegistration : parseJobRegistration;
     return scopeToTenant(tenant, parse(id, options, recurrences, nowMs));
@@ -457,8 +466,13 @@ function isScheduleRow(row: RawOptions): boolean {
   return (row.after ?? row.at) !== undefined && row.id !== undefined && row.unique === undefined;
 }
 
-function toJson(job: RawOptions): string {
-  const json = JSON.stringify(job, (name, value: unknown) => {
+/** Other programs write plain JSON to `payload`, where a tag is just data, so a payload that needs tags has a field of its own. */
+function toJson(job: RawOptions, encodedPayload: EncodedValue | undefined): string {
+  const payload = decodeValue(encodedPayload);
+  const taggedPayload = toJsonValue(payload, "tagged");
+  const row = taggedPayload === payload ? { ...job, payload } : { ...job, payload: undefined, taggedPayload };
+
+  const json = JSON.stringify(row, (name, value: unknown) => {
     if (typeof value !== "function") return value;
     throw optionError(name, `Expected ${name} to be data, got a function`, taskHint);
   });

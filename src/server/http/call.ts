@@ -6,6 +6,7 @@ import type { Page } from "../../api/contract/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../../api/contract/routes.ts";
 import type { ReportResult } from "../../api/contract/work-api.ts";
 import type { Tenant } from "../../core/model/ids.ts";
+import type { JsonStyle } from "../../core/values/json.ts";
 import { isKronError, type KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { atEndOfTurn } from "../../system/system.ts";
@@ -34,6 +35,7 @@ export interface Call<Name extends HttpName> {
   readonly nulls: readonly string[];
   /** Whether the client is Kron for Python. See `isFromPython`. */
   readonly isPython: boolean;
+  readonly jsonStyle: JsonStyle;
   readonly caller: Caller;
 }
 

@@ -8,6 +8,7 @@ import { type HttpName, routes } from "../../api/contract/routes.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import type { NetworkAddress } from "../../core/options/option-parser.ts";
+import { maxJsonDepth } from "../../core/values/json.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
 import { checkIntegers } from "../../primitives/exact-json.ts";
@@ -217,8 +218,6 @@ function notFound({ url }: FastifyRequest): HttpError {
   return new HttpError(405, { error: "method not allowed" }, { allow: methods.join(", ") });
 }
 
-/** A payload can nest 28 levels deep, and the request envelope adds a few more. */
-const maxDepth = 64;
 /** Each array or object costs about 56 bytes of memory but as little as 3 bytes of body. A valid payload can have up to 262,000. */
 const maxContainers = 300_000;
 
@@ -260,8 +259,8 @@ function checkComplexity(bytes: Buffer): void {
       case 0x7b:
         depth += 1;
         containers += 1;
-        if (depth > maxDepth)
-          throw new HttpError(400, { error: `the body is nested more than ${maxDepth} levels deep` });
+        if (depth > maxJsonDepth)
+          throw new HttpError(400, { error: `the body is nested more than ${maxJsonDepth} levels deep` });
         if (containers > maxContainers) {
           const error = `the body has more than ${formatCount(maxContainers)} arrays and objects; split it into smaller batches`;
           throw new HttpError(400, { error });

@@ -6,9 +6,10 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { fromJson, jsonSchemaOf, toJson } from "../../api/contract/json-codec.ts";
 import type { Page } from "../../api/contract/results.ts";
 import { type HttpName, paramName, querySchema, type Route, routes } from "../../api/contract/routes.ts";
-import type { JsonSchema, Schema } from "../../api/contract/schema.ts";
+import type { JsonSchema } from "../../api/contract/schema.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import { optionHint } from "../../core/options/option-parser.ts";
+import { optionHint, parseChoice } from "../../core/options/option-parser.ts";
+import { fromTaggedJson, type JsonStyle, jsonStyleHeader, stringifyJson } from "../../core/values/json.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronError } from "../../primitives/errors.ts";
@@ -30,7 +31,16 @@ import { isFromPython, toPythonError } from "./kron-python.ts";
 import type { RequestCounters } from "./server-handlers.ts";
 
 /** Room for the largest batch of jobs as JSON. A follower has to fit it into one request to the leader. */
-const maxEnqueueBodyBytes = 12 * 1024 * 1024;
+const maxPayloadBodyBytes = 12 * 1024 * 1024;
+const routesWithPayloads: ReadonlySet<HttpName> = new Set<HttpName>([
+  "job.enqueue",
+  "timer.create",
+  "timer.define",
+  "timer.update",
+  "timer.trigger",
+  "run.complete",
+  "run.succeed",
+]);
 
 /** Dependencies shared by all routes. */
 export interface RouteDeps {
@@ -63,6 +73,7 @@ interface ForwardedResponse {
   readonly httpError?: ConstructorParameters<typeof HttpError>;
 }
 
+const jsonStyles: readonly JsonStyle[] = ["plain", "tagged"];
 const json = "application/json; charset=utf-8";
 /** Caps a forwarded long poll, because calls between nodes time out after 30 seconds. */
 const maxForwardedMs = 20_000;
@@ -94,7 +105,7 @@ export class ServedRoute {
     app.route({
       method,
       url: path,
-      ...(this.#name === "job.enqueue" && { bodyLimit: maxEnqueueBodyBytes }),
+      ...(routesWithPayloads.has(this.#name) && { bodyLimit: maxPayloadBodyBytes }),
       exposeHeadRoute: method === "GET" && mediaType !== "text/event-stream",
       onRequest: (request, _reply, done) => {
         const rejection = this.#admit(request);
@@ -121,6 +132,8 @@ export class ServedRoute {
 
   async #respond(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
     if (Object.values(request.params as object).includes("")) throw new HttpError(404, { error: "not found" });
+    const jsonStyle = parseChoice(request.headers[jsonStyleHeader] ?? "plain", "the Kron-Json header", jsonStyles);
+    if (jsonStyle === "tagged") request.body = fromTaggedJson(request.body);
     this.#checkQuery(request.query);
     this.#checkBody(request.body);
     const { consistency, forward = false } = (request.query ?? {}) as Query;
@@ -128,7 +141,7 @@ export class ServedRoute {
     const session = this.#admitted.get(request) as OpenSession;
     // Recheck the token, since the body may have arrived long after the headers.
     ensureAuthorized(session);
-    const call = this.#createCall(request, reply, session);
+    const call = { ...this.#createCall(request, reply, session), jsonStyle };
     const response =
       (await (consistency === "stale"
         ? this.#handle(call, this.#deps.staleHandlers)
@@ -137,7 +150,7 @@ export class ServedRoute {
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(response));
     if (!hasEffect && !(response instanceof Readable)) ensureAuthorized(session);
     await this.#audit(request, response);
-    const { payload, next, gaps } = serializeResponse(response, this.#route, session);
+    const { payload, next, gaps } = serializeResponse(response, this.#route, session, jsonStyle);
     if (next !== undefined) reply.header("link", nextLink(request.url, next));
     if (gaps?.prunedUntilMs !== undefined) reply.header("kron-pruned-until-ms", gaps.prunedUntilMs);
     if (gaps?.isDamaged) reply.header("kron-history-damaged", "true");
@@ -161,10 +174,10 @@ export class ServedRoute {
     }
     const { caller, input, ...forwarded } = call;
     const { waitMs } = input as { readonly waitMs?: number };
-    const text = JSON.stringify({
-      ...forwarded,
-      input: { ...input, waitMs: waitMs && Math.min(waitMs, maxForwardedMs) },
-    });
+    const text = stringifyJson(
+      { ...forwarded, input: { ...input, waitMs: waitMs && Math.min(waitMs, maxForwardedMs) } },
+      "tagged",
+    );
     // Don't claim work for a client that has disconnected or lost its token.
     const signal = this.#route.audit === "work" ? caller.signal : undefined;
     const leaderResponse = await cluster.request(this.#route.id, text, signal).catch((error: unknown) => {
@@ -172,19 +185,19 @@ export class ServedRoute {
       throw caller.session.recheck() ?? new HttpError(503, { error: "the request was aborted" }, {}, null);
     });
     if (signal !== undefined) ensureAuthorized(caller.session);
-    const { response, httpError } = JSON.parse(leaderResponse as string) as ForwardedResponse;
+    const { response, httpError } = fromTaggedJson(JSON.parse(leaderResponse as string)) as ForwardedResponse;
     if (httpError !== undefined) throw new HttpError(...httpError);
     return response;
   }
 
-  /** Runs the handler for a request that another node has validated and forwarded. Both directions use JSON, as over HTTP. */
+  /** Runs the handler for a request that another node has validated and forwarded. Both directions use tagged JSON. */
   async #handleForwarded(text: unknown, signal: AbortSignal): Promise<string> {
-    const forwarded = JSON.parse(text as string) as Omit<AnyCall, "caller">;
+    const forwarded = fromTaggedJson(JSON.parse(text as string)) as Omit<AnyCall, "caller">;
     const noop = (): undefined => undefined;
     const session = { identity: forwarded.identity, recheck: noop, watch: () => noop };
     const caller = { signal, session, lastEventId: undefined, onUndelivered: noop };
     try {
-      return JSON.stringify({ response: await this.#handle({ ...forwarded, caller }) });
+      return stringifyJson({ response: await this.#handle({ ...forwarded, caller }) }, "tagged");
     } catch (error) {
       if (isKronError(error, "KRON_NOT_LEADER")) throw error;
       const { status, body, headers, audited } = this.#toHttpError(error);
@@ -192,7 +205,7 @@ export class ServedRoute {
     }
   }
 
-  #createCall(request: FastifyRequest, reply: FastifyReply, session: OpenSession): AnyCall {
+  #createCall(request: FastifyRequest, reply: FastifyReply, session: OpenSession): Omit<AnyCall, "jsonStyle"> {
     const { identity } = session;
     const { tenant_id: requestedTenant } = (request.query ?? {}) as Query;
     const lastEventId = request.headers["last-event-id"];
@@ -296,32 +309,24 @@ function serializeResponse(
   response: unknown,
   { response: schema, mediaType }: Route,
   session: OpenSession,
+  style: JsonStyle,
 ): SerializedResponse {
+  const serialize = (value: unknown): string => stringifyJson(toJson(schema, value), style);
+
   if (response instanceof Readable || (typeof response === "string" && mediaType !== undefined))
     return { payload: response };
-  if (schema.json.type !== "array" || Array.isArray(response)) return { payload: serializeJson(schema, response) };
+  if (schema.json.type !== "array" || Array.isArray(response)) return { payload: serialize(response) };
   if (Symbol.asyncIterator in (response as object)) {
     const pages = response as AsyncIterable<readonly unknown[]>;
-    return { payload: Readable.from(streamJsonArray(pages, schema, session), { highWaterMark: 1 }) };
+    return { payload: Readable.from(streamJsonArray(pages, serialize, session), { highWaterMark: 1 }) };
   }
   const { items, next, gaps } = response as Page<unknown>;
-  return { payload: serializeJson(schema, items), next, gaps };
-}
-
-/** Serializes a response. A bigint in a payload is sent as a string, so that one payload can't break a whole list. */
-function serializeJson(schema: Schema<unknown>, response: unknown): string {
-  const value = toJson(schema, response);
-  try {
-    return JSON.stringify(value);
-  } catch {
-    // A replacer is slow, so use it only as a fallback.
-    return JSON.stringify(value, (_, item: unknown) => (typeof item === "bigint" ? String(item) : item));
-  }
+  return { payload: serialize(items), next, gaps };
 }
 
 async function* streamJsonArray(
   pages: AsyncIterable<readonly unknown[]>,
-  schema: Schema<unknown>,
+  serialize: (page: readonly unknown[]) => string,
   session: OpenSession,
 ): AsyncGenerator<string> {
   let separator = "[";
@@ -330,7 +335,7 @@ async function* streamJsonArray(
     // A slow client can stretch this out indefinitely, so recheck the token for each page. After the first page, an error aborts the
     // connection.
     ensureAuthorized(session);
-    yield separator + serializeJson(schema, page).slice(1, -1);
+    yield separator + serialize(page).slice(1, -1);
     separator = ",";
   }
   yield separator === "[" ? "[]" : "]";

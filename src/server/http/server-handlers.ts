@@ -19,6 +19,7 @@ import {
 } from "../../api/telemetry/metrics.ts";
 import { type ApiStatus, Buckets } from "../../api/telemetry/server-stats.ts";
 import type { Tenant } from "../../core/model/ids.ts";
+import { type JsonStyle, stringifyJson } from "../../core/values/json.ts";
 import { clusterHealthOf, type NodeView } from "../../core/views/cluster-view.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -57,14 +58,17 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
     },
     "server.metrics": ({ tenant, input }) => serverMetrics(api, stats(), tenant, input.maxTimers),
     "server.openapi": () => openApiDocument(version),
-    async events({ tenant, input, caller }) {
+    async events({ tenant, input, caller, jsonStyle }) {
       const { type, timerId: name, after: since = caller.lastEventId } = input;
       // The client may have seen events on another node that this one hasn't applied yet. If there's no leader, carry on anyway, because
       // browsers don't reconnect after an error response.
       if (since !== undefined) await api.catchUp().catch(() => undefined);
       // Unknown types simply match nothing.
       const types = type === undefined ? undefined : (type.split(",") as ApiEventType[]);
-      const stream = new EventStream({ api, clock, session: caller.session }, { tenant, types, name, since });
+      const stream = new EventStream(
+        { api, clock, session: caller.session, jsonStyle },
+        { tenant, types, name, since },
+      );
       if (caller.signal.aborted) stream.finish();
       else caller.signal.addEventListener("abort", () => stream.finish(), { once: true });
       return stream;
@@ -235,6 +239,7 @@ export interface EventStreamDeps {
   readonly clock: Clock;
   /** Used to recheck the client's token before each send. */
   readonly session: Pick<OpenSession, "recheck">;
+  readonly jsonStyle: JsonStyle;
 }
 
 /** Streams events until the client disconnects or its token is no longer valid. */
@@ -280,7 +285,8 @@ export class EventStream extends Readable {
     const taken = this.#feed.take();
     const { events, lostCount } = taken;
     if (events.length === 0 && lostCount === 0) return;
-    this.#send((lostCount > 0 ? formatLostEvent(taken) : "") + events.map(formatEvent).join(""));
+    const messages = events.map((apiEvent) => formatEvent(apiEvent, this.#deps.jsonStyle));
+    this.#send((lostCount > 0 ? formatLostEvent(taken) : "") + messages.join(""));
   }
 
   #send(text: string): void {
@@ -306,8 +312,8 @@ export class EventStream extends Readable {
 }
 
 /** Formats an event. Clients send its `id` back as `Last-Event-ID` when they reconnect. */
-function formatEvent(apiEvent: ApiEvent): string {
-  return `id: ${apiEvent.id}\nevent: ${apiEvent.type}\ndata: ${JSON.stringify(toJson(event, apiEvent))}\n\n`;
+function formatEvent(apiEvent: ApiEvent, style: JsonStyle): string {
+  return `id: ${apiEvent.id}\nevent: ${apiEvent.type}\ndata: ${stringifyJson(toJson(event, apiEvent), style)}\n\n`;
 }
 
 /** Formats the `LOST` event, which tells the client how many events it missed. */

@@ -197,6 +197,13 @@ export class ByteReader {
     return start;
   }
 
+  /** Reads a length-prefixed block, as a view of `bytes`. */
+  block(): Uint8Array {
+    const length = this.number();
+    const start = this.skip(length);
+    return this.bytes.subarray(start, start + length);
+  }
+
   /** Reads a length-prefixed msgpack value. */
   packed(): unknown {
     const length = this.number();

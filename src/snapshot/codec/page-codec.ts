@@ -3,9 +3,9 @@
  *
  *     page   version, then one row per timer index, up to the highest one ever used
  *     row    0, generation, position in the free list                                        a free index
- *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [extras]    a timer
+ *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [payload], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
- *     extras [payload or null, retries or null, last error or null?, traceparent or null?, run count?], count of live runs, each as a block
+ *     extras [format 1's payload or null, retries or null, last error or null?, traceparent or null?, run count?], count of live runs, each as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
@@ -16,22 +16,22 @@ import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/
 import type { CancelReason, LoggedError } from "../../core/model/record.ts";
 import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
-import { maxCopiedBytes } from "../../core/state/payload-table.ts";
 import type { State } from "../../core/state/state.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import { fromFormat1, fromStoredField, toStoredField } from "../../core/values/format-1.ts";
 import { packValue } from "../../journal/format/codec.ts";
 import { assert } from "../../primitives/assert.ts";
 import { lowestBit } from "../../primitives/bit-set.ts";
-import { copyBytes, readUtf8, utf8Length, writeUtf8 } from "../../primitives/bytes.ts";
+import { readUtf8, utf8Length, writeUtf8 } from "../../primitives/bytes.ts";
 import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 
-const pageVersion = 1;
+/** A page's version says how it stores payloads. Version 2 came with format 2. */
+const maxPageVersion = 2;
 
 /** The flags in a row's first byte. */
-const flag = { timer: 1, evictable: 2, extras: 4, payload: 8, labels: 16 } as const;
-const maxFlags = 31;
+const flag = { timer: 1, evictable: 2, extras: 4, largePayload: 8, labels: 16, smallPayload: 32 } as const;
+const maxFlags = 63;
 const maxNumberFields = 32;
-const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
-const payloadView = new DataView(new ArrayBuffer(maxCopiedBytes));
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
 
 /**
@@ -60,7 +60,7 @@ export class PageEncoder {
   /** Appends a page to the writer. Large payloads have their own keys, so that they aren't rewritten every time their timer runs. */
   encode(page: number): void {
     const { timers } = this.#state;
-    this.#writer.byte(pageVersion);
+    this.#writer.byte(Math.min(this.#state.format, maxPageVersion));
     const end = Math.min((page + 1) * timersPerPage, timers.indexCount);
     for (let timerIndex = page * timersPerPage; timerIndex < end; timerIndex++) {
       if (timers.has(timerIndex)) this.#encodeTimer(timerIndex);
@@ -81,7 +81,9 @@ export class PageEncoder {
     const numbers = this.#numbers;
     timers.copyNumbers(timerIndex, numbers);
     const isLarge = timers.payloads.hasLarge(timerIndex);
-    const hasSmall = !isLarge && timers.payloads.has(timerIndex);
+    const small = isLarge ? undefined : timers.payloads.get(timerIndex);
+    const inline = format === 1 ? toStoredField(small ?? null, format) : null;
+    const hasPayloadBlock = small !== undefined && inline === null;
     const retries = timers.retryNumbers(timerIndex);
     const error = timers.lastErrors.get(timerIndex);
     const traceparent = timers.traceparents.get(timerIndex);
@@ -89,14 +91,15 @@ export class PageEncoder {
     const liveRuns = runs.ofTimer(timerIndex);
     const evictableSince = evictable.get(timerIndex);
     const hasOtherExtras = retries.length > 0 || (error ?? traceparent ?? runCount) !== undefined;
-    const hasExtras = hasSmall || hasOtherExtras || liveRuns.length > 0;
+    const hasExtras = inline !== null || hasOtherExtras || liveRuns.length > 0;
     let flags =
       flag.timer |
       (evictableSince === undefined ? 0 : flag.evictable) |
       (hasExtras ? flag.extras : 0) |
-      (isLarge ? flag.payload : 0);
+      (isLarge ? flag.largePayload : 0);
     const hasLabels = timers.tags.has(timerIndex) || timers.groups.get(timerIndex) !== undefined;
     if (hasLabels) flags |= flag.labels;
+    if (hasPayloadBlock) flags |= flag.smallPayload;
     let bits = 0;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(flags);
@@ -107,14 +110,13 @@ export class PageEncoder {
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
     if (evictableSince !== undefined) writer.number(evictableSince);
     if (hasLabels) this.#encodeLabels(timerIndex);
+    if (hasPayloadBlock) writer.block(small);
     if (!hasExtras) return;
-    if (hasSmall && !hasOtherExtras) this.#encodePayloadOnly(timerIndex);
-    else {
-      const extras = [hasSmall ? timers.payload(timerIndex) : null, retries.length === 0 ? null : retries];
-      if (runCount !== undefined) this.#block([...extras, error ?? null, traceparent ?? null, runCount]);
-      else if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
-      else this.#block(error === undefined ? extras : [...extras, error]);
-    }
+
+    const extras = [inline, retries.length === 0 ? null : retries];
+    if (runCount !== undefined) this.#block([...extras, error ?? null, traceparent ?? null, runCount]);
+    else if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
+    else this.#block(error === undefined ? extras : [...extras, error]);
     writer.number(liveRuns.length);
     if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length, format);
     else for (const run of liveRuns) writer.block(packRun(run, format));
@@ -122,23 +124,11 @@ export class PageEncoder {
 
   #encodeLabels(timerIndex: number): void {
     const { timers } = this.#state;
-    if (timers.tags.has(timerIndex)) this.#block(timers.ownTags(timerIndex));
+    const tags = timers.tags.get(timerIndex);
+    if (tags !== undefined) this.#writer.block(tags);
     else this.#writer.number(0);
     const group = timers.groups.get(timerIndex) ?? "";
     this.#writer.blockInPlace(utf8Length(group), (target, at) => writeUtf8(group, target, at));
-  }
-
-  /**
-   * Fast path for `[payload, null]`, the extras of most jobs. Copies the payload's bytes, because decoding and re-encoding it would
-   * dominate the cost of a page.
-   */
-  #encodePayloadOnly(timerIndex: number): void {
-    const size = this.#state.timers.payloads.copyInto(timerIndex, payloadView);
-    this.#writer.blockInPlace(size + 2, (target, at) => {
-      target.setUint8(at, msgpack.twoItems);
-      copyBytes(payloadView, 0, target, at + 1, size);
-      target.setUint8(at + 1 + size, msgpack.none);
-    });
   }
 
   #block(value: unknown): void {
@@ -161,6 +151,7 @@ export class PageDecoder {
   /** The page's numeric fields, in column-major order. */
   readonly #numbers: Float64Array;
   readonly #numberBits: number;
+  #version = maxPageVersion;
 
   constructor(state: State, sink: PageSink) {
     const { numberCount } = state.timers;
@@ -172,7 +163,8 @@ export class PageDecoder {
 
   /** Restores a page. Pages must be decoded in order. Throws `KRON_SNAPSHOT_CORRUPT`. */
   decode(page: number, reader: ByteReader): void {
-    if (reader.byte() !== pageVersion) throw reader.corrupt("has an unknown version");
+    this.#version = reader.byte();
+    if (this.#version < 1 || this.#version > maxPageVersion) throw reader.corrupt("has an unknown version");
     const { timers } = this.#state;
     const first = page * timersPerPage;
     this.#numbers.fill(0);
@@ -207,20 +199,13 @@ export class PageDecoder {
     }
     if ((flags & flag.evictable) !== 0) this.#sink.evictable(timerIndex, reader.number());
     if ((flags & flag.labels) !== 0) {
-      this.#decodeTags(timerIndex, reader);
+      timers.tags.set(timerIndex, reader.block() as EncodedValue);
       this.#decodeGroup(timerIndex, reader);
     }
-    if ((flags & flag.payload) !== 0) this.#sink.largePayload(timerIndex);
+    if ((flags & flag.largePayload) !== 0) this.#sink.largePayload(timerIndex);
+    if ((flags & flag.smallPayload) !== 0) restorePayload(this.#state, timerIndex, reader.block(), false);
     if ((flags & flag.extras) !== 0) this.#decodeExtras(timerIndex, reader);
     return bits;
-  }
-
-  #decodeTags(timerIndex: number, reader: ByteReader): void {
-    const { timers } = this.#state;
-    const length = reader.number();
-    const start = reader.skip(length);
-    if (length === 0 || timers.tags.restore(timerIndex, reader.view, start, start + length)) return;
-    timers.setTags(timerIndex, asArray(reader.unpack(start, length), undefined, reader) as string[]);
   }
 
   #decodeGroup(timerIndex: number, reader: ByteReader): void {
@@ -231,38 +216,27 @@ export class PageDecoder {
 
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
-    const { bytes } = reader;
-    const length = reader.number();
-    const start = reader.skip(length);
-    const end = start + length;
-    // Fast path: if the extras are just a small payload, store it without decoding it.
-    const mayBePlain = bytes[start] === msgpack.twoItems && bytes[end - 1] === msgpack.none;
-    if (!mayBePlain || !timers.payloads.restore(timerIndex, reader.view, start + 1, end - 1)) {
-      const [payload, retries, error = null, traceparent, runCount] = asArray(
-        reader.unpack(start, length),
-        2,
-        reader,
-        5,
-      );
-      if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
-      if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
-      if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, 4, reader, 5) as unknown as LoggedError);
-      if (payload !== null) restorePayload(this.#state, timerIndex, payload, false);
-      if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, undefined, reader) as number[]);
-    }
+    const [inline, retries, error = null, traceparent, runCount] = asArray(reader.packed(), 2, reader, 5);
+    const payload = fromFormat1(inline);
+    if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
+    if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
+    if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, 4, reader, 5) as unknown as LoggedError);
+    if (payload !== null) restorePayload(this.#state, timerIndex, payload, false);
+    if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, undefined, reader) as number[]);
+
     for (let remaining = reader.number(); remaining > 0; remaining--) {
       const fields = asArray(reader.packed(), minRunFields, reader, maxRunFields);
-      this.#sink.run(decodeRun(timerIndex, timers.reference(timerIndex), fields, reader));
+      this.#sink.run(decodeRun(timerIndex, timers.reference(timerIndex), fields, reader, this.#version));
     }
   }
 }
 
 /**
- * Restores a payload. Its in-memory size depends on which property names this process has interned, so it may now be on the other side of
- * the large-payload threshold. If so, we mark it dirty and the next checkpoint moves it.
+ * Restores a payload. Format 1 drew the line between small and large payloads elsewhere, so it may now be on the other side. If so, we mark
+ * it dirty and the next checkpoint moves it.
  */
-export function restorePayload(state: State, timerIndex: number, payload: unknown, hasOwnKey: boolean): void {
-  state.timers.payloads.set(timerIndex, payload);
+export function restorePayload(state: State, timerIndex: number, bytes: Uint8Array, hasOwnKey: boolean): void {
+  state.timers.payloads.set(timerIndex, bytes as EncodedValue);
   if (state.timers.payloads.hasLarge(timerIndex) === hasOwnKey) return;
   state.changes.touch(timerIndex);
   state.changes.touchLargePayload(timerIndex);
@@ -285,7 +259,7 @@ function encodeRun(run: Run, format: number): unknown[] {
     run.scheduledAtMs,
     run.dueAtMs,
     run.missedCount,
-    run.payload,
+    toStoredField(run.payload, format),
     runStates.indexOf(run.state),
     run.attempt,
     run.token,
@@ -306,7 +280,13 @@ function encodeRun(run: Run, format: number): unknown[] {
   return run.worker === 0 ? fields : [...fields, run.worker];
 }
 
-function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
+function decodeRun(
+  timerIndex: number,
+  timer: number,
+  fields: readonly unknown[],
+  reader: ByteReader,
+  format: number,
+): Run {
   const state = runStates[fields[6] as number];
   if (state === undefined) throw reader.corrupt("has a run in an unknown state");
   const cancelled = fields[18] as readonly [CancelReason, boolean, number?] | null | undefined;
@@ -319,7 +299,7 @@ function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[]
     scheduledAtMs: fields[2] as number,
     dueAtMs: fields[3] as number,
     missedCount: fields[4] as number,
-    payload: fields[5],
+    payload: fromStoredField(fields[5], format),
     state,
     attempt: fields[7] as number,
     token: fields[8] as number,

@@ -16,6 +16,7 @@ import type { FailureGroup, StepCounts } from "../../../src/api/dashboard/respon
 import { executeOperation } from "../../../src/api/handlers/handlers.ts";
 import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
 import type { FinishedRun, HistorySource } from "../../../src/core/model/history.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { rigStart } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
@@ -64,7 +65,7 @@ test("a timer's failure is unresolved until it succeeds, even days later", async
   }
   assert.is((await shop.query("failure.list")).count, 0);
   shop.errors.clear();
-  await shop.rig.settle(shop.rig.commands.trigger("weekly", null, 0, undefined));
+  await shop.rig.settle(shop.rig.commands.trigger("weekly", undefined, undefined));
   await shop.rig.clock.settle();
   assert.equal((await shop.query("failure.list")).groups, []);
 });
@@ -106,7 +107,7 @@ test("a recovered job doesn't hide other jobs that are still dead", async () => 
   const first = await shop.mail("mailbox 1 is full");
   await shop.rig.clock.advance("1m");
   const second = await shop.mail("mailbox 2 is full");
-  await shop.rig.settle(shop.rig.commands.trigger(second, "", 0, undefined));
+  await shop.rig.settle(shop.rig.commands.trigger(second, encodePayload(""), undefined));
   await shop.rig.clock.settle();
   const [timerGroup] = (await shop.group()).timerGroups;
   assert.equal([timerGroup?.openCount, timerGroup?.last.timerId, timerGroup?.lastOpen?.timerId], [1, second, first]);

@@ -256,7 +256,10 @@ test("events() stops buffering once no client has been connected for the reconne
 
 test("the event stream reports how a timed-out attempt was terminated", async () => {
   const { api, rig } = open();
-  const stream = new EventStream({ api, clock: rig.clock, session: { recheck: () => undefined } }, {});
+  const stream = new EventStream(
+    { api, clock: rig.clock, session: { recheck: () => undefined }, jsonStyle: "plain" },
+    {},
+  );
   await rig.settle(schedule(api, "a", { ...mail, timeout: "10s", grace: "5s" }));
   await rig.clock.advance("10s");
   await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));

@@ -67,7 +67,7 @@ test("run.list filters a snoozed run as scheduled, not retrying", async () => {
 test("run.list paginates thousands of runs", async () => {
   const service = new ServiceRig({ concurrency: 2_000 });
   await service.rig.add("many", { every: "1d", overlap: "allow" }, () => new Promise(() => undefined));
-  const triggered = Array.from({ length: 1_500 }, () => service.rig.commands.trigger("many", undefined, 0));
+  const triggered = Array.from({ length: 1_500 }, () => service.rig.commands.trigger("many", undefined));
   await service.rig.settle(Promise.all(triggered));
   const pages = (await service.collect("run.list")) as { readonly items: readonly RunView[] }[];
   equal(
@@ -145,7 +145,7 @@ test("timer.retry makes the run due even if every slot is busy", async () => {
 test("run.wait returns the result whether it's called before or after the run finishes", async () => {
   const service = new ServiceRig();
   await service.rig.add("slow", { every: "1h" }, () => service.rig.sleep(5_000).then(() => "done"));
-  const { runId } = await service.rig.settle(service.rig.commands.trigger("slow", undefined, 0));
+  const { runId } = await service.rig.settle(service.rig.commands.trigger("slow", undefined));
   const waiting = service.call("run.wait", { id: "slow", runId });
   await service.rig.clock.advance("6s");
   const entry = (await waiting) as HistoryEntry;
@@ -157,7 +157,7 @@ test("run.wait returns the result whether it's called before or after the run fi
 test("run.wait aborts when the caller disconnects", async () => {
   const service = new ServiceRig();
   await service.rig.add("endless", { every: "1h" }, () => new Promise(() => undefined));
-  const { runId } = await service.rig.settle(service.rig.commands.trigger("endless", undefined, 0));
+  const { runId } = await service.rig.settle(service.rig.commands.trigger("endless", undefined));
   const controller = new AbortController();
   const waiting = service.call("run.wait", { id: "endless", runId }, controller.signal);
   controller.abort(new KronError("KRON_CANCELLED", "The caller disconnected"));

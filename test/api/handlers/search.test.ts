@@ -168,7 +168,7 @@ test("cursor pagination returns each item once", async () => {
   const shop = new Shop();
   for (let n = 0; n < 9; n++) await shop.job(`j${n}`, { after: n % 3 === 0 ? 0 : "1h" });
   await shop.rig.add("many", { every: "1h", overlap: "allow" }, () => shop.rig.sleep(60_000));
-  for (let n = 0; n < 3; n++) await shop.rig.settle(shop.rig.commands.trigger("many", undefined, 0));
+  for (let n = 0; n < 3; n++) await shop.rig.settle(shop.rig.commands.trigger("many", undefined));
   const { items: all } = await shop.page({});
   assert.is(all.map(({ timerId }) => timerId).join(" "), "many many many j8 j7 j5 j4 j2 j1 j6 j3 j0");
   for (const limit of [1, 2, 5]) {
@@ -304,6 +304,22 @@ test("rejects an invalid query with a helpful message", async () => {
     [{ query: "task:a", task: "b" }, /one task/],
   ];
   for (const [query, message] of invalid) assert.match(await shop.ids(query).catch(String), message);
+});
+
+test("finds dates and bigints, both in pending jobs and in closed blocks", async () => {
+  const shop = new Shop();
+  const payload = {
+    paid: new Date("2025-03-14T09:30:00Z"),
+    ids: [4_711n, 70_000n, 2n ** 63n],
+    file: Buffer.from("hidden"),
+  };
+  await shop.job("finished", { payload });
+  await fill(shop);
+  await shop.job("pending", { payload, after: "1d" });
+
+  for (const query of ["2025-03", "paid:2025-03-14T09:30:00.000Z", "4711", "ids:70000", String(2n ** 63n), "file"])
+    assert.is(await shop.ids(query), "pending finished", query);
+  for (const query of ["2025", "2025-04", "ids:2025-03", "471", "hidden"]) assert.is(await shop.ids(query), "", query);
 });
 
 test.run();

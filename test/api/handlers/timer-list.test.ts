@@ -32,7 +32,7 @@ async function withTimers(count: number, payload?: unknown): Promise<ServiceRig>
 
 test("returns complete timer views", async () => {
   const service = new ServiceRig();
-  const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), text: "ü" };
+  const payload = { big: 2n ** 60n, bytes: Buffer.from([1, 2]), text: "ü" };
   await service.rig.add("cron", { cron: "0 9 * * MON", timezone: "Europe/Rome", history: { count: 5 }, payload });
   await service.rig.add("fails", { every: "1m", retry: { maxAttempts: 2, base: "1h", jitter: false } }, () => {
     throw new Error("boom");

@@ -133,7 +133,7 @@ test.run();
 
 /** Returns `app.attach` parameters for a local process that doesn't exist. */
 function attachParams(): object {
-  return { id: createAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], format: 1 };
+  return { id: createAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], maxFormat: 1 };
 }
 
 function parse(id: string, options: object) {

@@ -402,7 +402,7 @@ test("a worker's attempt keeps the timeout it was claimed with when its timer is
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "1d", task: "mail", timeout: "1h" });
-  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.settle(rig.commands.trigger("t", undefined));
   const claim = await work.claimOne("w");
   await rig.add("t", { every: "1d", task: "mail", timeout: "1s" });
   await rig.clock.advance("20s");

@@ -8,6 +8,7 @@ import { Output } from "../../../bin/format/output.ts";
 import { eventJson, formatEventLine } from "../../../bin/format/timer-text.ts";
 import { withZoneLabels } from "../../../bin/format/times.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
+import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { localZoneName, systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 import { plainOutput } from "../plain-output.ts";
@@ -79,7 +80,7 @@ test("maps schedule and policy options", () => {
   const { overlap, timeoutMs, graceMs, jitterMs, jitterMode, concurrency, history } = definition;
   assert.equal([overlap, timeoutMs, graceMs, jitterMs, jitterMode], ["allow", 60_000, 2_000, 30_000, "random"]);
   assert.equal([concurrency, history], [3, { count: 10, ageMs: 172_800_000 }]);
-  assert.equal(payload, { at: 5n });
+  assert.equal(decodeValue(payload), { at: 5n });
   assert.equal(parse({ at: "2030-01-01T00:00:00Z" }, "true").atMs, Date.UTC(2030, 0));
 });
 

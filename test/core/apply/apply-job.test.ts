@@ -3,6 +3,7 @@
 import * as assert from "uvu/assert";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { Status } from "../../../src/core/model/outcome.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import { CancelMode, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
 import { idempotencyKeyOf, isBackingOff, keyRunOf, type Run } from "../../../src/core/model/run.ts";
@@ -72,7 +73,7 @@ test("a request that lands after the start becomes a single follow-up, which wai
   lab.do(lab.update(20_000, JobIntent.REQUEST));
   lab.do(lab.update(9_000, JobIntent.REQUEST));
   for (const start of [0, 1] as const) lab.rejected([Kind.RUN_DUE, lab.timer, 9_001, 0, 0, start], "KRON_CONFLICT");
-  assert.equal([run.payload, lab.state.timers.payload(run.timerIndex)], ["old", "new"]);
+  assert.equal([run.payload, lab.state.timers.payload(run.timerIndex)], [encodePayload("old"), "new"]);
   lab.succeed(run);
   assert.is(lab.status("a"), Status.ACTIVE);
   assert.is.not(keyOf(lab.succeed(lab.start())), keyOf(run));
@@ -135,7 +136,7 @@ test("a cancelled job can't start, and a cancelled run stays cancelled when its 
   const run = lab.start();
   lab.do([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 0]);
   lab.create("a", onceOf(), 9_000, "new");
-  assert.equal([lab.fail(run, 15_000).state, run.payload], ["finished", "old"]);
+  assert.equal([lab.fail(run, 15_000).state, run.payload], ["finished", encodePayload("old")]);
   assert.is.not(keyOf(lab.start()), keyOf(run));
 });
 

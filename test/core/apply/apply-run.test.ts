@@ -2,9 +2,11 @@ import * as assert from "uvu/assert";
 import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { outcomeOf, Status } from "../../../src/core/model/outcome.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { defaultRetry, noRetry } from "../../../src/core/model/retry.ts";
 import type { Run } from "../../../src/core/model/run.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -115,7 +117,7 @@ test("RUN_TRIGGERED creates a run without consuming an occurrence", () => {
   lab.do([Kind.TIMER_PAUSED, timer]);
   const run = lab.run([Kind.RUN_TRIGGERED, timer, 1, { x: 1 }]);
   assert.ok(run.isManual);
-  assert.equal(run.payload, { x: 1 });
+  assert.equal(run.payload, encodePayload({ x: 1 }));
   assert.is(run.scheduledAtMs, 10_000);
   assert.is(lab.nextAtMs("a"), 11_000);
   lab.succeed(run);
@@ -175,7 +177,7 @@ test("records a success with its result, result note, and earlier failures", () 
   assert.is(retried?.attempts, 2);
   assert.is(retried?.detail?.failures?.length, 1);
   assert.equal(withNote?.detail, { resultOmittedReason: "too large" });
-  assert.equal(plain?.detail, { result: { ok: true } });
+  assert.equal(plain?.detail, { encodedResult: Buffer.from(encodeTrusted({ ok: true })) });
   assert.is(plain?.durationUs, 7);
   const timerIndex = lab.timerIndex("a");
   assert.is(lab.state.timers.succeededCount.get(timerIndex), 3);

@@ -7,6 +7,7 @@ import { Kind } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import type { State } from "../../../src/core/state/state.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -153,7 +154,9 @@ test("detects miscounted, unused, and missing definitions", () => {
 
 test("detects data left behind by an evicted timer", () => {
   assertDetects(/unused timer index 1 has leftover column values/, ({ timers }) => timers.nextAtMs.set(1, 5));
-  assertDetects(/unused timer index 1 has a leftover payload/, ({ timers }) => timers.payloads.set(1, 5));
+  assertDetects(/unused timer index 1 has a leftover payload/, ({ timers }) =>
+    timers.payloads.set(1, encodeTrusted(5)),
+  );
   assertDetects(/unused timer index 1 is marked evictable/, ({ state }) => state.evictable.add(1, 1));
 });
 

@@ -7,7 +7,7 @@ import {
   toLoggedError,
   withDetailsOf,
 } from "../../../src/core/model/logged-error.ts";
-import { checkPayload } from "../../../src/core/model/payload.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { codePoint } from "../../support/code-points.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -127,10 +127,10 @@ test("omits the details field when there are no usable details", () => {
 
 test("drops detail properties that aren't plain data or don't fit", () => {
   const big = "x".repeat(maxDetailsBytes);
-  assert.equal(detailsOf({ a: 1, b: undefined, c: () => 1, d: new Date(0), big, e: "last" }), { a: 1, e: "last" });
+  assert.equal(detailsOf({ a: 1, b: undefined, c: () => 1, d: new Map(), big, e: "last" }), { a: 1, e: "last" });
   const many = Object.fromEntries(Array.from({ length: 1_000 }, (_, n) => [`m${n}`, "x".repeat(100)]));
   const recorded = detailsOf(many) as object;
-  assert.ok(checkPayload(recorded, "details") <= maxDetailsBytes);
+  assert.ok(encodeTrusted(recorded).length <= maxDetailsBytes);
   assert.ok(Object.keys(recorded).length > 15);
   assert.equal(detailsOf(Object.defineProperty({ a: 1, u: undefined }, "__proto__", { value: 2, enumerable: true })), {
     a: 1,

@@ -4,7 +4,7 @@ import {
   parseSchemaOption,
   type SchemaResult,
   type StandardSchema,
-} from "../../../src/core/model/payload.ts";
+} from "../../../src/core/model/payload-schema.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 

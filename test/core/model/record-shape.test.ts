@@ -187,7 +187,7 @@ test("the termination method is optional, but must be a known value", () => {
 test("error details must be a small object of plain data", () => {
   const failed = (details: unknown) => [5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, details]]];
   checkEntry(failed({}), "here");
-  for (const details of [null, undefined, [], "text", 1, new Date(0), { at: new Date(0) }, { text: "x".repeat(2_048) }])
+  for (const details of [null, undefined, [], "text", 1, new Date(0), { at: new Map() }, { text: "x".repeat(2_048) }])
     assertRejects(failed(details), /bad error: expected \[name, message, stack, code\] with optional details/);
   assertRejects([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
 });

@@ -121,19 +121,17 @@ test("body: copies JSON-serializable data", () => {
   assert.equal(decodeTarget(encodeTarget(target)), target);
   assert.is(parseHttp({ url, body: "text" }).body, "text");
   const tricky = Object.assign([1, 2], { toJSON: () => "other" });
-  assert.equal(parseHttp({ url, body: { tricky } }).body, { tricky: [1, 2] });
+  assert.equal(parseHttp({ url, body: { tricky } }).body, { tricky: "other" });
+  const typed = [new Date(0), 5n, Buffer.from("hi")];
+  assert.equal(parseHttp({ url, body: typed }).body, ["1970-01-01T00:00:00.000Z", "5", "aGk="]);
 });
 
 test("body: rejects anything else and reports its path", () => {
   for (const [body, message] of [
-    [new Date(0), /http\.body to be plain data, got a Date/],
+    [new Map(), /http\.body to be plain data, got a Map/],
     [{ a: () => 1 }, /http\.body\.a to be plain data, got a function/],
     [Number.NaN, /http\.body to be a finite number/],
     [JSON.parse('{"__proto__": 1}'), /to have a different name/],
-    [5n, /"http\.body" to be JSON data, got a bigint/],
-    [{ a: [1, 5n] }, /"http\.body\.a\[1\]" to be JSON data, got a bigint/],
-    [{ a: { b: new Uint8Array(2) } }, /"http\.body\.a\.b" to be JSON data, got a Uint8Array/],
-    [Buffer.from("x"), /"http\.body" to be JSON data, got a Uint8Array/],
     ["x".repeat(256 * 1024), /limit: 262144 bytes/],
   ] as const) {
     assert.throws(
@@ -142,6 +140,9 @@ test("body: rejects anything else and reports its path", () => {
       String(message),
     );
   }
+});
+
+test("body: is JSON even if a getter changes its mind after it was validated", () => {
   let reads = 0;
   const unstable = {
     get a(): unknown {
@@ -149,10 +150,7 @@ test("body: rejects anything else and reports its path", () => {
       return reads === 1 ? 1 : () => 1;
     },
   };
-  assert.throws(
-    () => parseHttp({ url, body: unstable }),
-    (error: unknown) => isKronError(error, "KRON_PAYLOAD_INVALID"),
-  );
+  assert.equal(parseHttp({ url, body: unstable }).body, { a: null });
 });
 
 test("success: accepts status codes, classes, and ranges", () => {

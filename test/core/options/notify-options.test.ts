@@ -5,7 +5,7 @@ import {
   encodeDefinition,
   ownDefinition,
 } from "../../../src/core/model/definition-codec.ts";
-import { type Notification, payloadToSend } from "../../../src/core/model/notification.ts";
+import { renderNotification } from "../../../src/core/model/notification.ts";
 import { isNotifyRule } from "../../../src/core/model/record-shape.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import { parseNotify } from "../../../src/core/options/notify-options.ts";
@@ -81,12 +81,12 @@ test("redaction hides every part of a webhook URL", () => {
   assert.not.match(JSON.stringify(redactValue(config)), "s3cret");
 });
 
-test("payloadToSend() adds the message to a test notification", () => {
-  const sent = payloadToSend(definitionOf({ http }), { event: "test", timers: [] }, context);
+test("renderNotification() adds the message to a test notification", () => {
+  const sent = renderNotification({ event: "test", timers: [] } as never, context);
   assert.equal(sent, { event: "test", timers: [], text: "Kron: this is a test. Notifications are working." });
 });
 
-test("payloadToSend() links to the most specific page, and says how to retry", () => {
+test("renderNotification() links to the most specific page, and says how to retry", () => {
   const dashboardUrl = parseNotify([{ http, dashboardUrl: "https://shop.example/kron#/queues" }])[0]?.[6];
   const job = { timerId: "a/b (1)", task: "receipt", isTask: true, runId: "run_1" };
   const jobs = { ...job, count: 2 };
@@ -110,7 +110,7 @@ test("payloadToSend() links to the most specific page, and says how to retry", (
   for (const [event, entries, route, ...retryArgs] of cases) {
     const timers = entries.map((entry) => ({ sinceMs: 0, count: 1, ...entry }));
     const facts = { event, timers, count: timers.reduce((sum, { count }) => sum + count, 0), dashboardUrl };
-    const { url, retryCommands = [], text } = payloadToSend(definitionOf({ http }), facts, context) as Notification;
+    const { url, retryCommands = [], text } = renderNotification(facts as never, context);
     assert.is(url, `https://shop.example/kron#/${route}`);
     assert.equal(
       retryCommands,

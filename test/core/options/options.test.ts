@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/definition.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
 import { defaultRetry, noRetry } from "../../../src/core/model/retry.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import {
@@ -12,6 +13,7 @@ import {
 } from "../../../src/core/options/options.ts";
 import { parseRetention } from "../../../src/core/options/policy-options.ts";
 import { compileCron } from "../../../src/core/time/cron.ts";
+import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -52,7 +54,6 @@ test("parseScheduleOptions() fills in the defaults", () => {
     },
     atMs: undefined,
     payload: undefined,
-    payloadBytes: 0,
   });
 });
 
@@ -99,7 +100,7 @@ test("parses policy options and the payload", () => {
     jitterMode: "random",
     concurrency: 4,
   });
-  assert.is(request.payload, payload);
+  assert.equal(decodeValue(request.payload), payload);
 });
 
 test("fills in shorthand and partial options from the defaults", () => {
@@ -262,7 +263,7 @@ const invalidOptions: readonly (readonly [unknown, string, RegExp])[] = [
     /^concurrency above 1 requires overlap "allow", got 2 with "delay"$/,
   ],
   [{ every: "1s", payload: { fn: () => 1 } }, "KRON_PAYLOAD_INVALID", /^Expected payload.fn to be plain data/],
-  [{ every: "1s", payload: "x".repeat(262_144) }, "KRON_PAYLOAD_INVALID", /limit: 262144 bytes/],
+  [{ every: "1s", payload: "x".repeat(maxPayloadBytes) }, "KRON_PAYLOAD_INVALID", /limit: 4194304 bytes/],
   [JSON.parse('{"every":"1s","__proto__":{}}'), "KRON_OPTION_INVALID", /^Unknown option: "__proto__"$/],
 ];
 test("rejects invalid options, naming the option and the reason", () => {

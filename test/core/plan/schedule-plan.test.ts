@@ -1,6 +1,8 @@
 import * as assert from "uvu/assert";
 import type { ScheduleSpec, TimerDefinition } from "../../../src/core/model/definition.ts";
 import { definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { maxFormat } from "../../../src/core/model/format.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
 import { jitterMs } from "../../../src/core/plan/recurrence.ts";
@@ -15,10 +17,23 @@ const recurrences = new Recurrences(new Zones({ canonicalName: (zone) => zone, o
 
 /** Applies schedule plans to a state, the way the engine does. */
 class Lab extends StateLab {
+  constructor() {
+    super();
+    this.state.format = maxFormat;
+  }
+
   plan(definition: TimerDefinition, payload?: unknown, isDeclared = true) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
     const key = definitionKey(definition);
-    const request = { id: "a", definition, key, atMs, payload, requestedAtMs: this.atMs, isDeclared };
+    const request = {
+      id: "a",
+      definition,
+      key,
+      atMs,
+      payload: encodePayload(payload),
+      requestedAtMs: this.atMs,
+      isDeclared,
+    };
     return planSchedule(this.planContext, request, encodeDefinition(definition));
   }
 

@@ -13,6 +13,7 @@ import {
   type SyncInput,
   type SyncStep,
 } from "../../../src/core/plan/sync-plan.ts";
+import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { redactDefinition } from "../../../src/core/views/redact.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
@@ -21,12 +22,12 @@ const test = suite("sync planning");
 
 function declare(id: string, options: ScheduleOptions): DeclaredTimer {
   const { definition, atMs, payload } = parseScheduleOptions(id, { command: ["true"], ...options }, () => undefined);
-  return { id, definition, atMs, payload };
+  return { id, definition, atMs, payload: decodeValue(payload) };
 }
 
 function recorded(id: string, options: ScheduleOptions, anchorMs = 0): StoredTimer {
   const { definition, atMs, payload } = parseScheduleOptions(id, { command: ["true"], ...options }, () => undefined);
-  return { id, definition, anchorMs: atMs ?? anchorMs, payload };
+  return { id, definition, anchorMs: atMs ?? anchorMs, payload: decodeValue(payload) };
 }
 
 function markOf(timer: StoredTimer | DeclaredTimer): Mark {

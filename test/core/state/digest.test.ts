@@ -3,6 +3,7 @@ import { Failures } from "../../../src/core/model/failures.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { AttemptRecord, Run } from "../../../src/core/model/run.ts";
 import { digest } from "../../../src/core/state/digest.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { fc } from "../../support/fast-check.ts";
 import { boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -72,7 +73,7 @@ test("covers the log position, runtime, timers, definitions, and runs", () => {
     ({ state }) => (state.atMs += 1),
     ({ state }) => (state.runtimeId += "x"),
     ({ state }) => (state.isRunning = false),
-    (lab) => lab.state.timers.payloads.set(timerIndex(lab), { b: [1, 2], a: null }),
+    (lab) => lab.state.timers.payloads.set(timerIndex(lab), encodeTrusted({ b: [1, 2], a: null })),
     (lab) => lab.state.timers.recordRetry(timerIndex(lab), 1),
     (lab) => lab.state.timers.deadCount.add(timerIndex(lab), 1),
     (lab) => lab.state.timers.revision.add(timerIndex(lab), 1),
@@ -107,7 +108,7 @@ test("distinguishes payloads by value and type", () => {
     -1,
     0.5,
     2 ** 53,
-    Number.POSITIVE_INFINITY,
+    [Number.POSITIVE_INFINITY],
     Number.NaN,
     "",
     "0",
@@ -147,7 +148,7 @@ test("rarely collides, and is stable across a JSON round trip", () => {
   const lab = new StateLab();
   const timerIndex = lab.create("a", definitionOf(), 11_000);
   for (let n = 0; n < 20_000; n++) {
-    lab.state.timers.payloads.set(timerIndex, n);
+    lab.state.timers.payloads.set(timerIndex, encodeTrusted(n));
     seen.add(digest(lab.state));
   }
   assert.is(seen.size, 20_000);

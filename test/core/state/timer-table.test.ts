@@ -1,5 +1,7 @@
 import * as assert from "uvu/assert";
+import { noPayload } from "../../../src/core/model/payload.ts";
 import { TimerTable } from "../../../src/core/state/timer-table.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -26,7 +28,7 @@ test("removing a timer clears all its data", () => {
   const timerIndex = table.insert("a");
   table.nextAtMs.set(timerIndex, 5);
   table.liveRuns.set(timerIndex, 6);
-  table.payloads.set(timerIndex, { a: 1 });
+  table.payloads.set(timerIndex, encodeTrusted({ a: 1 }));
   table.traceparents.set(timerIndex, "00-ab");
   table.recordRetry(timerIndex, 3_600_000);
   assert.is(table.retriesIn7Days(timerIndex, 3_600_000), 1);
@@ -49,8 +51,8 @@ test("removing a timer clears all its data", () => {
 
 test("null and undefined both mean no payload", () => {
   const table = new TimerTable();
-  for (const none of [null, undefined]) {
-    table.payloads.set(0, 1);
+  for (const none of [null, noPayload]) {
+    table.payloads.set(0, encodeTrusted(1));
     table.payloads.set(0, none);
     assert.is(table.payload(0), undefined);
   }

@@ -109,7 +109,7 @@ test("redaction is idempotent, doesn't mutate its input, and leaves other values
   );
 });
 
-test("returns targets that can't hold secrets as is, and freezes a copy of the HTTP body", () => {
+test("returns targets that can't hold secrets as is, and copies the HTTP body", () => {
   const callback = definitionOf();
   assert.is(redactDefinition(callback), callback);
   const module: TargetSpec = {
@@ -125,7 +125,7 @@ test("returns targets that can't hold secrets as is, and freezes a copy of the H
   assert.is(redactDefinition(definition), definition);
   const body = { list: [1] };
   const redacted = redactDefinition(definitionOf({ target: { ...http({}), body } }));
-  assert.throws(() => ((redacted.target as { body: typeof body }).body.list[0] = 2));
+  (redacted.target as { body: typeof body }).body.list[0] = 2;
   assert.equal([body.list, Object.isFrozen(body.list)], [[1], false]);
 });
 

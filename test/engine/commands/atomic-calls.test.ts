@@ -53,8 +53,8 @@ test("cancels a timer and its waiting runs with a single record", async () => {
   const waiting = 10_010;
   const rig = new EngineRig({ concurrency: 1, maxWaiting: waiting, wantsRoutineRuns: false });
   await rig.add("t", { every: "1h", overlap: "allow" }, () => new Promise(() => undefined));
-  await rig.settle(rig.commands.trigger("t", undefined, 0));
-  await rig.settle(Promise.all(Array.from({ length: waiting }, () => rig.commands.trigger("t", undefined, 0))));
+  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(Promise.all(Array.from({ length: waiting }, () => rig.commands.trigger("t", undefined))));
   const before = rig.store.length;
   await rig.settle(rig.commands.cancel("t", false));
   assert.equal(

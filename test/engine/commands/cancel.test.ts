@@ -73,7 +73,7 @@ test("cancel() also cancels waiting and retrying runs", async () => {
   });
   await rig.add("waiting", { every: "1h" }, () => rig.sleep(1_000));
   await rig.settle(
-    Promise.all([rig.commands.trigger("waiting", undefined, 0), rig.commands.trigger("waiting", undefined, 0)]),
+    Promise.all([rig.commands.trigger("waiting", undefined), rig.commands.trigger("waiting", undefined)]),
   );
   await rig.settle(Promise.all([rig.commands.cancel("retrying", false), rig.commands.cancel("waiting", false)]));
   await rig.clock.advance("2m");
@@ -98,10 +98,10 @@ test("cancels a run that starts waiting or retrying while the cancellation is in
       fail = () => reject(new Error("no"));
     });
   });
-  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.settle(rig.commands.trigger("t", undefined));
   rig.log.isHeld = true;
   fail();
-  const waiting = rig.commands.trigger("t", undefined, 0);
+  const waiting = rig.commands.trigger("t", undefined);
   await rig.clock.settle();
   const cancelled = rig.commands.cancel("t", false);
   await rig.clock.settle();

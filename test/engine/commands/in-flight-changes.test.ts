@@ -1,7 +1,6 @@
 /** Calls that race with records that have been proposed, but haven't committed yet. */
 
 import * as assert from "uvu/assert";
-import { fromLoggedPayload } from "../../../src/core/model/payload.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
@@ -20,7 +19,7 @@ function enqueue({ engine, clock }: EngineRig, id: string, options: object, inte
 function update(rig: EngineRig, id: string, intent: "edit" | "move", options: ScheduleOptions) {
   return rig.commands.scheduleWithLock(id, () => {
     const { data } = rig.engine;
-    const payload = fromLoggedPayload(data.timers.payload(findTimer(data, id)));
+    const payload = data.timers.payload(findTimer(data, id));
     return { ...rig.registrationOf(id, { task: "t", payload, ...options }), intent };
   });
 }
@@ -61,9 +60,7 @@ test("cancel doesn't overtake a trigger that's waiting for an earlier change", a
   const { commands } = rig;
   const payloads = recordPayloads(rig);
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
-  await rig.settle(
-    Promise.all([commands.pause("a"), commands.trigger("a", undefined, 0), commands.cancel("a", false)]),
-  );
+  await rig.settle(Promise.all([commands.pause("a"), commands.trigger("a", undefined), commands.cancel("a", false)]));
   await rig.clock.advance("2m");
   assert.equal(payloads, []);
 });
@@ -171,7 +168,7 @@ test("a resent trigger that waits behind another change returns the original run
       await rig.sleep(1_000);
       signal.throwIfAborted();
     });
-    const trigger = () => rig.commands.trigger("a", undefined, 0, "request");
+    const trigger = () => rig.commands.trigger("a", undefined, "request");
     const [original, , resent] = await rig.settle(Promise.all([trigger(), rig.commands.pause("a"), trigger()]));
     await rig.clock.advance("1m");
     assert.is(resent.runId, original.runId);

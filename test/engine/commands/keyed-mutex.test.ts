@@ -57,7 +57,7 @@ test("enqueues, triggers, and bulk changes share the limit on waiters", async ()
   for (let left = 100_000; left > 0; left -= 1) void locks.share(modes, async () => undefined);
   const codes = Promise.all([
     codeOf(enqueue),
-    codeOf(() => commands.trigger("a", undefined, 0)),
+    codeOf(() => commands.trigger("a", undefined)),
     codeOf(() => commands.changeMany(new Map([["a", () => []]]))),
     codeOf(() => commands.pause("a")),
   ]);

@@ -2,7 +2,7 @@ import { Readable } from "node:stream";
 import * as assert from "uvu/assert";
 import { overlapPolicies } from "../../../src/core/model/definition.ts";
 import type { HistoryFilter } from "../../../src/core/model/history.ts";
-import { toLoggedPayload } from "../../../src/core/model/payload.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import { formatRunId } from "../../../src/core/model/run.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
@@ -27,7 +27,7 @@ async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: Kr
 test("cancel() kills an attempt that doesn't stop, and records the termination method", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
-  const { runId } = await rig.settle(rig.commands.trigger("t", undefined, 0));
+  const { runId } = await rig.settle(rig.commands.trigger("t", undefined));
   const result = await commandsOf(rig).cancel(runId);
   assert.equal(result, { timerId: "t", runId, state: "stopping" });
   const attempt = rig.targets.last;
@@ -53,7 +53,7 @@ test("cancelling a job's run marks the job cancelled until a manual run succeeds
   await rig.settle(commandsOf(rig).cancel(formatRunId(run?.id ?? 0)));
   assert.is(rig.view("t").state, "cancelled");
   isDown = false;
-  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.settle(rig.commands.trigger("t", undefined));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "completed");
 });
@@ -63,8 +63,8 @@ test("cancel() stops a run whose start is being written", async () => {
   const work = new Work(rig, 10_000);
   await rig.add("first", { every: "1h" }, work.run);
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
-  await rig.settle(rig.commands.trigger("first", undefined, 0));
-  const { runId, state } = await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.settle(rig.commands.trigger("first", undefined));
+  const { runId, state } = await rig.settle(rig.commands.trigger("t", undefined));
   assert.is(state, "waiting");
   await rig.clock.advance("9s");
   rig.log.isHeld = true;
@@ -87,7 +87,7 @@ test("cancel() stops a run whose start is being written", async () => {
 test("cancel() prevents a retry when the failure is still being written", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", retry: { base: "1s" } });
-  const { runId } = await rig.settle(rig.commands.trigger("t", undefined, 0));
+  const { runId } = await rig.settle(rig.commands.trigger("t", undefined));
   rig.log.isHeld = true;
   rig.targets.last.end({ kind: "failed", error: new Error("no") });
   await rig.clock.settle();
@@ -106,7 +106,7 @@ test("retry() of a dead run creates a manual run with the same payload", async (
     payloads.push([payload, isManual]);
     if (payloads.length === 1) throw new Error("no");
   });
-  const deadRun = await rig.settle(rig.commands.trigger("t", "override", 8));
+  const deadRun = await rig.settle(rig.commands.trigger("t", encodePayload("override")));
   await rig.clock.advance(0);
   const result = await rig.settle(commandsOf(rig).retry("t"));
   assert.equal([result.isNewRun, result.state, result.runId === deadRun.runId], [true, "waiting", false]);
@@ -144,14 +144,14 @@ test("retry() uses the dead run's payload, not that of a successful or cancelled
     payloads.push(payload);
     if (payload !== "own") throw new Error("no");
   });
-  await rig.settle(rig.commands.trigger("t", undefined, 0));
-  await rig.settle(rig.commands.trigger("t", "override", 8));
+  await rig.settle(rig.commands.trigger("t", undefined));
+  await rig.settle(rig.commands.trigger("t", encodePayload("override")));
   await rig.clock.advance("2h");
-  const { runId } = await rig.settle(rig.commands.trigger("t", "cancelled", 8));
+  const { runId } = await rig.settle(rig.commands.trigger("t", encodePayload("cancelled")));
   await rig.clock.advance(0);
   await rig.settle(commandsOf(rig).cancel(runId));
   await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
-  await rig.settle(rig.commands.trigger("t", "other", 8));
+  await rig.settle(rig.commands.trigger("t", encodePayload("other")));
   await rig.clock.advance("2h");
   payloads.length = 0;
   await rig.settle(commandsOf(rig).retry("t"));
@@ -166,7 +166,7 @@ test("retry() preserves a dead run's null payload when the timer has another", a
     payloads.push(payload);
     throw new Error("no");
   });
-  await rig.settle(rig.commands.trigger("t", toLoggedPayload(null), 1));
+  await rig.settle(rig.commands.trigger("t", encodePayload(null)));
   await rig.settle(commandsOf(rig).retry("t"));
   assert.equal(payloads, [null, null]);
 });
@@ -174,7 +174,7 @@ test("retry() preserves a dead run's null payload when the timer has another", a
 test("retry() fails with a hint if the dead run's payload can't be read", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
-  await rig.settle(rig.commands.trigger("t", "override", 8));
+  await rig.settle(rig.commands.trigger("t", encodePayload("override")));
   const damaged = Object.assign(rig.runHistory, { missingRows: 1, read: () => Readable.from([]) });
   const commands = new RunCommands(rig.engine, rig.commands, damaged);
   const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
@@ -186,8 +186,8 @@ test("retry() fails with a hint if the dead run's payload can't be read", async 
 test("retry() doesn't fall back to an older dead run's payload", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
-  await rig.settle(rig.commands.trigger("t", "old", 8));
-  await rig.settle(rig.commands.trigger("t", "new", 8));
+  await rig.settle(rig.commands.trigger("t", encodePayload("old")));
+  await rig.settle(rig.commands.trigger("t", encodePayload("new")));
   const read = rig.runHistory.read.bind(rig.runHistory);
   const damaged = Object.assign(rig.runHistory, {
     missingRows: 1,
@@ -217,7 +217,7 @@ test("retry() rejects a dead job after any later success, to avoid repeating its
     if (payload === 1) throw new Error("The bank is unreachable");
   });
   await rig.clock.advance("1s");
-  await rig.settle(rig.commands.trigger("t", 2, 1));
+  await rig.settle(rig.commands.trigger("t", encodePayload(2)));
   await rig.clock.advance("1s");
   await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   assert.equal([rig.view("t").state, rig.view("t").payload], ["completed", 2]);

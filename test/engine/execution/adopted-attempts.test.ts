@@ -29,7 +29,7 @@ test("an attempt that's adopted while it's being terminated is abandoned if it n
 
 test("a result message keeps the runner's reason for discarding the return value", () => {
   const report = { kind: "succeeded", durationUs: 1, result: undefined, note: "too large" } as const;
-  equal(parseResultMessage(resultMessage(spec, report)), { ...report, result: null });
+  equal(parseResultMessage(resultMessage(spec, report)), { ...report, result: undefined });
 });
 
 test.run();

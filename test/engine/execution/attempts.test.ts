@@ -167,9 +167,9 @@ test("a handler can return any thenable", async () => {
 
 for (const [name, result] of [
   ["a function", () => 1],
-  ["a date", new Date(0)],
+  ["an invalid date", new Date("never")],
   ["a map", new Map()],
-  ["17 KiB", "x".repeat(17 * 1024)],
+  ["257 KiB", "x".repeat(257 * 1024)],
   [
     "a cycle",
     (() => {
@@ -198,44 +198,40 @@ for (const [name, result] of [
   });
 }
 
-test("stores a copy of results up to 16 KiB, which survives a restart", async () => {
+test("stores a copy of results up to 256 KiB, which survives a restart", async () => {
   const rig = new EngineRig();
-  const result = { text: "x".repeat(16_000), bytes: new Uint8Array([1, 2]), big: 2n ** 60n };
+  const result = { text: "x".repeat(262_000), bytes: Buffer.from([1, 2]), big: 2n ** 60n };
   await rig.add("t", { after: 0 }, () => result);
   await rig.clock.advance("1s");
   result.bytes[0] = 9;
   rig.restart();
   const stored = rig.history("t")[0]?.result as typeof result;
-  assert.equal(stored, { ...result, bytes: new Uint8Array([1, 2]) });
+  assert.equal(stored, { ...result, bytes: Buffer.from([1, 2]) });
   stored.bytes[0] = 7;
-  assert.equal(rig.history("t")[0]?.result, { ...result, bytes: new Uint8Array([1, 2]) });
+  assert.equal(rig.history("t")[0]?.result, { ...result, bytes: Buffer.from([1, 2]) });
 });
 
 test("payloads are isolated from changes by the caller or a handler", async () => {
   const rig = new EngineRig();
-  const payload = { list: [1], bytes: new Uint8Array([1]) };
+  const payload = { list: [1], bytes: Buffer.from([1]) };
   const seen: unknown[] = [];
   const callback = (context: { readonly payload: unknown }): void => {
     const received = context.payload as typeof payload;
     seen.push(structuredClone(received));
     received.bytes[0] = 99;
-    try {
-      received.list.push(2);
-    } catch {
-      // The payload may be frozen. All that matters is that other runs don't see the change.
-    }
+    received.list.push(2);
   };
   await rig.add("t", { every: "1s", payload }, callback);
   payload.list.push(7);
   payload.bytes[0] = 7;
   await rig.clock.advance("1500ms");
   rig.restart();
-  await rig.add("t", { every: "1s", payload: { list: [1], bytes: new Uint8Array([1]) } }, callback);
+  await rig.add("t", { every: "1s", payload: { list: [1], bytes: Buffer.from([1]) } }, callback);
   await rig.clock.advance("2s");
   assert.ok(seen.length >= 3);
-  for (const item of seen) assert.equal(item, { list: [1], bytes: new Uint8Array([1]) });
+  for (const item of seen) assert.equal(item, { list: [1], bytes: Buffer.from([1]) });
   (rig.view("t").payload as typeof payload).bytes[0] = 5;
-  assert.equal(rig.view("t").payload, { list: [1], bytes: new Uint8Array([1]) });
+  assert.equal(rig.view("t").payload, { list: [1], bytes: Buffer.from([1]) });
 });
 
 test("emits run, timer, progress, and log events in order", async () => {

@@ -6,6 +6,7 @@ import { attemptAgeMs, LeaseTable } from "../../../src/engine/execution/lease-ta
 import { type LostKind, ResultRecorder, type ResultReport } from "../../../src/engine/execution/result-recorder.ts";
 import type { RunOutput } from "../../../src/engine/execution/run-output.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { quiet } from "../../support/quiet.ts";
 import { onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -25,7 +26,7 @@ function setUp(lostKind: LostKind = Kind.RUN_LOST) {
   const output: Pick<RunOutput, "write"> = { write: () => undefined };
   const table = new LeaseTable<string>({
     logWriter: { state: lab.state, propose: (record) => void proposed.push(record) },
-    results: new ResultRecorder(lab.state, clock, output as RunOutput, new Admission(lab.state)),
+    results: new ResultRecorder(lab.state, clock, output as RunOutput, new Admission(lab.state), quiet),
     clock,
     lostKind,
     notificationContext: { zoneOf: () => undefined, queueOf: (task) => task },

@@ -1,10 +1,12 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { DeadJob, Notification } from "../../../src/core/model/notification.ts";
+import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import type { NotifyOptions } from "../../../src/core/options/notify-options.ts";
 import { Alerts } from "../../../src/core/state/alerts.ts";
 import { digest } from "../../../src/core/state/digest.ts";
+import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EngineRig, type RigOptions, rigStart } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -29,7 +31,7 @@ class Rig extends EngineRig {
     super.start();
     this.targets.onStart = (attempt) => {
       const time = new Date(this.clock.nowMs()).toISOString().slice(11, 19);
-      if (this.hook === "responds") this.sent.push({ ...(attempt.spec.payload as Notification), time });
+      if (this.hook === "responds") this.sent.push({ ...(decodeValue(attempt.spec.payload) as Notification), time });
       attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("no response") });
       if (this.hook === "fails") attempt.end({ kind: "failed", error: new Error("500") });
       if (this.hook === "responds") attempt.end({ kind: "succeeded", result: undefined });
@@ -282,7 +284,7 @@ async function manualTimers(rig: Rig, ...ids: string[]) {
   for (const id of ids) await rig.add(id, { every: "30d", retry: false }, () => isFailing && failWith("down")());
   return async (id: string, outcome: "fails" | "succeeds", wait: string): Promise<void> => {
     isFailing = outcome === "fails";
-    await rig.settle(rig.commands.trigger(id, undefined, 0));
+    await rig.settle(rig.commands.trigger(id, undefined));
     await rig.clock.advance(wait);
   };
 }
@@ -781,7 +783,7 @@ test("a timer's onDead overrides its task's, and omits an oversized payload", as
   const deadJobs: DeadJob[] = [];
   rig.engine.taskDefaults.set("mail", { onDead: "other", expect: { within: "1h" } });
   rig.task("escalate", ({ payload }) => void deadJobs.push(payload as DeadJob));
-  await rig.mail("large", "x".repeat(262_000), { onDead: "escalate" });
+  await rig.mail("large", "x".repeat(maxPayloadBytes - 100), { onDead: "escalate" });
   await rig.add("callback", { after: 0, retry: false, onDead: "escalate" }, failWith("down"));
   await rig.clock.advance("1s");
   assert.equal(

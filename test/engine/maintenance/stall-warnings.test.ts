@@ -184,7 +184,7 @@ test("warns when the only process with a timer's handler is full", async () => {
   for (const id of ["hook", "backup"]) await app.add(id, { after: "1s" }, hang);
   await app.add("manual", { every: "1d" }, hang);
   await rig.clock.advance("2s");
-  await rig.settle(rig.commands.trigger("manual", undefined, 0));
+  await rig.settle(rig.commands.trigger("manual", undefined));
   const { scheduler } = rig.engine;
   assert.equal([scheduler.waitingCount, scheduler.dueCount(rig.clock.nowMs())], [1, 1], "each is counted once");
   await rig.clock.advance("2m");
@@ -203,13 +203,13 @@ test("logs why a due timer is waiting, but only at debug level", async () => {
     const debug = (fields: object): void => void lines.add(Object.values(fields).join(": "));
     const rig = new EngineRig({ concurrency: 1, logger: { debug, isLevelEnabled: () => isDebugEnabled } });
     await rig.add("busy", { every: "1h", overlap: "queue" }, () => rig.sleep(60_000));
-    await rig.settle(rig.commands.trigger("busy", undefined, 0));
+    await rig.settle(rig.commands.trigger("busy", undefined));
     await rig.add("second", { after: "2s" });
     await rig.add("idle", { after: "1h" });
     await rig.add("alone", { after: "3s" });
     rig.leave("alone");
     await rig.clock.advance("4s");
-    await rig.settle(rig.commands.trigger("busy", undefined, 0));
+    await rig.settle(rig.commands.trigger("busy", undefined));
     await rig.clock.advance("5s");
     const expected = [
       "second: all slots are busy",

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -189,7 +190,7 @@ test("logs missed runs, and a manual run then decides a missed job's state", asy
     ["fail", "dead"],
     ["work", "completed"],
   ]) {
-    await rig.settle(rig.commands.trigger("once", payload, 4));
+    await rig.settle(rig.commands.trigger("once", encodePayload(payload)));
     await rig.clock.advance("1s");
     assert.is(rig.view("once").state, state);
   }

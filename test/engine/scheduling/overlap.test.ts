@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import type { OverlapPolicy } from "../../../src/core/model/definition.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import type { ScheduleOptions, TimerOptions } from "../../../src/core/options/options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -122,10 +123,10 @@ for (const [overlap, outcome] of [
     const rig = new EngineRig();
     const work = new Work(rig, 2_500);
     await rig.add("t", { every: "1h", overlap }, work.run);
-    const first = await rig.settle(rig.commands.trigger("t", undefined, 0));
+    const first = await rig.settle(rig.commands.trigger("t", undefined));
     assert.is(first.state, "running");
     await rig.clock.advance(1_000);
-    const second = rig.commands.trigger("t", undefined, 0);
+    const second = rig.commands.trigger("t", undefined);
     if (outcome.startsWith("KRON")) assert.is(await codeOf(rig.settle(second)), outcome);
     else assert.is((await rig.settle(second)).state, outcome);
     await rig.clock.advance(10_000);
@@ -139,7 +140,7 @@ test("rejects a second waiting trigger by default", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" }, () => rig.sleep(1_000));
   for (const expected of ["none", "none", "KRON_QUEUE_FULL"]) {
-    assert.is(await codeOf(rig.settle(rig.commands.trigger("t", undefined, 0))), expected);
+    assert.is(await codeOf(rig.settle(rig.commands.trigger("t", undefined))), expected);
   }
 });
 
@@ -147,7 +148,7 @@ test("of two concurrent triggers, one runs and the other waits", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "1h" }, work.run);
-  const both = Promise.all([rig.commands.trigger("t", undefined, 0), rig.commands.trigger("t", { a: 1 }, 2)]);
+  const both = Promise.all([rig.commands.trigger("t", undefined), rig.commands.trigger("t", encodePayload({ a: 1 }))]);
   assert.equal(
     (await rig.settle(both)).map(({ state }) => state),
     ["running", "waiting"],

@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { clearQueue } from "../../../src/api/queues/clear-queue.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
 import { formatRunId, type Run } from "../../../src/core/model/run.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
@@ -405,7 +406,7 @@ for (const concurrency of [4, 64]) {
     const rig = new EngineRig({ concurrency });
     const work = new Work(rig, 5);
     await rig.add("resize", { every: "1d", overlap: "allow", concurrency: 4 }, work.run);
-    for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", null, 0);
+    for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", undefined);
     await writeSlowly(rig, 2, 250);
     // Four slots can execute 200 runs in this time, or at most 143 if each run waited for a write.
     assert.ok(work.startedAt.length > 180, `${work.startedAt.length} started`);
@@ -423,7 +424,7 @@ test("released triggers keep their place in the queue", async () => {
     await rig.sleep(started.length === 11 || started.length === 12 ? 1_000 : 1);
   });
   const numbers = Array.from({ length: 30 }, (_, n) => n);
-  for (const n of numbers) void rig.commands.trigger("t", n, 8);
+  for (const n of numbers) void rig.commands.trigger("t", encodePayload(n));
   await writeSlowly(rig, 2, 200);
   rig.log.release();
   await rig.clock.advance("2s");
@@ -481,13 +482,13 @@ test("concurrent enqueues of the same job start one run", async () => {
 test("a run blocked by its timer's concurrency limit doesn't hold up other jobs", async () => {
   const rig = new EngineRig({ concurrency: 6 });
   await rig.add("full", { every: "1d", overlap: "allow", concurrency: 2 }, new Work(rig, 60_000).run);
-  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full", null, 0));
+  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full", undefined));
   const work = new Work(rig, 1);
   for (let n = 0; n < 600; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
   await rig.clock.advance("995ms");
   await writeSlowly(rig, 2, 30);
   const before = work.startedAt.length;
-  void rig.commands.trigger("full", null, 0);
+  void rig.commands.trigger("full", undefined);
   await writeSlowly(rig, 2, 80);
   // Four slots can execute 320 runs in this time.
   assert.ok(work.startedAt.length - before > 200, `${work.startedAt.length - before} started`);
@@ -502,7 +503,7 @@ for (const change of ["cancelled", "changed"]) {
       await rig.sleep(startCount > 30 ? 60 : 1);
     };
     await rig.add("t", { every: "1d", overlap: "allow" }, run);
-    for (let n = 0; n < 100; n++) void rig.commands.trigger("t", null, 0);
+    for (let n = 0; n < 100; n++) void rig.commands.trigger("t", undefined);
     while (startCount < 32) await writeSlowly(rig, 2, 1);
     rig.log.release();
     assert.ok(rig.engine.dispatcher.prefetch.size > 1);
@@ -543,7 +544,7 @@ test("attempts start in fencing token order, even when prefetched runs are block
   const work = new Work(rig, 5);
   await rig.add("limited", { every: "1d", overlap: "allow", concurrency: 2 }, work.run);
   await rig.add("other", { every: "11ms", overlap: "allow" }, work.run);
-  for (let n = 0; n < 40; n++) void rig.commands.trigger("limited", null, 0);
+  for (let n = 0; n < 40; n++) void rig.commands.trigger("limited", undefined);
   await writeSlowly(rig, 2, 600);
   const tokens = work.contexts.map(({ fencingToken }) => fencingToken);
   assert.equal(

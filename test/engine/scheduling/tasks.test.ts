@@ -1,4 +1,6 @@
 import * as assert from "uvu/assert";
+import { encodePayload } from "../../../src/core/model/payload.ts";
+import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -63,7 +65,7 @@ test("a timer's manual runs start in call order", async () => {
   await rig.add("a", { task: "mail", every: "1h", overlap: "allow" });
   const numbers = [1, 2, 3, 4, 5, 6, 7, 8, 9];
   for (let round = 0; round < 2; round++) {
-    for (const number of numbers) void rig.commands.trigger("a", number, 0);
+    for (const number of numbers) void rig.commands.trigger("a", encodePayload(number));
     await rig.clock.advance("1s");
   }
   assert.equal(received, [...numbers, ...numbers]);
@@ -75,8 +77,8 @@ test("a waiting task run starts promptly even after a backward clock step", asyn
   rig.task("mail", work.run);
   rig.clock.stepWallClock(600_000);
   await rig.add("a", { task: "mail", every: "1h", overlap: "queue" });
-  await rig.settle(rig.commands.trigger("a", undefined, 0));
-  await rig.settle(rig.commands.trigger("a", undefined, 0));
+  await rig.settle(rig.commands.trigger("a", undefined));
+  await rig.settle(rig.commands.trigger("a", undefined));
   rig.clock.stepWallClock(-600_000);
   await rig.clock.advance("6s");
   assert.is(work.startedAt.length, 2);
@@ -149,7 +151,7 @@ test("parsing a job isn't affected by previously parsed jobs", () => {
   );
   assert.equal(parse("a", { task: "mail", payload: { to: "ada" } }), first);
   assert.equal(
-    others.map(({ payload, payloadBytes, definition }) => [payload, payloadBytes, definition.timeoutMs]),
+    others.map(({ payload, definition }) => [decodeValue(payload), payload?.length ?? 0, definition.timeoutMs]),
     [
       [5, 1, 0],
       [undefined, 0, 5_000],

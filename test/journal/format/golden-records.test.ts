@@ -263,6 +263,7 @@ const entries: Entry[] = [
   [4_204, [Kind.TIMER_CREATED, "bounded", bounded, 4_204, 9_000, null], [Kind.TIMER_RUNS_IMPORTED, -1, 2]],
   // Format 2.
   [5_000, [Kind.FORMAT_RAISED, 2], [Kind.RUNTIME_STARTED, "upgraded"]],
+  [5_001, [Kind.TIMER_CREATED, "encoded", bounded, 5_001, 9_000, Buffer.from("81a26174d6ff00000005", "hex")]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -1,6 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
+import { maxDepth, scanMsgpack } from "../../../src/core/values/msgpack-scan.ts";
 import { packCopy, packValue, unpackValue } from "../../../src/journal/format/codec.ts";
-import { maxDepth, scanMsgpack } from "../../../src/journal/format/msgpack-scan.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -10,6 +10,7 @@ import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { formatResult, ModuleFiles, startAttempt, timeout } from "../module-rig.ts";
+import { resultOf } from "../target-rig.ts";
 
 const test = suite("module hosts");
 const files = new ModuleFiles();
@@ -70,7 +71,7 @@ test("a module runs in another process, with its context and its output", async 
   const { outcome, runId } = startAttempt(hosts, spec);
   const result = await outcome;
   const [host] = pidsOf(hosts);
-  assert.equal(result, { kind: "succeeded", result: [{ a: 1 }, host, spec.idempotencyKey, "undefined"] });
+  assert.equal(resultOf(result), [{ a: 1 }, host, spec.idempotencyKey, "undefined"]);
   assert.is.not(host, process.pid);
   assert.is(files.outputOf(runId), "printed\n");
   assert.equal(
@@ -262,7 +263,7 @@ test("a host survives running out of file descriptors", async () => {
      };`,
   );
   const { outcome } = startAttempt(createHosts(), files.spec(path, { isolate: "process" }));
-  assert.equal(await outcome, { kind: "succeeded", result: "fine" });
+  assert.equal(resultOf(await outcome), "fine");
 });
 
 test.run();

@@ -3,10 +3,12 @@ import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import * as assert from "uvu/assert";
 import type { ModuleTarget } from "../../../src/core/model/definition.ts";
+import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { ModuleFile } from "../../../src/runners/module/module-file.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { suite } from "../../support/suite.ts";
 import { formatResult, ModuleFiles, startAttempt, timeout } from "../module-rig.ts";
+import { resultOf } from "../target-rig.ts";
 
 const test = suite("module thread pool");
 const files = new ModuleFiles();
@@ -37,22 +39,19 @@ test("a module gets the same context as a callback, and its result is returned",
   );
   const spec = files.spec("context.mjs", { payload: { a: [1, new Uint8Array([7])] } });
   const { outcome, runId } = startAttempt(files.pool(), spec);
-  const { payload, fencingToken, idempotencyKey } = spec;
-  assert.equal(await outcome, {
-    kind: "succeeded",
-    result: {
-      timerId: "job",
-      runId,
-      attempt: 1,
-      maxAttempts: 3,
-      isManual: false,
-      missedCount: 0,
-      fencingToken,
-      idempotencyKey,
-      payload,
-      at: 1_000,
-      aborted: false,
-    },
+  const { fencingToken, idempotencyKey } = spec;
+  assert.equal(resultOf(await outcome), {
+    timerId: "job",
+    runId,
+    attempt: 1,
+    maxAttempts: 3,
+    isManual: false,
+    missedCount: 0,
+    fencingToken,
+    idempotencyKey,
+    payload: { a: [1, Buffer.of(7)] },
+    at: 1_000,
+    aborted: false,
   });
   assert.ok(files.logged.some((entry) => isDeepStrictEqual(entry, ["line", runId, "warn", "a line", { n: 1 }])));
   assert.ok(files.logged.some((entry) => entry.join() === ["progress", runId, 0.5, "half"].join()));
@@ -210,7 +209,7 @@ async function threadsOf(count: number, options: Parameters<ModuleFiles["spec"]>
   const pairs: [number, number][] = [];
   for (let n = 0; n < count; n++) {
     const outcome = await startAttempt(pool, files.spec(thread, options)).outcome;
-    pairs.push((outcome.kind === "succeeded" ? outcome.result : undefined) as [number, number]);
+    pairs.push((outcome.kind === "succeeded" ? decodeValue(outcome.result) : undefined) as [number, number]);
   }
   return pairs;
 }
@@ -252,7 +251,9 @@ test("replaces a thread after maxRunsPerThread runs, even with a backlog", async
   const all = await Promise.all(
     Array.from({ length: 60 }, () => startAttempt(pool, files.spec(thread, { maxRunsPerThread: 20 })).outcome),
   );
-  const counts = all.map((outcome) => (outcome.kind === "succeeded" ? (outcome.result as [number, number])[1] : 0));
+  const counts = all.map((outcome) =>
+    outcome.kind === "succeeded" ? (decodeValue(outcome.result) as [number, number])[1] : 0,
+  );
   assert.ok(Math.max(...counts) <= 20, String(Math.max(...counts)));
   assert.is(counts.filter((count) => count === 1).length, 3);
 });
@@ -267,7 +268,7 @@ test("a module with a different heap limit replaces the idle thread", async () =
   const pool = files.pool();
   const idOf = async (maxHeapMb: number): Promise<unknown> => {
     const outcome = await startAttempt(pool, files.spec(thread, { maxHeapMb })).outcome;
-    return outcome.kind === "succeeded" && (outcome.result as number[])[0];
+    return outcome.kind === "succeeded" && (decodeValue(outcome.result) as number[])[0];
   };
   const first = await idOf(0);
   const second = await idOf(64);

@@ -5,7 +5,8 @@ import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { maxPayloadBytes, maxPayloadDepth } from "../../../src/core/model/payload.ts";
+import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
+import { maxValueDepth } from "../../../src/core/values/plain-data.ts";
 import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { until } from "../../support/deadline.ts";
@@ -21,7 +22,7 @@ test("deeply nested error details don't break reads over the socket", async () =
     throw Object.assign(new Error("failed"), { details: payload });
   });
   let details: unknown = 1;
-  for (let depth = 1; depth <= maxPayloadDepth; depth++) {
+  for (let depth = 1; depth <= maxValueDepth; depth++) {
     details = { details };
     await (await leader.enqueue("fail", details as object)).finished();
     assert.is((await attached.list()).length, depth);
@@ -33,7 +34,7 @@ test("deeply nested error details don't break reads over the socket", async () =
 test("deeply nested, large and empty values read the same over the socket as in process", async () => {
   const { leader, attached } = await startPair();
   let deepest: unknown = 1;
-  for (let depth = 0; depth < maxPayloadDepth; depth++) deepest = [deepest];
+  for (let depth = 0; depth < maxValueDepth; depth++) deepest = [deepest];
   const mostContainers = Array.from({ length: maxPayloadBytes - 5 }, () => []);
   leader.task("echo", ({ payload }) => payload);
   for (const [index, payload] of [undefined, null, deepest, mostContainers, mostContainers, mostContainers].entries()) {

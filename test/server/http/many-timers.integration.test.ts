@@ -62,7 +62,14 @@ test("concurrent updates to different options both take effect", async () => {
 test("an update doesn't overwrite a concurrent change", async () => {
   await put("operator", "both", { payload: 1 });
   const identity = { actor: "test", role: "operator", tenant: null } as const;
-  const call = { identity, caller: {} as Caller, tenant: undefined, nulls: [], isPython: false };
+  const call = {
+    identity,
+    caller: {} as Caller,
+    tenant: undefined,
+    nulls: [],
+    isPython: false,
+    jsonStyle: "plain" as const,
+  };
   const handlers = timerHandlers(rig.api, systemClock());
   const define = handlers["timer.define"]({ ...call, input: { id: "both", task: "work", every: "1h", payload: 2 } });
   const update = handlers["timer.update"]({ ...call, input: { id: "both", timeout: "1m" } });

@@ -2,7 +2,7 @@
  * Validates msgpack before it's decoded, without building any values. Rejects extension types other than timestamps, nesting deeper than
  * 40, lengths that overrun the input, non-string or duplicate map keys, `__proto__` keys, invalid UTF-8, and trailing bytes.
  *
- * Every byte that's written or replayed passes through here, so it's a single loop with an explicit stack in typed arrays. It isn't
+ * Every entry that's written or replayed passes through here, so it's a single loop with an explicit stack in typed arrays. It isn't
  * reentrant, which is safe because it never calls out.
  */
 
@@ -94,7 +94,7 @@ function createActions(): Uint8Array {
  * Scans `bytes[start, end)` as a single msgpack value, and returns the fault, or undefined if it's safe to decode.
  *
  * `maxContainers` limits the number of arrays and maps in data from other processes, since a one-byte empty map takes about 60 bytes once
- * decoded. `allowUndefined` accepts msgpackr's extension for `undefined`.
+ * decoded. `allowUndefined` accepts msgpackr's extension for `undefined`. `depthLimit` can't exceed `maxDepth`.
  */
 export function scanMsgpack(
   bytes: Uint8Array,
@@ -102,6 +102,7 @@ export function scanMsgpack(
   end: number,
   maxContainers = Number.POSITIVE_INFINITY,
   allowUndefined = false,
+  depthLimit = maxDepth,
 ): ScanFault | undefined {
   if (start >= end) return "empty";
   foundByteOrderMark = false;
@@ -164,7 +165,7 @@ export function scanMsgpack(
     const isMapHeader = action === fixMap || action === map16 || action === map32;
     const items = isMapHeader ? length * 2 : length;
     if (items > end - at) return "truncated";
-    if (depth === maxDepth) return "nested too deeply";
+    if (depth === depthLimit) return "nested too deeply";
     containers += 1;
     if (containers > maxContainers) return "too many arrays and maps";
     depth += 1;
@@ -241,7 +242,7 @@ function bytesEqual(
   return true;
 }
 
-const forbiddenKey = new TextEncoder().encode("__proto__");
+const forbiddenKey = Uint8Array.from("__proto__", (character) => character.charCodeAt(0));
 
 /** Decodes as Latin-1. The result isn't the real string, but two results are equal exactly when their bytes are. */
 function toLatin1(bytes: Uint8Array, start: number, end: number): string {

@@ -1,0 +1,240 @@
+/**
+ * Plain data is what survives a round trip through the log: JSON values, dates, 64-bit bigints, and bytes.
+ *
+ * An application's values become plain data much as they would in `JSON.stringify`: `toJSON` is called, a class instance is reduced to its
+ * own enumerable properties, and undefined properties are dropped. Where JSON would silently lose data, as with a function, a `Map`, or
+ * `NaN`, the value is rejected instead. `-0` becomes `0`, and a lone surrogate becomes U+FFFD because UTF-8 can't represent it.
+ */
+
+import { describe, quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { createDate, isDate, typeTagOf } from "./built-ins.ts";
+
+/** The nesting limit for arrays and objects. A frame allows 40 levels, which leaves room for the structures around the value. */
+export const maxValueDepth = 28;
+
+/** The limit on a value's objects, arrays, and bigints. An empty object takes one byte when encoded, but about 60 once decoded. */
+export const maxValueObjects = 2 ** 18;
+
+const minBigint = -(2n ** 63n);
+const maxBigint = 2n ** 64n - 1n;
+
+type Properties = Readonly<Record<string, unknown>>;
+
+/**
+ * Converts `value` to plain data. Whatever is already plain is returned as is, not copied. The work is bounded by `maxBytes`, but only
+ * encoding tells whether the value really fits.
+ *
+ * Throws `KRON_PAYLOAD_INVALID` with the offending path, which starts with `label`.
+ */
+export function toPlainData(value: unknown, label: string, maxBytes: number): unknown {
+  return new Conversion(label, maxBytes).convert(value);
+}
+
+class Conversion {
+  readonly #label: string;
+  readonly #maxBytes: number;
+  /** A lower bound on the encoded size so far. */
+  #bytes = 0;
+  #objectCount = 0;
+  /** The objects that enclose the current value, outermost first, and the key within each that leads to it. */
+  readonly #ancestors: object[] = [];
+  readonly #path: (string | number)[] = [];
+
+  constructor(label: string, maxBytes: number) {
+    this.#label = label;
+    this.#maxBytes = maxBytes;
+  }
+
+  /** `source` is the object whose `toJSON` returned `value`, if any. */
+  convert(value: unknown, source?: object): unknown {
+    this.#addBytes(typeof value === "string" ? 1 + value.length : 1);
+
+    switch (typeof value) {
+      case "string":
+        return value.toWellFormed();
+      case "number":
+        if (Number.isFinite(value)) return value;
+        throw this.#error(`to be a finite number, got ${value}`, "Use null or a string");
+      case "bigint":
+        this.#addObject();
+        if (value >= minBigint && value <= maxBigint) return value;
+        throw this.#error("to be an integer of at most 64 bits", "Convert it to a string");
+      case "boolean":
+      case "undefined":
+        return value;
+      case "object":
+        return value === null ? null : this.#convertObject(value, source);
+      default:
+        throw this.#typeError(value);
+    }
+  }
+
+  #convertObject(value: object, source: object | undefined): unknown {
+    const prototype: unknown = Object.getPrototypeOf(value);
+    const isLiteral = prototype === Object.prototype || prototype === Array.prototype;
+    if (!isLiteral && isDate(value)) return this.#convertDate(value.getTime());
+    if (!isLiteral && typeTagOf(value) === "[object Uint8Array]") return this.#convertBytes(value as Uint8Array);
+
+    const { toJSON } = value as Properties;
+    if (typeof toJSON === "function" && source === undefined)
+      return this.convert(toJSON.call(value, String(this.#path.at(-1) ?? "")), value);
+    if (!isLiteral && hasHiddenContents(value)) throw this.#typeError(value);
+
+    this.#addObject();
+    if (this.#ancestors.push(source ?? value) > maxValueDepth) throw this.#tooDeepError();
+    this.#path.push(0);
+    const plain = Array.isArray(value)
+      ? this.#convertElements(isLiteral ? value : Array.from(value))
+      : this.#convertProperties((isLiteral ? value : { ...value }) as Properties);
+    this.#path.pop();
+    this.#ancestors.pop();
+    return plain;
+  }
+
+  #convertDate(ms: number): object {
+    this.#addObject();
+    if (Number.isNaN(ms)) throw this.#error("to be a valid date", "Check the value that the date was created from");
+    // msgpackr only recognizes dates and bytes from its own realm.
+    return createDate(ms);
+  }
+
+  #convertBytes(bytes: Uint8Array): Uint8Array {
+    this.#addObject();
+    this.#addBytes(bytes.length);
+    return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
+  }
+
+  #convertElements(elements: readonly unknown[]): readonly unknown[] {
+    let copy: unknown[] | undefined;
+    for (let index = 0; index < elements.length; index++) {
+      this.#path[this.#path.length - 1] = index;
+      const element = elements[index];
+      const plain = this.convert(element);
+      if (plain === undefined) throw this.#typeError(plain);
+
+      if (plain !== element) copy ??= elements.slice(0, index);
+      copy?.push(plain);
+    }
+    return copy ?? elements;
+  }
+
+  #convertProperties(properties: Properties): Properties {
+    let copy: Record<string, unknown> | undefined;
+    for (const key of Object.keys(properties)) {
+      this.#path[this.#path.length - 1] = key;
+      if (key === "__proto__") throw this.#error("to have a different name", "JavaScript treats __proto__ specially");
+      const property = properties[key];
+      const plain = property === undefined ? undefined : this.convert(property);
+      const plainKey = plain === undefined ? undefined : key.toWellFormed();
+      this.#addBytes(plainKey?.length ?? 0);
+      if (plain === property && plainKey === key) continue;
+
+      copy ??= { ...properties };
+      if (plainKey !== key) delete copy[key];
+      if (plainKey !== undefined) copy[plainKey] = plain;
+    }
+    return copy ?? properties;
+  }
+
+  #addBytes(bytes: number): void {
+    this.#bytes += bytes;
+    if (this.#bytes > this.#maxBytes) throw this.#findCycle() ?? tooLargeError(this.#label, this.#maxBytes, this.#path);
+  }
+
+  #addObject(): void {
+    this.#objectCount += 1;
+    if (this.#objectCount <= maxValueObjects) return;
+
+    const message = `The ${this.#label} has too many objects and arrays (limit: ${maxValueObjects})`;
+    const details = { path: this.#label };
+    throw this.#findCycle() ?? new KronError("KRON_PAYLOAD_INVALID", message, { hint: tooLargeHint, details });
+  }
+
+  #tooDeepError(): KronError {
+    return this.#findCycle() ?? this.#error(`to be nested at most ${maxValueDepth} levels deep`, "Flatten the data");
+  }
+
+  /** A circular value eventually exceeds some limit, so there's no need to look for a cycle until then. */
+  #findCycle(): KronError | undefined {
+    const depth = this.#ancestors.findIndex((ancestor, index, ancestors) => ancestors.indexOf(ancestor) < index);
+    if (depth < 0) return undefined;
+
+    this.#path.length = depth;
+    return this.#error(
+      "not to be a circular reference",
+      "Break the cycle, for example by passing IDs instead of objects",
+    );
+  }
+
+  #typeError(value: unknown): KronError {
+    const got = describe(value);
+    return this.#error(`to be plain data, got ${got}`, hints.get(got) ?? defaultHint);
+  }
+
+  #error(expected: string, hint: string): KronError {
+    const path = formatPath(this.#label, this.#path);
+    return new KronError("KRON_PAYLOAD_INVALID", `Expected ${path} ${expected}`, { hint, details: { path } });
+  }
+}
+
+/** Whether an object is like a `Map`, an `Error`, or `Headers`, whose own properties don't describe it. */
+function hasHiddenContents(value: object): boolean {
+  const tag = typeTagOf(value);
+  if (tag === "[object Object]" || tag === "[object Array]") return false;
+  return tag === "[object Error]" || Symbol.iterator in value || "then" in value || Object.keys(value).length === 0;
+}
+
+const defaultHint = "Use JSON values, dates, bigints, and buffers, or objects with a toJSON method";
+const tooLargeHint = "Store large data elsewhere and pass a reference to it";
+const hints: ReadonlyMap<string, string> = new Map([
+  ["undefined", "Use null"],
+  ["a Map", "Use Object.fromEntries(map)"],
+  ["a Set", "Use [...set]"],
+  ["a Promise", "Await it first"],
+]);
+
+/** Creates the error for a value that exceeds `maxBytes`. `path` leads to where it did, if that's known. */
+export function tooLargeError(label: string, maxBytes: number, path: readonly PropertyKey[] = []): KronError {
+  return new KronError("KRON_PAYLOAD_INVALID", `The ${label} is too large (limit: ${maxBytes} bytes)`, {
+    hint: tooLargeHint,
+    details: { path: formatPath(label, path), maxBytes },
+  });
+}
+
+/** Formats a path as it would be written in code, such as `payload.items[3].fn`. */
+export function formatPath(label: string, path: readonly PropertyKey[]): string {
+  // `quote` truncates long keys.
+  return path.reduce<string>((text, step) => {
+    if (typeof step === "number") return `${text}[${step}]`;
+    const key = String(step);
+    return /^[A-Za-z_$][\w$]{0,59}$/.test(key) ? `${text}.${key}` : `${text}[${quote(key)}]`;
+  }, label);
+}
+
+/** Deep equality for plain data. Null equals undefined, dates and bytes compare by value, and key order is ignored. */
+export function isEqualData(a: unknown, b: unknown): boolean {
+  if (a === b) return true;
+  if (a === null || a === undefined) return b === null || b === undefined;
+  if (typeof a !== "object" || typeof b !== "object" || b === null) return false;
+  if (a instanceof Uint8Array || b instanceof Uint8Array) return isEqualBytes(a, b);
+  if (isDate(a) || isDate(b)) return isDate(a) && isDate(b) && a.getTime() === b.getTime();
+  if (Array.isArray(a) || Array.isArray(b)) return isEqualArray(a, b);
+  return isEqualObject(a as Record<string, unknown>, b as Record<string, unknown>);
+}
+
+function isEqualBytes(a: object, b: object): boolean {
+  if (!(a instanceof Uint8Array && b instanceof Uint8Array) || a.length !== b.length) return false;
+  return a.every((byte, i) => byte === b[i]);
+}
+
+function isEqualArray(a: object, b: object): boolean {
+  if (!(Array.isArray(a) && Array.isArray(b)) || a.length !== b.length) return false;
+  return a.every((item, i) => isEqualData(item, b[i]));
+}
+
+function isEqualObject(a: Record<string, unknown>, b: Record<string, unknown>): boolean {
+  const keys = Object.keys(a);
+  if (keys.length !== Object.keys(b).length) return false;
+  return keys.every((key) => Object.hasOwn(b, key) && isEqualData(a[key], b[key]));
+}
