@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { deploy, modes, skipReasonOf } from "./support/modes.ts";
 import { freshDirectory } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
@@ -43,7 +42,7 @@ const test = suite("values in modules", 60_000);
 
 test("a module gets and returns the same types, in a thread or a process", async () => {
   const { kron, close } = await deploy("embedded");
-  const module = join(freshDirectory(), "echo.mjs");
+  const module = `${freshDirectory()}-echo.mjs`;
   writeFileSync(module, "export default ({ payload }) => [payload, Buffer.isBuffer(payload.file)];");
   try {
     for (const isolate of ["thread", "process"] as const) {

@@ -6,6 +6,8 @@ import { decodeDefinition } from "../core/model/definition-codec.ts";
 import { unlimitedRetention } from "../core/model/history.ts";
 import { type Entry, kindName, type LogRecord, type NotifyRule } from "../core/model/record.ts";
 import { isNotifyRule, recordFields, rejectNewerVersion } from "../core/model/record-shape.ts";
+import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
+import { scanMsgpack } from "../core/values/msgpack-scan.ts";
 import { redactDefinition } from "../core/views/redact.ts";
 import { inspectHistory } from "../history/archive.ts";
 import { deflateBlockSync } from "../history/block.ts";
@@ -101,9 +103,16 @@ export function recordJson(record: LogRecord): object {
     const name = fields[at]?.[0] ?? "";
     if (name === "rules" && Array.isArray(value) && value.every(isNotifyRule))
       return [name, value.map(ruleJson)] as const;
+    if (name === "payload" || name === "result") return [name, valueJson(value)] as const;
     return [name, name === "definition" ? definitionJson(value) : value] as const;
   });
   return { kind: kindName(kind), ...Object.fromEntries(namedFields) };
+}
+
+/** Decodes a payload or result. A dump can start anywhere, so it doesn't know whether the field is an inline value from format 1. */
+function valueJson(field: unknown): unknown {
+  const isEncoded = field instanceof Uint8Array && scanMsgpack(field, 0, field.length) === undefined;
+  return isEncoded ? decodeValue(field as EncodedValue) : field;
 }
 
 function ruleJson([definition, on, batchWindowMs, repeatMs, match, name, dashboardUrl]: NotifyRule): object {

@@ -112,9 +112,9 @@ export class PostgresStorage implements Storage {
           engine.logWriter.open(log, engine);
         },
         async close() {
-await Promise.resolve(log?.close()).finally(() => lease.close());
-await offline.close();
-},
+          await Promise.resolve(log?.close()).finally(() => lease.close());
+          await offline.close();
+        },
       };
     } catch (error) {
       await lease.close();

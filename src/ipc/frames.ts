@@ -77,7 +77,8 @@ export class FrameReader {
     const requiredBytes = unread + chunk.length;
     if (!this.#ownsBuffer || this.#end + chunk.length > this.#bytes.length) {
       const canReuse = this.#ownsBuffer && requiredBytes <= this.#bytes.length / 2;
-      const target = canReuse ? this.#bytes : new Uint8Array(Math.max(1024, requiredBytes * 2));
+      // Binary values are decoded to the same class as their frame, and applications expect a `Buffer`.
+      const target = canReuse ? this.#bytes : Buffer.alloc(Math.max(1024, requiredBytes * 2));
       if (canReuse) target.copyWithin(0, this.#start, this.#end);
       else target.set(this.#bytes.subarray(this.#start, this.#end));
       this.#bytes = target;

@@ -182,7 +182,7 @@ test("update() changes only the given options on every transport", async () => {
       await codeOf(() => transport.update("none", {})),
     ];
     is(
-      await codeOf(() => transport.update("t", { http: { url: "http://a/", body: new Date() } })),
+      await codeOf(() => transport.update("t", { http: { url: "http://a/", body: new Map() } })),
       "KRON_PAYLOAD_INVALID",
     );
     await transport.cancel("t");

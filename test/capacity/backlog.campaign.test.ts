@@ -5,13 +5,13 @@
  * reclaim from it ever comes close to that limit.
  */
 
-import { kronAsync } from "../bin/kron-process.ts";
 import { equal, ok } from "node:assert/strict";
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { scratchDirectory } from "../../src/system/disk-space.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
 import { until } from "../support/deadline.ts";
 import { allocatePeers } from "../support/modes.ts";

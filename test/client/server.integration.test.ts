@@ -1,5 +1,6 @@
 /** `Client` and `Worker` against a real server. */
 
+import { deepStrictEqual } from "node:assert";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -8,6 +9,7 @@ import { Client, isKronError, type RunContext, SnoozeError, Worker, type WorkerO
 import { KronProcess } from "../bin/kron-process.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
+import { receivedValue, sentValue } from "../support/typed-values.ts";
 import { adminToken, ServerRig, silent } from "./server-rig.ts";
 
 const test = suite("client and worker against a server");
@@ -375,6 +377,28 @@ test("runOnce() claims exactly one run", async () => {
   await client.enqueue([{ task: "single" }, { task: "single" }]);
   assert.equal([await worker.runOnce(), await worker.runOnce({ wait: "1s" })], [true, true]);
   await worker.shutdown();
+});
+
+test("values keep their types between a client and a worker, and are plain JSON for anyone else", async () => {
+  void createWorker()
+    .task("typed", ({ payload }) => payload ?? new Map())
+    .run();
+
+  const job = await client.enqueue("typed", sentValue, { id: "typed" });
+  deepStrictEqual((await job.finished()).result, receivedValue);
+  deepStrictEqual((await client.status("typed"))?.payload, receivedValue);
+
+  const headers = { authorization: `Bearer ${adminToken}` };
+  const response = await fetch(`http://${rig.address}/v1/timers/typed`, { headers });
+  deepStrictEqual(((await response.json()) as { payload: unknown }).payload, {
+    ...receivedValue,
+    cents: "1152921504606846976",
+    file: "aGVsbG8=",
+    customer: { name: "Ada", since: "1970-01-01T00:00:01.234Z" },
+  });
+
+  const unstored = await (await client.enqueue("typed")).finished();
+  assert.match(unstored.resultOmittedReason ?? "", "a Map");
 });
 
 test.run();

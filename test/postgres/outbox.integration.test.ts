@@ -1,5 +1,6 @@
 /** Jobs that an app enqueues inside its own database transactions. */
 
+import { deepStrictEqual } from "node:assert";
 import Module, { createRequire } from "node:module";
 import { equal, is, match, ok } from "uvu/assert";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
@@ -19,6 +20,7 @@ import { quiet } from "../support/quiet.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { suite } from "../support/suite.ts";
+import { receivedValue, sentValue } from "../support/typed-values.ts";
 
 const test = suite("outbox");
 const noFiles = { dataDir: undefined, snapshot: undefined };
@@ -92,6 +94,16 @@ test("jobs wait in the table, in order, while the backlog is full", async () => 
   await kron.queue("note").resume();
   await until(async () => (await countRows("error is null")) === 0, "the other jobs are taken");
   await until(() => payloads.at(-1) === "newest", "the newest payload has run last");
+  await kron.shutdown();
+});
+
+test("a payload keeps its types", async () => {
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema: newSchema() } });
+
+  await inTransaction("commit", async (tx) => void (await kron.within(tx).enqueue("note", sentValue)));
+  await until(() => payloads.length === 1, "the job has run");
+
+  deepStrictEqual(payloads, [receivedValue]);
   await kron.shutdown();
 });
 
@@ -549,13 +561,13 @@ test("an oversized row, or one whose error the database can't encode, doesn't bl
   await pool.query("create database latin template template0 encoding 'LATIN1' lc_collate 'C' lc_ctype 'C'");
   const latin = new Pool({ connectionString: server.url.replace(/[^/]*$/, "latin") });
   const { kron, payloads } = await start({ outbox: { pool: latin } });
-  const large = { task: "note", payload: "x".repeat(1024 * 1024) };
+  const large = { task: "note", payload: "x".repeat(16 * 1024 * 1024) };
   const errors = await insertAndGetErrors(latin, "kron", [
     { task: "note", id: "n".repeat(1_025) },
     large,
     { task: "note", payload: 1 },
   ]);
-  match(errors.join("\n"), /^Expected .*\.\.\..*\nThe job is too large .*1048576 bytes[^\n]*$/);
+  match(errors.join("\n"), /^Expected .*\.\.\..*\nThe job is too large .*16777216 bytes[^\n]*$/);
   await until(() => payloads.length === 1, "the valid job");
   await kron.shutdown();
   await latin.end();
@@ -594,7 +606,7 @@ test("within() rejects invalid jobs before writing a row", async () => {
   const within = kron.within(async (statement: string) => {
     statements.push(statement);
   });
-  is(await codeOf(() => within.enqueue("note", new Uint8Array(1))), "KRON_PAYLOAD_INVALID");
+  is(await codeOf(() => within.enqueue("note", new Map() as unknown)), "KRON_PAYLOAD_INVALID");
   is(await codeOf(() => within.enqueue("")), "KRON_OPTION_INVALID");
   is(await codeOf(() => within.schedule("x", { task: "note", after: "soon" })), "KRON_DURATION_INVALID");
   is(await codeOf(() => within.schedule("x", { after: 1, fn: () => 0 } as never)), "KRON_OPTION_INVALID");

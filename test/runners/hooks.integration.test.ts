@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { decodeDefinition } from "../../src/core/model/definition-codec.ts";
 import type { Notification } from "../../src/core/model/notification.ts";
-import { encodeResult } from "../../src/core/model/payload.ts";
+import { encodePayload, encodeResult } from "../../src/core/model/payload.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Heartbeat } from "../../src/ports.ts";
 import { createBody, detectFormat, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
@@ -17,7 +17,7 @@ const notification: Notification = { event: "dead", text, count: 3, firstAtMs: 1
 
 async function send(rule: NotifyOptions, onStart?: (handle: AttemptHandle) => void): Promise<AttemptResult> {
   const definition = decodeDefinition(parseNotify([rule])[0]?.[0]);
-  const spec = { ...definition, payload: notification, idempotencyKey: "key" } as unknown as AttemptSpec;
+  const spec = { ...definition, payload: encodePayload(notification), idempotencyKey: "key" } as unknown as AttemptSpec;
   const runner = new HookRunner();
   const result = await new Promise<AttemptResult>((resolve) => {
     const handle = runner.start(spec, resolve);

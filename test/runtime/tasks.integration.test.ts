@@ -261,13 +261,13 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
 test("drops undefined properties, and finished() explains a result that couldn't be stored", async () => {
   const kron = createKron();
   kron.task<object>("echo", ({ payload }) => ({ ...payload, note: undefined }));
-  kron.task("row", () => ({ createdAt: new Date(0) }));
+  kron.task("row", () => ({ roles: new Set() }));
   await kron.start();
   const echoed = await kron.enqueue("echo", { to: "ada", cc: undefined });
   assert.equal(await echoed.finished(), { outcome: "SUCCEEDED", result: { to: "ada" }, error: undefined });
   const row = await (await kron.enqueue("row")).finished();
   assert.is(row.result, undefined);
-  assert.is(row.resultOmittedReason, "Expected result.createdAt to be plain data, got a Date");
+  assert.is(row.resultOmittedReason, "Expected result.roles to be plain data, got a Set");
   await kron.shutdown();
 });
 

@@ -8,7 +8,8 @@ class Customer {
 const unchanged = {
   cents: 2n ** 60n,
   file: Buffer.from("hello"),
-  csv: `\ufeff${"a,b\n".repeat(200)}`,
+  // Long enough that its frame arrives in several chunks.
+  csv: `\ufeff${"a,b\n".repeat(25_000)}`,
   lookalike: { $bytes: "aGk=" },
 };
 

@@ -2,6 +2,7 @@
 
 import { isGone } from "../../../src/admin/storage.ts";
 import type { FeedItem } from "../../../src/api/contract/results.ts";
+import { toJsonValue } from "../../../src/core/values/json.ts";
 import { endOfEntry, nextPosition } from "../../../src/engine/events/event-position.ts";
 import { type EventType, eventTypes } from "../../../src/engine/events/event-types.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -39,8 +40,11 @@ export async function events(context: CommandContext, options: EventsOptions): P
   const past = parseRange(options, context);
   const filter = { types: expandTypes(options.type), timerId: options.timer };
   const zone = displayZone(context);
+  // Internal: `replayInChildProcess` sets this, so that results keep their types.
+  const isTagged = process.env.KRON_REPLAY_JSON === "tagged";
   const printEvent: PrintEvent = (event) => {
-    if (output.options.isJson) output.jsonLine(eventJson(event));
+    if (isTagged) output.jsonLine(toJsonValue(eventJson(event), "tagged") as object);
+    else if (output.options.isJson) output.jsonLine(eventJson(event));
     else output.line(formatEventLine(event, zone, output));
   };
   if (options.follow !== true) return await printPast(context, { ...filter, ...past }, printEvent);

@@ -61,7 +61,7 @@ const excludedOperations: readonly string[] = [
   "runtime.metrics",
 ];
 /** Input fields reserved for Kron's own clients. */
-const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent", "maxPayloadBytes"];
+const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent", "maxPayloadSize"];
 const defaultPageSize = 50;
 const maxPageSize = 1_000;
 /** JSON escapes can make each character six times as long. */
@@ -227,7 +227,7 @@ async function executeOperation(
   // The runtime validates the input.
   if (operations[name].kind !== "stream")
     return format(await callOperation(client, name as "run.list", input, options));
-  const query = returnsTimers ? { ...input, maxPayloadBytes: maxResultChars } : input;
+  const query = returnsTimers ? { ...input, maxPayloadSize: maxResultChars } : input;
   const { items, next, gaps } = await fetchList(client, name as "run.list", query, options);
   return { items: items.map(format), next, ...gaps };
 }

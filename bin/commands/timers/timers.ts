@@ -65,9 +65,9 @@ export async function timerList(
   const tags = options.tag?.flatMap((list) => list.split(","));
   const since = options.since === undefined ? undefined : parseTimeOption(options.since, "--since", context);
   const limit = options.limit === undefined ? undefined : parseCountOption(options.limit, "--limit", 1, 1, 100_000_000);
-  const maxPayloadBytes = context.output.options.isJson ? undefined : maxPreviewedBytes;
+  const maxPayloadSize = context.output.options.isJson ? undefined : maxPreviewedBytes;
   // Fetch one extra row to find out whether there are more.
-  const filter = { state, task, prefix, tags, since, maxPayloadBytes, limit: limit && limit + 1 };
+  const filter = { state, task, prefix, tags, since, maxPayloadSize, limit: limit && limit + 1 };
   const { provenance, items: all } = await query(context, async (client) => ({
     items: await callOperation(client, "timer.list", filter),
   }));

@@ -138,8 +138,8 @@ const runId = string();
 const requestId = optional(
   string("Deduplicates requests: repeating a request with the same ID has no further effect", { min: 1, max: 200 }),
 );
-const maxPayloadBytes = optional(
-  integer("Leave out a payload that's larger than this, and set `omittedPayloadBytes`", 0),
+const maxPayloadSize = optional(
+  integer("Leave out a payload that's larger than this many bytes, and set `omittedPayloadBytes`", 0),
 );
 /** Accepted by `job.enqueue`. */
 export const batchRequestId = optional(
@@ -444,7 +444,7 @@ export const operations = {
     input: object({
       id,
       orNull: optional(boolean("Return null instead of an error if the timer doesn't exist")),
-      maxPayloadBytes,
+      maxPayloadSize,
     }),
     output: typed<TimerRow | null>(
       "`{ id, definition, anchorMs, timer }`, see [Views](docs/internals/ipc-methods.md#views)",
@@ -468,7 +468,7 @@ export const operations = {
       task: optional(string("", { max: 200 })),
       tags,
       since: timeParam("Only timers created at or after this time. Same format as in `search`"),
-      maxPayloadBytes,
+      maxPayloadSize,
       limit,
       cursor,
     }),

@@ -46,13 +46,13 @@ export interface QueryContext {
 /** Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull` is set. */
 export async function getTimer(
   { engine, history }: QueryContext,
-  { id, orNull, maxPayloadBytes }: InputOf<"timer.get">,
+  { id, orNull, maxPayloadSize }: InputOf<"timer.get">,
 ): Promise<TimerRow | null> {
   const evicted = isEvicted(engine.data, id) ? await readEvictedTimer(engine.data, history, id) : undefined;
-  if (evicted !== undefined) return createEvictedViewer(maxPayloadBytes)(evicted);
+  if (evicted !== undefined) return createEvictedViewer(maxPayloadSize)(evicted);
   const timerIndex = orNull === true ? engine.data.timers.indexOf(id) : findTimer(engine.data, id);
   if (timerIndex === undefined) return null;
-  const row = createTimerViewer(engine.data, maxPayloadBytes)(timerIndex, engine.scheduler.blockedReasonOf(timerIndex));
+  const row = createTimerViewer(engine.data, maxPayloadSize)(timerIndex, engine.scheduler.blockedReasonOf(timerIndex));
   const reason =
     engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined
       ? undefined
@@ -206,8 +206,8 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     if (isWanted(id)) ids.push(id);
   }
   const evicted = yield* findEvicted(context, { ...input, since }, isWanted, ids);
-  const view = createTimerViewer(data, input.maxPayloadBytes);
-  const viewEvicted = createEvictedViewer(input.maxPayloadBytes);
+  const view = createTimerViewer(data, input.maxPayloadSize);
+  const viewEvicted = createEvictedViewer(input.maxPayloadSize);
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
   let last = "";
   let chunk: [TimerRow, string][] = [];

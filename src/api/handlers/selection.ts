@@ -231,7 +231,7 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
 
     let bytes = 0;
     for (const id of all.slice(from)) {
-      const row = (await getTimer(context, { id, maxPayloadBytes: 0 })) as TimerRow;
+      const row = (await getTimer(context, { id, maxPayloadSize: 0 })) as TimerRow;
       bytes += payloadBytesOf(row);
       if (rows.push(row) < rowsPerPage && bytes < payloadBytesPerPage) continue;
       yield rows.splice(0);
@@ -250,7 +250,7 @@ async function* candidates(context: QueryContext, input: Input): AsyncGenerator<
   for await (const { items } of paginate(
     context,
     "timer.list",
-    { tenant, prefix, tags, task, state, cursor, maxPayloadBytes: 0 },
+    { tenant, prefix, tags, task, state, cursor, maxPayloadSize: 0 },
     pageOptions,
   ))
     yield items;

@@ -22,8 +22,8 @@ const maxBigint = 2n ** 64n - 1n;
 type Properties = Readonly<Record<string, unknown>>;
 
 /**
- * Converts `value` to plain data. Whatever is already plain is returned as is, not copied. The work is bounded by `maxBytes`, but only
- * encoding tells whether the value really fits.
+ * Converts `value` to plain data. Each property is read only once, so a getter can't slip anything past validation. The work is bounded by
+ * `maxBytes`, but only encoding tells whether the value really fits.
  *
  * Throws `KRON_PAYLOAD_INVALID` with the offending path, which starts with `label`.
  */
@@ -84,9 +84,7 @@ class Conversion {
     this.#addObject();
     if (this.#ancestors.push(source ?? value) > maxValueDepth) throw this.#tooDeepError();
     this.#path.push(0);
-    const plain = Array.isArray(value)
-      ? this.#convertElements(isLiteral ? value : Array.from(value))
-      : this.#convertProperties((isLiteral ? value : { ...value }) as Properties);
+    const plain = Array.isArray(value) ? this.#convertElements(value) : this.#convertProperties({ ...value });
     this.#path.pop();
     this.#ancestors.pop();
     return plain;
@@ -106,35 +104,34 @@ class Conversion {
   }
 
   #convertElements(elements: readonly unknown[]): readonly unknown[] {
-    let copy: unknown[] | undefined;
+    const converted: unknown[] = [];
     for (let index = 0; index < elements.length; index++) {
       this.#path[this.#path.length - 1] = index;
-      const element = elements[index];
-      const plain = this.convert(element);
+      const plain = this.convert(elements[index]);
       if (plain === undefined) throw this.#typeError(plain);
-
-      if (plain !== element) copy ??= elements.slice(0, index);
-      copy?.push(plain);
+      converted.push(plain);
     }
-    return copy ?? elements;
+    return converted;
   }
 
-  #convertProperties(properties: Properties): Properties {
-    let copy: Record<string, unknown> | undefined;
+  /** Converts a shallow copy of an object in place. */
+  #convertProperties(properties: Record<string, unknown>): Properties {
     for (const key of Object.keys(properties)) {
       this.#path[this.#path.length - 1] = key;
       if (key === "__proto__") throw this.#error("to have a different name", "JavaScript treats __proto__ specially");
+
       const property = properties[key];
-      const plain = property === undefined ? undefined : this.convert(property);
+      // A `toJSON` method that spreads `this` may include itself.
+      const isOmitted = property === undefined || (typeof property === "function" && key === "toJSON");
+      const plain = isOmitted ? undefined : this.convert(property);
       const plainKey = plain === undefined ? undefined : key.toWellFormed();
       this.#addBytes(plainKey?.length ?? 0);
       if (plain === property && plainKey === key) continue;
 
-      copy ??= { ...properties };
-      if (plainKey !== key) delete copy[key];
-      if (plainKey !== undefined) copy[plainKey] = plain;
+      if (plainKey !== key) delete properties[key];
+      if (plainKey !== undefined) properties[plainKey] = plain;
     }
-    return copy ?? properties;
+    return properties;
   }
 
   #addBytes(bytes: number): void {

@@ -118,7 +118,7 @@ export interface TimerRow {
   /** The time from which its schedule counts. */
   readonly anchorMs: number;
   readonly timer: TimerView;
-  /** The payload's encoded size, if it was left out for exceeding the request's `maxPayloadBytes`. */
+  /** The payload's encoded size, if it was left out for exceeding the request's `maxPayloadSize`. */
   readonly omittedPayloadBytes?: number;
 }
 

@@ -121,7 +121,7 @@ export class FrameSocket {
     const buffer = this.#coalesce(total);
     if (bodyChecksum(buffer, frameHeaderBytes, header.bodyBytes) !== header.bodyCrc)
       throw invalidFrameError("body-checksum");
-    const body = new Uint8Array(header.bodyBytes);
+    const body = Buffer.alloc(header.bodyBytes);
     body.set(buffer.subarray(frameHeaderBytes, frameHeaderBytes + header.bodyBytes));
     this.#bytes -= total;
     if (buffer.length === total) this.#chunks.shift();

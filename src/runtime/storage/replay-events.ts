@@ -9,6 +9,7 @@ import { spawn } from "node:child_process";
 import { setPriority } from "node:os";
 import { createInterface } from "node:readline";
 import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
+import { fromTaggedJson } from "../../core/values/json.ts";
 import { typeOfEvent } from "../../engine/events/event-hub.ts";
 import { createPositionCounter, type EventPosition, isAfter } from "../../engine/events/event-position.ts";
 import type { EventType } from "../../engine/events/event-types.ts";
@@ -105,7 +106,7 @@ export function replayInChildProcess(log: LogLocation): Replay {
   return async ({ types, firstIndex, lastIndex }, onEvent, signal) => {
     const range = ["--after", String(firstIndex - 1), "--to", String(lastIndex), "--type", types.join()];
     const child = spawn(process.execPath, [programPath(), "events", "--jsonl", ...flags, ...range], {
-      env: { ...inheritableEnvironment(process.env), ...variables },
+      env: { ...inheritableEnvironment(process.env), ...variables, KRON_REPLAY_JSON: "tagged" },
       stdio: ["ignore", "pipe", "ignore"],
       signal,
     });
@@ -144,6 +145,8 @@ function programPath(): string {
 
 function parseLine(line: string): JournalEvent {
   const { version: _, index, ...event } = JSON.parse(line);
+  for (const name of Object.keys(event)) event[name] = fromTaggedJson(event[name]);
+
   const { firstIndex, lastIndex } = event;
   return event.type === "DROPPED" ? { kind: "dropped", firstIndex, lastIndex } : { kind: "event", index, event };
 }

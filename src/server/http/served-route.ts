@@ -31,7 +31,7 @@ import { isFromPython, toPythonError } from "./kron-python.ts";
 import type { RequestCounters } from "./server-handlers.ts";
 
 /** Room for the largest batch of jobs as JSON. A follower has to fit it into one request to the leader. */
-const maxPayloadBodyBytes = 12 * 1024 * 1024;
+export const maxPayloadBodyBytes = 12 * 1024 * 1024;
 const routesWithPayloads: ReadonlySet<HttpName> = new Set<HttpName>([
   "job.enqueue",
   "timer.create",

@@ -25,7 +25,7 @@ type TimerRoute = Extract<HttpName, HandlerName | `timer.${string}`>;
 /** Pages are cut short at this size, because serializing one blocks the event loop. */
 const maxPageBytes = 1024 * 1024;
 /** Larger payloads are omitted from lists, unless the client requests them or is Kron for Python fetching the whole list. */
-const maxPayloadBytes = 4 * 1024;
+const maxPayloadSize = 4 * 1024;
 
 /** Creates the handlers for the timer, job, and run routes. */
 export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute> {
@@ -111,7 +111,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         const response = toTimerResponse(row, isPython);
         return row.omittedPayloadBytes === undefined ? response : { ...response, payloadOmitted: true };
       };
-      const query = { ...input, ...listFilter(tenant, input), ...(!payloads && { maxPayloadBytes }) };
+      const query = { ...input, ...listFilter(tenant, input), ...(!payloads && { maxPayloadSize }) };
       if (limit !== undefined) return firstPage(api, "timer.list", query, limit, serialize);
       const pages = api.pages("timer.list", query, { maxItems: maxPageItems, maxBytes: maxPageBytes, serialize });
       const first = (await pages.next()).value as Page<TimerResponse>;

@@ -267,7 +267,7 @@ test("scans read only the payloads that they match or return", async () => {
   assert.is(await countReads("search", { query: "error:nothing" }), 0);
   assert.is(await countReads("job.list", { queue: "mail", state: "scheduled", query: "mail" }), 0);
   assert.is(await countReads("timer.table", {}), 0);
-  assert.is(await countReads("timer.list", { maxPayloadBytes: 1_000 }), 0);
+  assert.is(await countReads("timer.list", { maxPayloadSize: 1_000 }), 0);
   assert.is(await countReads("selection.change", { action: "pause", prefix: "j", dryRun: true }), 0);
   for (const name of ["health", "overview", "queue.list", "runtime.metrics"] as const)
     assert.is(await countReads(name, {}), 0, name);

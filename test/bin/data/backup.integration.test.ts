@@ -126,7 +126,7 @@ test("after restoring a live backup, doctor only notes the unclean shutdown", as
 test("restores an active run with its payload, marks the attempt lost, and retries it", async () => {
   const dataDir = fresh();
   const source = await startKron(dataDir, { orphanAfter: 60_000 });
-  const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), large: "x".repeat(100_000) };
+  const payload = { big: 2n ** 60n, bytes: Buffer.from([1, 2]), large: "x".repeat(100_000) };
   await source.schedule("endless", { after: 0, payload, retry: { base: "10ms" } }, () => new Promise(noop));
   await new Promise<void>((resolve) => {
     source.on("run", ({ type }) => type === "RUN_STARTED" && resolve());

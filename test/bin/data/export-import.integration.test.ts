@@ -295,7 +295,7 @@ test("import rejects an incomplete or malformed export", () => {
     [timer("a", { every: "1h" }), /"export" in the first line, got "timer"/],
     [JSON.stringify({ kind: "export", format: 2 }), /format 1/],
     [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /the header lists 6 timers, but the file has 5/],
-    [`${header()}\n${"x".repeat(4 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 4194304 bytes\)/],
+    [`${header()}\n${"x".repeat(32 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 33554432 bytes\)/],
   ];
   for (const [text, expected] of cases) {
     const { exitCode, stderr } = importText(dataDir, text);

@@ -142,7 +142,7 @@ test("body: rejects anything else and reports its path", () => {
   }
 });
 
-test("body: is JSON even if a getter changes its mind after it was validated", () => {
+test("body: stores the value that was validated, even if a getter then changes", () => {
   let reads = 0;
   const unstable = {
     get a(): unknown {
@@ -150,7 +150,7 @@ test("body: is JSON even if a getter changes its mind after it was validated", (
       return reads === 1 ? 1 : () => 1;
     },
   };
-  assert.equal(parseHttp({ url, body: unstable }).body, { a: null });
+  assert.equal(parseHttp({ url, body: unstable }).body, { a: 1 });
 });
 
 test("success: accepts status codes, classes, and ranges", () => {

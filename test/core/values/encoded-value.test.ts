@@ -85,6 +85,12 @@ test("class instances and toJSON behave as in JSON.stringify, and the original i
     rows: Rows.of(1, 2),
     link: new URL("https://example.org/"),
     keyed: { toJSON: (key: string) => key },
+    spread: {
+      a: 1,
+      toJSON(): object {
+        return { ...this };
+      },
+    },
     hidden: { toJSON: () => undefined },
     bare: Object.assign(Object.create(null), { constructor: "data", toJSON: "data" }),
   });

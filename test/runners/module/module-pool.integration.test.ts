@@ -99,7 +99,7 @@ test("reports any thrown or rejected value as an error, without killing the thre
 
 test("a result that can't be stored is dropped with a note, and the attempt still succeeds", async () => {
   files.write("function.mjs", "export default () => () => 1;");
-  files.write("class.mjs", "class Thing {} export default async () => new Thing();");
+  files.write("class.mjs", "class Thing extends Map {} export default async () => new Thing();");
   files.write("huge.mjs", "export default () => 'x'.repeat(50_000_000);");
   files.write("trap.mjs", "export default () => ({ get a() { throw new Error('no'); } });");
   files.write("thenable.mjs", "export default () => ({ then(resolve) { resolve(5); resolve(6); } });");
@@ -111,7 +111,7 @@ test("a result that can't be stored is dropped with a note, and the attempt stil
   const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).outcome);
   assert.match(await run("function.mjs"), "succeeded null Expected result to be plain data, got a function");
   assert.match(await run("class.mjs"), "succeeded null Expected result to be plain data, got a Thing");
-  assert.match(await run("huge.mjs"), "succeeded null The result is too large (limit: 16384 bytes)");
+  assert.match(await run("huge.mjs"), "succeeded null The result is too large (limit: 262144 bytes)");
   assert.is(await run("trap.mjs"), "succeeded null The result could not be read");
   assert.is(await run("thenable.mjs"), "succeeded 5");
   assert.match(await run("changing.mjs"), "succeeded");

@@ -5,8 +5,7 @@ import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
-import { maxValueDepth } from "../../../src/core/values/plain-data.ts";
+import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
 import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { until } from "../../support/deadline.ts";
@@ -35,7 +34,7 @@ test("deeply nested, large and empty values read the same over the socket as in 
   const { leader, attached } = await startPair();
   let deepest: unknown = 1;
   for (let depth = 0; depth < maxValueDepth; depth++) deepest = [deepest];
-  const mostContainers = Array.from({ length: maxPayloadBytes - 5 }, () => []);
+  const mostContainers = Array.from({ length: maxValueObjects - 1 }, () => []);
   leader.task("echo", ({ payload }) => payload);
   for (const [index, payload] of [undefined, null, deepest, mostContainers, mostContainers, mostContainers].entries()) {
     await leader.schedule(`waiting-${index}`, { task: "echo", after: "1d", payload });

@@ -1,5 +1,6 @@
 /** Replaying past events in a child process. */
 
+import { deepStrictEqual } from "node:assert";
 import type { ChildProcess } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { writeFileSync } from "node:fs";
@@ -7,6 +8,7 @@ import { equal, is, not } from "uvu/assert";
 import { replayInChildProcess } from "../../../src/runtime/storage/replay-events.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
+import { receivedValue, sentValue } from "../../support/typed-values.ts";
 
 const test = suite("replaying events in a child process");
 
@@ -47,6 +49,24 @@ test("keeps the store's passwords out of the child's arguments", async () => {
   unsubscribe("child_process", onChild);
   is(children.length, 1);
   not.match(children[0]?.spawnargs.join(" ") ?? "", "hunter2");
+});
+
+test("a replayed result keeps its types", async () => {
+  const dataDir = freshDirectory();
+  const kron = createKron({ dataDir });
+  kron.task("typed", () => sentValue);
+  await kron.start();
+  await (await kron.enqueue("typed")).finished();
+  await kron.shutdown();
+
+  const results: unknown[] = [];
+  await replayInChildProcess({ dataDir })(
+    { types: ["RUN_SUCCEEDED"], firstIndex: 1, lastIndex: 1_000 },
+    (replayed) => results.push(replayed.kind === "event" && "result" in replayed.event && replayed.event.result),
+    new AbortController().signal,
+  );
+
+  deepStrictEqual(results, [receivedValue]);
 });
 
 test.run();

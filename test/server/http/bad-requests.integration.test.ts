@@ -2,8 +2,8 @@
 
 import { connect, createServer, Socket } from "node:net";
 import * as assert from "uvu/assert";
-import { maxBodyBytes } from "../../../src/server/http/http-server.ts";
 import { httpLimits, limitConnectionsPerAddress } from "../../../src/server/http/node-server.ts";
+import { maxPayloadBodyBytes } from "../../../src/server/http/served-route.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpResponse, type HttpRig, type RequestOptions, startRig } from "./http-rig.ts";
 
@@ -279,7 +279,7 @@ test("rejects an oversized Content-Length before the body arrives", async () => 
 });
 
 test("rejects a chunked body once it exceeds the limit", async () => {
-  const full = `${maxBodyBytes.toString(16)}\r\n${"x".repeat(maxBodyBytes)}\r\n`;
+  const full = `${maxPayloadBodyBytes.toString(16)}\r\n${"x".repeat(maxPayloadBodyBytes)}\r\n`;
   // Send exactly one extra byte. A client that keeps writing could see the connection close before it reads the response.
   const response = await raw(`POST /v1/timers HTTP/1.1\r\n${head}transfer-encoding: chunked\r\n\r\n${full}1\r\nx\r\n`);
   assert.match(response, /^HTTP\/1\.1 413 .*"the body is too large"/s);
