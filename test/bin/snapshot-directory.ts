@@ -74,7 +74,9 @@ export function snapshotName(directory: string): string {
 /** Corrupts bytes throughout a file, except in its first eighth. */
 export function damageFile(path: string): void {
   const bytes = readFileSync(path);
-  for (let at = bytes.length >> 3; at < bytes.length; at += 97) bytes[at] = (bytes[at] ?? 0) ^ 0x55;
+  // An LMDB file can be mostly free pages, with its only live one right after the two meta pages.
+  const start = Math.min(bytes.length >> 3, 2 * 4_096);
+  for (let at = start; at < bytes.length; at += 97) bytes[at] = (bytes[at] ?? 0) ^ 0x55;
   writeFileSync(path, bytes);
 }
 

@@ -31,7 +31,7 @@ test("an error's stack starts at the caller's line, whether it's thrown synchron
   const kron = new Kron({ dataDir, ipc: false, snapshot: "file" });
   const task = kron.task("mail", noop);
   await kron.start();
-  const payload = { a: { b: { c: { d: { e: new Date() } } } } } as object;
+  const payload = { a: { b: { c: { d: { e: new Map() } } } } } as object;
   const client = new Client("http://127.0.0.1:1");
   for (const call of [
     () => new Kron({ concurrency: -1 }),

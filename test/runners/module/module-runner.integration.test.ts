@@ -2,6 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { toLoggedError } from "../../../src/core/model/logged-error.ts";
+import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import type { Execution, ExecutionResult, PoolRequest } from "../../../src/runners/module/module-protocol.ts";
 import { ModuleRunner } from "../../../src/runners/module/module-runner.ts";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -34,7 +35,7 @@ async function startThree() {
     }),
   );
   await Promise.resolve();
-  const sent = (): unknown[] => executions().map(({ spec }) => spec.payload);
+  const sent = (): unknown[] => executions().map(({ spec }) => decodeValue(spec.payload));
   return { clock, requests, outcomes, handles, start, finish, sent };
 }
 
