@@ -71,7 +71,7 @@ export function snapshotName(directory: string): string {
   return existsSync(join(directory, "kron.snapshot")) ? "kron.snapshot" : "kron.snapshot.pages";
 }
 
-/** Corrupts bytes throughout a file, except in its first eighth. */
+/** Corrupts bytes throughout a file, except at its start. */
 export function damageFile(path: string): void {
   const bytes = readFileSync(path);
   // An LMDB file can be mostly free pages, with its only live one right after the two meta pages.

@@ -160,7 +160,7 @@ export class ServiceRig {
 function overTheWire(value: unknown, allowUndefined = false): unknown {
   const { bytes, start, end } = packValue([value], allowUndefined);
   const [decoded] = unpackValue(
-    new Uint8Array(bytes.subarray(start, end)),
+    Buffer.from(bytes.subarray(start, end)),
     0,
     end - start,
     undefined,

@@ -217,7 +217,7 @@ test("payloads are isolated from changes by the caller or a handler", async () =
   const seen: unknown[] = [];
   const callback = (context: { readonly payload: unknown }): void => {
     const received = context.payload as typeof payload;
-    seen.push(structuredClone(received));
+    seen.push({ list: [...received.list], bytes: Buffer.from(received.bytes) });
     received.bytes[0] = 99;
     received.list.push(2);
   };
