@@ -175,7 +175,7 @@ export class HistoryWriter implements CheckpointedHistory {
     for (const [at, block] of stored.entries()) {
       if (this.#isClosed) throw new KronError("KRON_STOPPED", "Kron has been shut down");
       await this.#archive.append(block);
-      recent.remove((candidate) => candidate === blocks[at]);
+      recent.removeWritten(blocks[at] as Block);
       this.#storedBytes += block.bytes.length;
     }
     if (this.#storedBytes > this.#history.retention.bytes) this.onFull();

@@ -77,18 +77,28 @@ export class RecentBlocks implements HistorySink {
     for (const series of seriesNames) this.#close(series);
   }
 
-  /** Removes waiting blocks that have been written or discarded. */
+  /** Removes a block that has been written. It's usually the oldest, and a replay can leave tens of thousands behind it. */
+  removeWritten(block: Block): void {
+    const at = this.#waiting.indexOf(block);
+    if (at < 0) return;
+
+    this.#waiting = this.#waiting.toSpliced(at, 1);
+    this.#release(block);
+  }
+
+  /** Discards waiting blocks. */
   remove(shouldRemove: (block: Block) => boolean): void {
     const removed = new Set(this.#waiting.filter(shouldRemove));
     this.#waiting = this.#waiting.filter((block) => !removed.has(block));
+    for (const block of removed) this.#release(block);
+  }
 
-    for (const block of removed) {
-      const handle = this.#spillHandles.get(block);
-      this.#spillHandles.delete(block);
-      this.#waitingBytes -= block.header.bytes;
-      if (handle === undefined) this.residentBytes -= block.header.bytes;
-      else this.state.spill?.free(handle);
-    }
+  #release(block: Block): void {
+    const handle = this.#spillHandles.get(block);
+    this.#spillHandles.delete(block);
+    this.#waitingBytes -= block.header.bytes;
+    if (handle === undefined) this.residentBytes -= block.header.bytes;
+    else this.state.spill?.free(handle);
   }
 
   #openBlock(series: Series): OpenBlock {
