@@ -25,7 +25,7 @@ import type { Pool, Pools, Slot, Slots } from "./slots.ts";
 
 const maxPrefetchDepth = 512;
 /** Prefetched jobs tend to finish together, and then one entry copies all of their payloads into the history. */
-const maxPrefetchBytes = 1 << 20;
+export const maxPrefetchBytes = 1 << 20;
 /** How long `dispatch` may keep starting jobs before it yields to the event loop. */
 export const dispatchBudgetMs = 5;
 /** How long the oldest job may stay buffered before the whole buffer is released. */

@@ -8,7 +8,12 @@ import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
-import { dispatchBudgetMs, maxPrefetchWaitMs, PrefetchBuffer } from "../../../src/engine/scheduling/prefetch.ts";
+import {
+  dispatchBudgetMs,
+  maxPrefetchBytes,
+  maxPrefetchWaitMs,
+  PrefetchBuffer,
+} from "../../../src/engine/scheduling/prefetch.ts";
 import { Pool, type Slot, type Slots } from "../../../src/engine/scheduling/slots.ts";
 import type { Clock } from "../../../src/ports.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -21,6 +26,7 @@ const test = suite("prefetching");
 interface JobSetup {
   /** Number of waiting jobs. Defaults to 100. */
   readonly count?: number;
+  readonly payload?: string;
   /** Each job's `retry` option. */
   readonly retry?: false | { readonly maxInterruptions: number };
   /** Each job's `heartbeat` option. */
@@ -73,6 +79,15 @@ test("prefetched jobs keep slots busy during a log write", async () => {
   await rig.clock.advance("1s");
   assert.equal([work.startedAt.length, work.peakExecuting], [100, 2]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
+});
+
+test("large payloads limit how many jobs are prefetched", async () => {
+  const { rig, work } = await rigWithJobs(1, { count: 20, payload: "x".repeat(maxPrefetchBytes / 4) });
+  assert.is(startedCount(rig), 2 + 4);
+
+  rig.log.release();
+  await rig.clock.advance("1s");
+  assert.is(work.startedAt.length, 20);
 });
 
 test("a job with a heartbeat sends one start ping, however long it waits for a slot", async () => {

@@ -7,6 +7,7 @@ import { equal, is, ok } from "uvu/assert";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import { createMessage, type Message } from "../../../src/raft/core/message.ts";
 import { initialMembers, type Member, type Members } from "../../../src/raft/log/members.ts";
+import { maxAuthenticatedBodyBytes } from "../../../src/raft/transport/frame-socket.ts";
 import { fetchFile, fetchSnapshot, type SnapshotFile } from "../../../src/raft/transport/snapshot-transfer.ts";
 import { Transport, type TransportOptions } from "../../../src/raft/transport/transport.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
@@ -104,6 +105,30 @@ test("idle connections to the Raft port don't keep a node out", async () => {
   using idle = await openIdleSockets({ host: "127.0.0.1", port: Number(node2.transport.address.split(":")[1]) }, 300);
   await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
   await until(() => idle.openCount() <= 256, "the oldest connections are closed");
+  for (const { transport } of [node1, node2]) await transport.close();
+});
+
+test("delivers messages in order when they don't fit in one frame", async () => {
+  let members = initialMembers;
+  const [node1, node2] = [await listen(1, () => members), await listen(2, () => members)];
+  members = membersAt([1, node1.transport.address], [2, node2.transport.address]);
+  await sendUntil(node1, 1, 2, () => node2.received.length > 0, "node 2 hears node 1");
+
+  const data = Buffer.alloc(maxAuthenticatedBodyBytes / 2, "x");
+  const append = (index: number): Message =>
+    createMessage({
+      type: "MsgApp",
+      term: 1,
+      from: 1,
+      to: 2,
+      index: index - 1,
+      entries: [{ type: "EntryNormal", term: 1, index, data }],
+    });
+  node1.transport.send([append(1), append(2)]);
+
+  const received = () => node2.received.flatMap(({ entries }) => entries);
+  await until(() => received().length === 2, "both entries arrive");
+  ok(received().every((entry, at) => entry.index === at + 1 && data.equals(entry.data)));
   for (const { transport } of [node1, node2]) await transport.close();
 });
 
