@@ -11,6 +11,7 @@ import type { Engine } from "../engine/engine.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { KronError } from "../primitives/errors.ts";
+import { createBacklogLimits } from "../runtime/local/backlog-limits.ts";
 import { createOfflineContext } from "../runtime/storage/offline-engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { Offline } from "./offline.ts";
@@ -38,8 +39,13 @@ export function createOfflineClient(
   const isWritable = "openLog" in data;
   const notRunning = (): KronError => new KronError("KRON_STOPPED", `Kron isn't running ${location}`);
   const clock = systemClock();
-  const context = createOfflineContext(data, clock);
+
+  // We don't know the app's `maxBacklog`, but this machine's memory and disk still limit what it can load.
+  const settings = { maxBacklogBytes: Number.POSITIVE_INFINITY, clock, disk: undefined };
+  const backlogLimits = isWritable ? createBacklogLimits(data.directory, state, settings) : undefined;
+  const context = createOfflineContext(data, clock, backlogLimits);
   if (isWritable) data.openLog(context.engine);
+
   const methods = createServiceMethods({
     dataDir: data.directory,
     uuid: "",

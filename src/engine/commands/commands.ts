@@ -251,8 +251,9 @@ export class Commands {
       (isOutboxUpdate ? checkOutboxRowChange(id, data.definitionOf(timerIndex), registration.definition) : undefined) ??
       (carriesPayload ? payloadInUseError(registration) : undefined) ??
       (tries < maxConflictRetries ? this.#engine.checkWritable() : tooManyConflictsError(id));
-    // Rejecting a declaration could keep the app from starting, and so from draining its backlog.
-    const growth = rejection ?? this.#tryReserve(registration.isDeclared === true ? [] : [plan.change]);
+    // Rejecting a declaration could keep the app from starting, and so from draining its backlog. That doesn't apply to an import.
+    const isExempt = registration.isDeclared === true && registration.imported === undefined;
+    const growth = rejection ?? this.#tryReserve(isExempt ? [] : [plan.change]);
     if (isKronError(growth)) {
       reject(growth);
       return false;

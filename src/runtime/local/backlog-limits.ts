@@ -15,7 +15,11 @@ const diskCacheMs = 1_000;
 const minFreeBytes = 64 * 1024;
 
 /** Returns limits that are measured on demand, so an idle process does no work for them. */
-export function createBacklogLimits(directory: string, state: State, settings: KronSettings): BacklogLimits {
+export function createBacklogLimits(
+  directory: string,
+  state: State,
+  settings: Pick<KronSettings, "maxBacklogBytes" | "clock" | "disk">,
+): BacklogLimits {
   // Without a container limit, this is 0, undefined, or 2^64, depending on the platform.
   const memoryBytes = Math.min(totalmem(), process.constrainedMemory?.() || Number.POSITIVE_INFINITY);
   let heapBytes: number | undefined;

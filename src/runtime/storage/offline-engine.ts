@@ -29,6 +29,7 @@ const noop = (): void => undefined;
 export function createOfflineContext(
   { state, history, recurrences }: Pick<EngineOptions, "state" | "recurrences"> & Pick<QueryContext, "history">,
   clock: Clock,
+  backlogLimits?: EngineOptions["backlogLimits"],
 ): QueryContext {
   const events = new EventHub({ has: () => false, emit: noop });
   const engine = new Engine({
@@ -36,6 +37,7 @@ export function createOfflineContext(
     history: () => history,
     recurrences,
     events,
+    backlogLimits,
     // The real runtime logs any warnings about these changes when it starts.
     logger: { debug: noop, info: noop, warn: noop, error: noop },
     clock: { nowMs: () => clock.nowMs(), monotonicMs: () => clock.monotonicMs(), wakeAfter: () => noop },

@@ -532,4 +532,16 @@ test("queue pauses, overridden limits, and a timer's run count survive a round t
   assert.is(kron(["doctor", "--data-dir", dataDir]).exitCode, 0);
 });
 
+test("an offline import stops before the backlog outgrows memory", () => {
+  const dataDir = fresh();
+  const jobs = Array.from({ length: 200 }, (_, n) => timer(`job-${n}`, { at: "2099-01-01T00:00:00Z", task: "work" }));
+  const env = { NODE_OPTIONS: "--import=data:text/javascript,process.constrainedMemory=()=>40000" };
+
+  const { stdout, stderr } = kron(["import", "--json", "--data-dir", dataDir], env, [header(), ...jobs].join("\n"));
+  assert.match(stdout + stderr, "KRON_QUEUE_FULL");
+
+  const importedCount = timersOf(exportOf(dataDir)).length;
+  assert.ok(importedCount > 0 && importedCount < jobs.length);
+});
+
 test.run();
