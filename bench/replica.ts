@@ -35,7 +35,7 @@ function defineMethods(kron: Kron) {
     enqueue: async () => void (await kron.enqueue("work")),
     async fill(count: number) {
       const batch = Array.from({ length: 1_000 }, () => ({ task: "work" }));
-      for (let done = 0; done < count; done += batch.length) await kron.enqueue(batch);
+      for (let done = 0; done < count; done += batch.length) await kron.enqueueMany(batch);
     },
     async work() {
       kron.task("work", async () => {

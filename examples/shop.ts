@@ -48,13 +48,13 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
   );
   await kron.schedule("weekly-report", { cron: "0 8 * * MON", timezone }, ({ signal }) => work(60_000, signal));
   await kron.schedule("send-newsletter", { cron: "0 9,17 * * *", timezone }, async () => {
-    await kron.enqueue(times(96, (n) => ({ task: "newsletter", payload: { to: `reader${n}@example.org` } })));
+    await kron.enqueueMany(times(96, (n) => ({ task: "newsletter", payload: { to: `reader${n}@example.org` } })));
   });
 }
 
 /** Enqueues the jobs for these orders in one atomic batch. The IDs make it safe to call twice for the same order. */
 export async function placeOrders(kron: Kron, numbers: readonly number[]): Promise<void> {
-  await kron.enqueue(
+  await kron.enqueueMany(
     numbers.flatMap((number) => {
       const isGuest = number % 130 === 0;
       const payload: Order = isGuest
@@ -76,7 +76,7 @@ export async function placeOrders(kron: Kron, numbers: readonly number[]): Promi
 /** Enqueues a thumbnail for each of a seller's photos. Bulk imports yield to single uploads. */
 export async function uploadPhotos(kron: Kron, seller: string, count: number): Promise<void> {
   const priority = count > 10 ? 10 : 0;
-  await kron.enqueue(
+  await kron.enqueueMany(
     times(count, (n) => ({ task: "thumbnail", payload: { file: `${seller}/${n}.jpg` }, group: seller, priority })),
   );
 }

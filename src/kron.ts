@@ -10,10 +10,9 @@ import {
   parseFinishedOptions,
   type RunResult,
   type TriggeredRun,
-  toEnqueuedJobs,
+  toEnqueuedJob,
   toTriggeredRun,
   validateRunId,
-  withFinished,
 } from "./api/contract/finished.ts";
 import { type InputOf, type TimerOperationName, timerChanges } from "./api/contract/operations.ts";
 import {
@@ -45,7 +44,13 @@ import type { Health } from "./core/health/health.ts";
 import { lookupId, parseName, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import { encodePayload } from "./core/model/payload.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload-schema.ts";
-import { hasOnlyGeneratedIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
+import {
+  type EnqueueCall,
+  hasOnlyGeneratedIds,
+  type JobInput,
+  type JobOptions,
+  type TaskOptions,
+} from "./core/options/job-options.ts";
 import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
 import type { ScheduleOptions } from "./core/options/options.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
@@ -99,11 +104,12 @@ const timerMethods = [
 type OtherMethod =
   | "schedule"
   | "enqueue"
+  | "enqueueMany"
   | "within"
   | "list"
   | "search"
   | "runs"
-  | "run"
+  | "getRun"
   | "pauseAll"
   | "resumeAll"
   | "pauses"
@@ -283,7 +289,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Defines a task: a named handler that runs every job and timer with `task: name`, including those created by an earlier process.
    * Handlers aren't stored, so define your tasks every time your app starts.
    *
-   * Pass a Standard Schema as `payload` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, `grace`, `expect`,
+   * Pass a Standard Schema as `schema` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, `grace`, `expect`,
    * `onDead`, and `priority` become the defaults for the task's jobs and timers, including existing ones. See [Background
    * jobs](docs/guide/background-jobs.md).
    *
@@ -298,7 +304,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   task<Schema extends StandardSchema, Result = unknown>(
     name: string,
-    options: Omit<TaskOptions, "payload"> & { readonly payload: Schema },
+    options: Omit<TaskOptions, "schema"> & { readonly schema: Schema },
     callback: Callback<SchemaOutput<Schema>, Result>,
   ): Task<SchemaInput<Schema>, Received<Awaited<Result>>>;
   task<Payload = unknown, Result = unknown>(
@@ -367,8 +373,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled, removed, or pruned from
    * the history, or you pass `unique: "waiting"`. Pass `after` or `at` to run the job later.
    *
-   * Pass an array to enqueue up to 10,000 jobs atomically. Kron creates either all of them or none.
-   *
    * @throws The same errors as `schedule`.
    * @example
    * ```ts
@@ -381,25 +385,39 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     payload?: Payload & Storable<Payload>,
     options?: JobOptions,
   ): Promise<EnqueuedJob<Received<Result>>>;
-  enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
-  enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<Enqueued> {
-    return this.#enqueueFor(null, first, rest);
+  enqueue(task: unknown, payload?: unknown, options?: JobOptions): Promise<EnqueuedJob> {
+    return this.#enqueueFor(null, { task, payload, options }, this.#onJobEnqueued);
+  }
+
+  /**
+   * Enqueues up to 10,000 jobs atomically: Kron creates either all of them or none. Each has a `task`, a `payload`, and any of `enqueue`'s
+   * options. Returns the jobs in the same order.
+   *
+   * @throws The same errors as `enqueue`.
+   * @example
+   * ```ts
+   * await kron.enqueueMany([42, 43].map((order) => ({ task: "ship", payload: { order } })));
+   * ```
+   */
+  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]> {
+    return this.#enqueueFor(null, { jobs }, this.#onJobsEnqueued);
   }
 
   /**
    * Inlines `Lifecycle.call` to avoid being async. Thousands of calls may be pending, and every garbage collection would copy their frames.
    */
-  #enqueueFor(tenant: Tenant, first: string | readonly Job[], rest: readonly unknown[]): Promise<Enqueued> {
+  #enqueueFor<Enqueued>(
+    tenant: Tenant,
+    call: EnqueueCall,
+    onEnqueued: (results: readonly ScheduleResult[]) => Enqueued,
+  ): Promise<Enqueued> {
     try {
-      const jobs = this.#tasks.parseJobs(first, rest).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
-      const areIdsNew = hasOnlyGeneratedIds(first, rest[1]);
+      const jobs = this.#tasks.parseJobs(call).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
+      const areIdsNew = hasOnlyGeneratedIds(call);
       const submit = (): Promise<Enqueued> => {
         const submitted = this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
         this.#lifecycle.calls.begin();
-        return submitted.then<Enqueued, never>(
-          typeof first === "string" ? this.#onJobEnqueued : this.#onJobsEnqueued,
-          this.#onEnqueueFailed,
-        );
+        return submitted.then(onEnqueued, this.#onEnqueueFailed);
       };
       const ready = this.#tasks.checkAll(jobs)?.then(() => this.#lifecycle.starting) ?? this.#lifecycle.starting;
       return ready === undefined ? submit() : ready.then(submit);
@@ -412,8 +430,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   readonly #onJobEnqueued = (results: readonly ScheduleResult[]) => this.#onJobsEnqueued(results)[0] as EnqueuedJob;
   readonly #onJobsEnqueued = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
     this.#lifecycle.calls.end();
-    return toEnqueuedJobs(results, (id, options) => this.finished(id, options));
+    return results.map(({ timerId, action }) => toEnqueuedJob(timerId, action, this.#waitForResult));
   };
+  readonly #waitForResult = (id: string, options: FinishedOptions) => this.finished(id, options);
   readonly #onEnqueueFailed = (error: unknown): never => {
     this.#lifecycle.calls.end();
     throw error;
@@ -440,14 +459,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const others: Record<OtherMethod | "queue", unknown> = {
       schedule: async (id: string, options: object, callback?: Callback) =>
         withoutTenant(await this.#scheduleFor(tenant, id, options, callback)),
-      enqueue: async (first: string, ...rest: unknown[]) =>
-        withUnscopedIds(await this.#enqueueFor(tenant, first, rest)),
+      enqueue: (task: unknown, payload: unknown, options?: JobOptions) =>
+        this.#enqueueFor(tenant, { task, payload, options }, this.#onJobEnqueued),
+      enqueueMany: (jobs: readonly JobInput[]) => this.#enqueueFor(tenant, { jobs }, this.#onJobsEnqueued),
       within: (transaction: Transaction) => this.#withinFor(tenant, transaction),
       list: (filter: TimersFilter = {}) => this.#listFor(tenant, filter),
       search: (query: string | SearchQuery = {}) => this.#searchFor(tenant, query),
       runs: (filter: RunsFilter = {}) => this.#runsFor(tenant, filter),
       changeSelection: (...args: [unknown, unknown, unknown]) => this.#changeSelectionFor(tenant, ...args),
-      run: (runId: string) => this.#runFor(tenant, runId),
+      getRun: (runId: string) => this.#runFor(tenant, runId),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
       health: () => this.#lifecycle.health(tenant),
@@ -659,7 +679,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
         withActiveTrace({ id: parseId(id), by, ...(payload !== undefined && { payload }) }),
       ),
     );
-    return toTriggeredRun(run, (...args) => this.finished(...args)) as TriggeredRun<Received<Result>>;
+    return toTriggeredRun(run, this.#waitForResult) as TriggeredRun<Received<Result>>;
   }
 
   /**
@@ -762,7 +782,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /** Returns an unfinished run, or undefined if it's unknown or has finished. */
-  async run(runId: string): Promise<RunView | undefined> {
+  async getRun(runId: string): Promise<RunView | undefined> {
     return this.#runFor(undefined, runId);
   }
 
@@ -953,13 +973,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 }
 
-type Enqueued = EnqueuedJob | readonly EnqueuedJob[];
-
 /** Strips the tenant prefix from the timer IDs in a call's result. */
 function withUnscopedIds(result: unknown): unknown {
   if (Array.isArray(result)) return result.map(withUnscopedIds);
-  const { finished } = (result ?? {}) as Partial<EnqueuedJob>;
-  return finished === undefined ? withoutTenant(result) : withFinished(withoutTenant(result as object), finished);
+
+  // A copy of a triggered run would lose its methods.
+  const run = result as TriggeredRun | undefined;
+  return run?.finished === undefined ? withoutTenant(result) : Object.assign(run, withoutTenant(run));
 }
 
 /** Splits a tenant-scoped `timerId` in an event into `tenant` and `timerId`. */

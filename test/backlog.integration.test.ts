@@ -25,7 +25,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   assert.deepEqual(codes, [...Array(10).fill("none"), ...Array(10).fill("KRON_QUEUE_FULL")]);
 
   for (const call of [
-    () => kron.enqueue([{ task: "upload" }, { task: "upload", payload }]),
+    () => kron.enqueueMany([{ task: "upload" }, { task: "upload", payload }]),
     () => kron.schedule("later", { after: "1h", task: "upload", payload }),
     () => kron.update("job-0", { payload: payload + payload }),
     () => kron.trigger("yearly", { payload }),

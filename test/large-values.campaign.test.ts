@@ -52,7 +52,7 @@ async function returnManyResults(kron: Kron): Promise<void> {
     return result;
   });
 
-  const runs = await Promise.all((await kron.enqueue(jobs)).map((job) => job.finished()));
+  const runs = await Promise.all((await kron.enqueueMany(jobs)).map((job) => job.finished()));
 
   assert.ok(runs.every((run) => run.result === result));
 }

@@ -54,7 +54,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.equal((await (await kron.enqueue("hang", null, { timeout: 20 })).finished()).outcome, "DEAD");
     const job = await kron.enqueue("hang");
     const isRunning = ({ timerId, state }: { timerId: string; state: string }) =>
-      timerId === job.timerId && state === "running";
+      timerId === job.id && state === "running";
     await kron.cancelRun((await until(async () => (await kron.runs()).find(isRunning), "the job is running")).runId);
     assert.equal((await job.finished()).outcome, "CANCELLED");
   },
@@ -66,7 +66,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       await until(() => peak >= 2, "two jobs have run at once");
       running -= 1;
     });
-    const jobs = await kron.enqueue(Array.from({ length: 6 }, () => ({ task: "few" })));
+    const jobs = await kron.enqueueMany(Array.from({ length: 6 }, () => ({ task: "few" })));
     await Promise.all(jobs.map((job) => job.finished()));
     assert.equal(peak, 2);
   },

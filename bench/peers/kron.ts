@@ -8,7 +8,7 @@ export function openKron(storage: "disk" | "postgres"): OpenPeer {
     await kron.start();
     return {
       add: (payload) => kron.enqueue("job", payload),
-      addMany: (payloads, at) => kron.enqueue(payloads.map((payload) => ({ task: "job", payload, at }))),
+      addMany: (payloads, at) => kron.enqueueMany(payloads.map((payload) => ({ task: "job", payload, at }))),
       work: async (handler) => void kron.task<Payload>("job", ({ payload }) => handler(payload)),
     };
   };

@@ -46,7 +46,7 @@ export async function startWithBacklog({ directory }: Context, count: number, op
   await kron.start();
   for (let first = 0; first < count; first += 1_000) {
     const length = Math.min(1_000, count - first);
-    await kron.enqueue(Array.from({ length }, (_, i) => ({ task: "work", ...optionsOf(first + i) })));
+    await kron.enqueueMany(Array.from({ length }, (_, i) => ({ task: "work", ...optionsOf(first + i) })));
   }
   return kron;
 }

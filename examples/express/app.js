@@ -33,7 +33,7 @@ const app = express();
 app.post("/signups", express.json(), async (request, response) => {
   // Once this resolves, the job is on disk, so it survives a crash.
   const job = await sendEmail.enqueue({ to: request.body?.email ?? null, subject: "Welcome!" });
-  response.location(`/emails/${job.timerId}`).sendStatus(202);
+  response.location(`/emails/${job.id}`).sendStatus(202);
 });
 
 app.get("/emails/:id", async (request, response) => {

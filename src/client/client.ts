@@ -6,7 +6,7 @@ import {
   parseFinishedOptions,
   type RunResult,
   type TriggeredRun,
-  toEnqueuedJobs,
+  toEnqueuedJob,
   toRunResult,
   toTriggeredRun,
 } from "../api/contract/finished.ts";
@@ -47,7 +47,7 @@ import type { WorkerInfo } from "../api/contract/work-api.ts";
 import type { Health } from "../core/health/health.ts";
 import { maxTimerIdBytes } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
-import { type Job, type JobOptions, parseEnqueueArguments } from "../core/options/job-options.ts";
+import { type EnqueueCall, type JobInput, type JobOptions, parseEnqueueCall } from "../core/options/job-options.ts";
 import {
   parseBoolean,
   parseNonEmptyString,
@@ -188,37 +188,45 @@ export class Client implements Disposable {
     const ifAbsent = parseBoolean(ifAbsentOption, "ifAbsent") || undefined;
     // Without a request ID, a retry would restart the countdown or create a second run.
     const requestId = (options?.after ?? options?.at) === undefined ? undefined : randomId(this.#random);
-    const input = withActiveTrace({ ...toRequestBody(options), id: validateId(id), ifAbsent, requestId });
+    const input = withActiveTrace({ ...toPlainOptions(options), id: validateId(id), ifAbsent, requestId });
     // With `ifAbsent`, a retry would conflict with the timer that the first request created.
     const response = await this.#call("timer.define", input, { isRepeatable: ifAbsent === undefined });
     return { timerId: response.id, action: response.action ?? "updated", timer: toTimerView(response) };
   }
 
   /**
-   * Enqueues a job, which runs once it's due and a worker that handles its task is free. Resolves once the job is durable. An array is
-   * enqueued atomically. The client's own retries never create duplicates.
+   * Enqueues a job, which runs once it's due and a worker that handles its task is free. Resolves once the job is durable. The
+   * client's own retries never create duplicates.
    */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
     payload?: Payload & Storable<Payload>,
     options?: JobOptions,
   ): Promise<EnqueuedJob<Received<Result>>>;
-  enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
-  async enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
-    const jobs = parseEnqueueArguments([first, ...rest], this.#random);
-    const sent = jobs.map((job) => ({ ...toRequestBody(job.options), id: job.id }));
+  async enqueue(task: unknown, payload?: unknown, options?: JobOptions): Promise<EnqueuedJob> {
+    const [job] = await this.#enqueue({ task, payload, options });
+    return job as EnqueuedJob;
+  }
+
+  /** Enqueues up to 10,000 jobs atomically, like `kron.enqueueMany()`, and returns them in the same order. */
+  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]> {
+    return this.#enqueue({ jobs });
+  }
+
+  async #enqueue(call: EnqueueCall): Promise<readonly EnqueuedJob[]> {
+    const jobs = parseEnqueueCall(call, this.#random);
+    const sent = jobs.map(({ id, options }) => ({ ...toPlainOptions(options), id, task: options.task }));
     const requestId = randomId(this.#random);
     const response = await this.#call(
       "job.enqueue",
       withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"], requestId }),
     );
-    const enqueuedJobs = toEnqueuedJobs(response, (...input) => this.finished(...input));
-    return typeof first === "string" ? (enqueuedJobs[0] as EnqueuedJob) : enqueuedJobs;
+    return response.map(({ id, action }) => toEnqueuedJob(id, action, (...input) => this.finished(...input)));
   }
 
   /** Updates only the given `options` of a timer. Null removes an option. */
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
-    const input = { ...toRequestBody(options), id: validateId(id), requestId: randomId(this.#random) };
+    const input = { ...toPlainOptions(options), id: validateId(id), requestId: randomId(this.#random) };
     return toTimerView(await this.#call("timer.update", input));
   }
 
@@ -382,7 +390,7 @@ export class Client implements Disposable {
   }
 
   /** Returns an unfinished run, or undefined if there is none with this ID. */
-  async run(runId: string): Promise<RunView | undefined> {
+  async getRun(runId: string): Promise<RunView | undefined> {
     const run = await this.#call("run.status", { runId: validateId(runId, "runId") });
     return run ? toRunView(run) : undefined;
   }
@@ -501,10 +509,6 @@ function toTimerView({ action: _, payload, ...timer }: TimerResponse): TimerView
 
 function toRunView(run: NonNullable<RouteOutput<"run.status">>): RunView {
   return { progress: undefined, ...run } as RunView;
-}
-
-function toRequestBody(options: TimerChanges): Omit<RouteInput<"timer.define">, "id"> {
-  return toPlainOptions(options);
 }
 
 /** Validates a timer or run ID before it goes into a URL path. */

@@ -146,7 +146,7 @@ export class Worker implements AsyncDisposable {
   /** Registers the handler for the task `name`. Call this before `run()`. */
   task<Schema extends StandardSchema>(
     name: string,
-    options: Omit<WorkerTaskOptions, "payload"> & { readonly payload: Schema },
+    options: Omit<WorkerTaskOptions, "schema"> & { readonly schema: Schema },
     callback: Callback<SchemaOutput<Schema>>,
   ): this;
   task<Payload = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Received<Payload>>): this;

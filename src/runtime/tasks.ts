@@ -4,8 +4,9 @@ import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/fi
 import type { KronSettings } from "../config/kron-options.ts";
 import { parsePayload } from "../core/model/payload-schema.ts";
 import {
+  type EnqueueCall,
   type JobOptions,
-  parseEnqueueArguments,
+  parseEnqueueCall,
   parseTaskArguments,
   parseTaskOptions,
   type TaskSettings,
@@ -148,14 +149,17 @@ export class Tasks {
   }
 
   /** Validates `enqueue`'s arguments. Throws the same errors as `schedule`. */
-  parseJobs(first: unknown, rest: readonly unknown[]): Registration[] {
+  parseJobs(call: EnqueueCall): Registration[] {
     const { clock, random } = this.#settings;
     try {
-      const jobs = parseEnqueueArguments([first, ...rest], random);
+      const jobs = parseEnqueueCall(call, random);
       return jobs.map((job) => parseJobRegistration(job.id, job.options, this.#recurrences, clock.nowMs()));
     } catch (error) {
-      const example = Array.isArray(first) ? '[{ task: "remind", payload: { to: "ada" } }]' : '"remind", { to: "ada" }';
-      throw withHint(error, `For example: kron.enqueue(${example})`);
+      const example =
+        "jobs" in call
+          ? 'enqueueMany([{ task: "remind", payload: { to: "ada" } }])'
+          : 'enqueue("remind", { to: "ada" })';
+      throw withHint(error, `For example: kron.${example}`);
     }
   }
 }

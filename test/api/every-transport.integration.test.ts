@@ -21,7 +21,7 @@ let attached: Kron;
 /** Too long for the tag table's compact byte encoding. */
 const manyTags = ["a", ...["x", "y", "z"].map((letter) => letter.repeat(99))];
 
-type Transport = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns" | "search">;
+type Transport = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "getRun" | "nextRuns" | "search">;
 
 test.before(async () => {
   await rig.start();
@@ -45,7 +45,7 @@ async function queryAll(transport: Transport) {
     timers,
     runs,
     each: await Promise.all(each),
-    run: await transport.run(runs[0]?.runId ?? ""),
+    run: await transport.getRun(runs[0]?.runId ?? ""),
     filtered: [
       await transport.list({ state: "retrying", prefix: "f", task: "fail" }),
       await transport.runs({ timerId: "null" }),
@@ -262,10 +262,10 @@ test("the kron: ID prefix is reserved on every transport", async () => {
   using client = new Client(rig.address, { token: adminToken, tenant: "reserved" });
   for (const transport of [embedded, attached.tenant("reserved"), client] as Client[]) {
     // Generated IDs normally start with the task name, but these names would make an invalid ID.
-    for (const task of ["kron", "kron:x"]) match((await transport.enqueue(task)).timerId, /^job:/);
+    for (const task of ["kron", "kron:x"]) match((await transport.enqueue(task)).id, /^job:/);
     is(await codeOf(() => transport.enqueue("a␟b")), "KRON_OPTION_INVALID");
     is(await codeOf(() => transport.enqueue("kron", null, { id })), "KRON_ID_INVALID");
-    is(await codeOf(() => transport.enqueue([{ task: "other", id }])), "KRON_ID_INVALID");
+    is(await codeOf(() => transport.enqueueMany([{ task: "other", id }])), "KRON_ID_INVALID");
     is(await codeOf(() => transport.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
   }
   is((await kronAsync(["timer", "add", id, "--after", "1h", "--task", "t", "--data-dir", dataDir])).exitCode, 2);
@@ -287,7 +287,7 @@ test("an attached process can log fields that aren't an object", async () => {
   attached.task("log-array", ({ log }) => log.info("ids", [1, 2]));
   const job = await attached.enqueue("log-array");
   is((await job.finished()).outcome, "SUCCEEDED");
-  equal((await attached.history(job.timerId))[0]?.log?.[0]?.fields, { value: [1, 2] });
+  equal((await attached.history(job.id))[0]?.log?.[0]?.fields, { value: [1, 2] });
 });
 
 test.run();

@@ -109,7 +109,7 @@ class App {
     await this.kron.queue(queue).resume();
     const last = await this.kron.enqueue(queue, { behavior: "succeed" }, { priority: 1_000 });
     await last.finished();
-    return this.idsRunIn(queue).filter((id) => id !== last.timerId);
+    return this.idsRunIn(queue).filter((id) => id !== last.id);
   }
 
   idsRunIn(queue: string): string[] {
@@ -230,7 +230,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
     async (app, queue) => {
       const { kron } = app;
       const matching = jobs(queue, 55, "fail", { group: "acme", retry: false });
-      await kron.enqueue([...matching, ...jobs(queue, 2, "fail", { group: "globex", retry: false })]);
+      await kron.enqueueMany([...matching, ...jobs(queue, 2, "fail", { group: "globex", retry: false })]);
       const before = await app.drain(queue);
       await app.open("queues");
       await rig.page
@@ -240,7 +240,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await rig.page.getByLabel("Filter jobs").fill("group:acme");
       await rig.link("Dead 55").waitFor();
       await selectAll("55");
-      const { timerId: newer } = await kron.enqueue(queue, { behavior: "fail" }, { group: "acme", retry: false });
+      const { id: newer } = await kron.enqueue(queue, { behavior: "fail" }, { group: "acme", retry: false });
       await app.waitForState(newer, "dead");
       await rig.button("Retry…").click();
       await rig.button("Retry 55 jobs").waitFor();
@@ -271,8 +271,8 @@ for (const store of ["files", "PostgreSQL"] as const) {
       const { kron } = app;
       await kron.queue(queue).pause();
       await kron.schedule(`${queue}:cron`, { task: queue, every: "2h" });
-      await kron.enqueue(jobs(queue, 1_000, "succeed", { group: "later", after: "1h" }));
-      await kron.enqueue(jobs(queue, 2, "succeed", { group: "soon", after: "30m" }));
+      await kron.enqueueMany(jobs(queue, 1_000, "succeed", { group: "later", after: "1h" }));
+      await kron.enqueueMany(jobs(queue, 2, "succeed", { group: "soon", after: "30m" }));
       const [first, second] = [`${queue}:soon:0000`, `${queue}:soon:0001`];
       await app.open(`queue/${queue}?state=scheduled`);
       for (const id of [first, second]) await rig.page.getByLabel(`Select ${id}`).check();
@@ -310,7 +310,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await rig.confirm("Pause queue");
       const { reason, by, sinceMs = 0, untilMs = 0 } = (await handle.status()).pause ?? {};
       assert.equal([reason, by, Math.round((untilMs - sinceMs) / 3_600_000)], ["Storage outage", "ada", 1]);
-      await app.kron.enqueue(jobs(queue, 3, "hang", { group: "acme" }));
+      await app.kron.enqueueMany(jobs(queue, 3, "hang", { group: "acme" }));
       await rig.link("Waiting 3").waitFor();
       assert.equal(app.idsRunIn(queue), []);
       await rig.button("Resume…").click();
@@ -346,7 +346,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
 
 test("files", "a job that starts while its cancellation is being confirmed keeps running", async (app, queue) => {
   await app.kron.queue(queue).pause();
-  const { timerId: id } = await app.kron.enqueue(queue, { behavior: "hang" });
+  const { id } = await app.kron.enqueue(queue, { behavior: "hang" });
   await app.open(`job/${id}`);
   await rig.button("Cancel job…").click();
   await app.kron.queue(queue).resume();
@@ -363,7 +363,7 @@ test(
   async (app, queue) => {
     const { page } = rig;
     await app.kron.queue(queue).pause();
-    await app.kron.enqueue(jobs(queue, 60, "succeed", { group: "acme" }));
+    await app.kron.enqueueMany(jobs(queue, 60, "succeed", { group: "acme" }));
     await app.open(`queue/${queue}`);
     await rig.link("Next").click();
     await rig.waitForText("51–60 of 60");
@@ -453,7 +453,7 @@ test("files", "a link to a job without a task leads to the Timer screen", async 
 test("files", "screens and dialogs fit 360 pixels, and pass axe-core in both themes", async (app, queue) => {
   const dead = await app.addJob(queue, "dead", `${queue}:dead`);
   const waiting = await app.addJob(queue, "waiting", `${queue}:${"long".repeat(30)}`);
-  await app.kron.enqueue(jobs(queue, 2, "succeed", { group: "acme" }));
+  await app.kron.enqueueMany(jobs(queue, 2, "succeed", { group: "acme" }));
   const screens = [
     ["queues?state=dead", "Newest first"],
     [`job/${dead}`, "no route to host"],

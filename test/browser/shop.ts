@@ -242,7 +242,7 @@ export class Shop {
 
   async #enqueue(task: string, count: number, payload: () => object): Promise<void> {
     const jobs = Array.from({ length: count }, () => ({ task, id: `${task}:${this.#jobCount++}`, payload: payload() }));
-    if (count > 0) await this.kron.enqueue(jobs);
+    if (count > 0) await this.kron.enqueueMany(jobs);
   }
 
   #address(isGone: boolean): string {

@@ -108,14 +108,14 @@ test("trigger() reuses its request ID when it retries", async () => {
 
 test("enqueue() generates the job ID up front and reuses it when it retries", async () => {
   replies.push("hangUp");
-  const response = [{ timer_id: "mail:1", action: "created" }];
+  const response = [{ id: "mail:1", action: "created" }];
   const job = await capture(response, () => client.enqueue("mail", { createdAt: 1 }, { maxAttempts: 2 }));
-  assert.equal([job.result, job.line], [{ timerId: "mail:1", action: "created" }, "POST /v1/jobs"]);
+  assert.equal([job.result, job.line], [{ id: "mail:1", action: "created" }, "POST /v1/jobs"]);
   const [first, second] = server.received.slice(-2).map(({ body }) => (body as { jobs: { id: string }[] }).jobs[0]);
   assert.match(first?.id ?? "", /^mail:[\w-]{12}$/);
   assert.equal(first, { id: second?.id, task: "mail", payload: { createdAt: 1 }, max_attempts: 2 });
-  const several = await capture(response, () => client.enqueue([{ task: "mail", id: "mail:1" }]));
-  assert.equal(several.result, [{ timerId: "mail:1", action: "created" }]);
+  const several = await capture(response, () => client.enqueueMany([{ task: "mail", id: "mail:1" }]));
+  assert.equal(several.result, [{ id: "mail:1", action: "created" }]);
   const { request_id: requestId, ...body } = several.body as { request_id: unknown };
   assert.equal([typeof requestId, body], ["string", { jobs: [{ task: "mail", id: "mail:1" }] }]);
 });
@@ -145,7 +145,7 @@ test("converts runs and workers to the library's field names", async () => {
     leaseEndsAtMs: undefined,
     progress: undefined,
   });
-  assert.is((await capture(null, () => client.run("run_1"))).result, undefined);
+  assert.is((await capture(null, () => client.getRun("run_1"))).result, undefined);
   assert.is((await capture(null, () => client.status("a"))).result, undefined);
   const stopping = await capture({ run_id: "run_1", state: "stopping" }, () => client.cancelRun("run_1"));
   assert.equal(stopping.result, { runId: "run_1", state: "stopping" });

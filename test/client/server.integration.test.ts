@@ -174,7 +174,7 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
   assert.is(await codeOf(() => client.enqueue("invoice", 1, { id: "page" })), "KRON_ID_TAKEN");
   const at = new Date("2100-01-01T00:00Z");
   const delayed = await client.enqueue("invoice", 1, { at, misfire: { within: "1h" } });
-  assert.is((await client.status(delayed.timerId))?.nextRunAtMs, at.getTime());
+  assert.is((await client.status(delayed.id))?.nextRunAtMs, at.getTime());
   assert.is(await codeOf(() => client.schedule("page", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
 });
 
@@ -204,9 +204,9 @@ test("a worker executes the jobs of its registered tasks", async () => {
     { task: "double", payload: 1, id: "one" },
     { task: "double", payload: 2, id: "two" },
   ];
-  assert.equal(await client.enqueue(jobs), [
-    { timerId: "one", action: "created" },
-    { timerId: "two", action: "created" },
+  assert.equal(await client.enqueueMany(jobs), [
+    { id: "one", action: "created" },
+    { id: "two", action: "created" },
   ]);
   assert.equal([(await waitForResult("one")).result, (await waitForResult("two")).result], [2, 4]);
   assert.is((await client.enqueue("double", 1, { id: "one" })).action, "unchanged");
@@ -214,9 +214,9 @@ test("a worker executes the jobs of its registered tasks", async () => {
 
 test("a worker's tasks enforce their concurrency limits, rate limits and payload schemas", async () => {
   const worker = createWorker();
-  const payload = z.object({ size: z.number() });
+  const schema = z.object({ size: z.number() });
   const counts = { started: 0, active: 0, peak: 0 };
-  worker.task("resize", { concurrency: 1, rate: "4/1h", payload }, async ({ payload: { size } }) => {
+  worker.task("resize", { concurrency: 1, rate: "4/1h", schema }, async ({ payload: { size } }) => {
     counts.started += 1;
     counts.active += 1;
     counts.peak = Math.max(counts.peak, counts.active);
@@ -226,7 +226,7 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   });
   worker.task("other", () => "done");
   void worker.run();
-  const jobs = await client.enqueue(["x", 1, 2, 3, 4, 5].map((size) => ({ task: "resize", payload: { size } })));
+  const jobs = await client.enqueueMany(["x", 1, 2, 3, 4, 5].map((size) => ({ task: "resize", payload: { size } })));
   const results = await Promise.all(jobs.slice(0, 4).map((job) => job.finished()));
   assert.equal(
     results.map(({ outcome, result, error }) => [outcome, result ?? error?.code]),
@@ -240,8 +240,8 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   assert.is((await (await client.enqueue("other")).finished()).result, "done");
   assert.equal(counts, { started: 3, active: 0, peak: 1 });
   assert.is((await client.list({ state: "waiting" })).length, 2);
-  assert.match((await client.status(jobs[4]?.timerId ?? ""))?.delayedBy ?? "", /^rate /);
-  for (const { timerId } of jobs.slice(4)) await client.cancel(timerId);
+  assert.match((await client.status(jobs[4]?.id ?? ""))?.delayedBy ?? "", /^rate /);
+  for (const { id } of jobs.slice(4)) await client.cancel(id);
 });
 
 test("a worker calls retry.when for each error", async () => {
@@ -310,14 +310,14 @@ test("finished() waits for a job or run, even across a server restart", async ()
     .task("greet", ({ payload }) => `Hello ${payload}`)
     .run();
   assert.equal(await finished, { outcome: "SUCCEEDED", result: "Hello ada", error: undefined });
-  const { runId } = await client.trigger(job.timerId, { payload: "eve" });
+  const { runId } = await client.trigger(job.id, { payload: "eve" });
   assert.is((await client.finished(runId)).result, "Hello eve");
-  assert.is((await client.finished(job.timerId, { runId })).result, "Hello eve");
+  assert.is((await client.finished(job.id, { runId })).result, "Hello eve");
   assert.is(await codeOf(() => client.finished("nothing")), "KRON_TIMER_NOT_FOUND");
   assert.is(await codeOf(() => client.finished("run_00000000zz")), "KRON_RUN_NOT_FOUND");
   const tenantClient = new Client(rig.address, { token: adminToken, tenant: "acme" });
   assert.is(await codeOf(() => tenantClient.finished(runId)), "KRON_RUN_NOT_FOUND");
-  assert.is(await codeOf(() => tenantClient.finished(job.timerId)), "KRON_TIMER_NOT_FOUND");
+  assert.is(await codeOf(() => tenantClient.finished(job.id)), "KRON_TIMER_NOT_FOUND");
   tenantClient.close();
 });
 
@@ -374,7 +374,7 @@ test("a worker suspended past its lease is fenced after another worker completes
 
 test("runOnce() claims exactly one run", async () => {
   const worker = new Worker(rig.address, { token: adminToken, logger: silent }).task("single", () => undefined);
-  await client.enqueue([{ task: "single" }, { task: "single" }]);
+  await client.enqueueMany([{ task: "single" }, { task: "single" }]);
   assert.equal([await worker.runOnce(), await worker.runOnce({ wait: "1s" })], [true, true]);
   await worker.shutdown();
 });

@@ -37,9 +37,9 @@ async function note({ timerId, runId, attempt, fencingToken, scheduledAtMs }: Ru
 /** Resolves to the job's ID, or to undefined if the cluster didn't acknowledge it. */
 async function enqueue(): Promise<string | undefined> {
   try {
-    const { timerId } = await kron.enqueue("note");
-    record({ kind: "acknowledged", timerId });
-    return timerId;
+    const { id } = await kron.enqueue("note");
+    record({ kind: "acknowledged", timerId: id });
+    return id;
   } catch (error) {
     if (isKronError(error) && ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_STOPPED"].includes(error.code))
       return undefined;

@@ -47,7 +47,7 @@ test("a node that catches up from a snapshot has the full history when it become
   const payload = "x".repeat(350);
   for (let offset = 0; offset < 12_000; offset += 1_000) {
     const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${offset + n}`, payload }));
-    await (await client.enqueue(jobs)).at(-1)?.finished();
+    await (await client.enqueueMany(jobs)).at(-1)?.finished();
   }
   await client.pauseAll({ for: "2h", reason: "migration" });
   const { next: cursor } = await client.search({ task: "mail", limit: 3 });

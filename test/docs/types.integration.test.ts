@@ -23,7 +23,7 @@ export async function use(shared: typeof run, client: Client, options: TimerOpti
   const job = await kron.enqueue("mail", { to: "ada", cc: text });
   await kron.schedule("a", { every: "1s", timezone: text, timeout: text }, (context: RunContext) => context.attempt);
   await kron.start({ dataDir: text, attach: flag, signals: flag });
-  await kron.cancel(job.timerId, { abort: flag });
+  await kron.cancel(job.id, { abort: flag });
   await kron.resume("a", { catchUp: flag });
   await shared.shutdown({ drain: count });
   await client.history("a", { limit: count });
@@ -37,7 +37,7 @@ export async function optional(kron: Kron, tx?: Transaction): Promise<string[]> 
   const typed = await (tx ? mail.within(tx) : mail).enqueue({ to: "ada" });
   const tenantJob = await (tx ? kron.tenant("a").within(tx) : kron.tenant("a")).enqueue("mail", { to: "ada" });
   const later = await (tx ? kron.within(tx) : kron).schedule("b", { task: "mail", after: "1h" });
-  return [one, typed, tenantJob, later].map(({ timerId }) => timerId);
+  return [one.id, typed.id, tenantJob.id, later.timerId];
 }
 `;
 
@@ -50,9 +50,9 @@ import { z } from "zod";
 
 const kron = new Kron();
 const worker = new Worker("localhost");
-const zodOptions = { payload: z.object({ to: z.string() }) };
-const valibotOptions = { payload: v.object({ to: v.string() }) };
-const arktypeOptions = { payload: type({ to: "string" }) };
+const zodOptions = { schema: z.object({ to: z.string() }) };
+const valibotOptions = { schema: v.object({ to: v.string() }) };
+const arktypeOptions = { schema: type({ to: "string" }) };
 export const tasks = [
   kron.task("zod", zodOptions, ({ payload }) => payload.to.length),
   kron.task("valibot", valibotOptions, ({ payload }) => payload.to.length),

@@ -31,7 +31,9 @@ async function start(dataDir: string, options: KronOptions = {}) {
 }
 
 async function runJobs(kron: Kron, task: string, count: number, payloadBytes = 16): Promise<void> {
-  const jobs = await kron.enqueue(Array.from({ length: count }, () => ({ task, payload: randomBytes(payloadBytes) })));
+  const jobs = await kron.enqueueMany(
+    Array.from({ length: count }, () => ({ task, payload: randomBytes(payloadBytes) })),
+  );
   await Promise.all(jobs.map((job) => job.finished()));
 }
 

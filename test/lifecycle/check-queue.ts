@@ -70,7 +70,7 @@ class QueueChecker {
     }));
     this.trace.push(`enqueue ${JSON.stringify(jobs)}`);
     for (const { id, priority, group, after } of jobs) this.#model.enqueue(id, priority, group, after > 0);
-    await this.#deployment.api.enqueue(jobs.map((job) => ({ ...job, task, retry })));
+    await this.#deployment.api.enqueueMany(jobs.map((job) => ({ ...job, task, retry })));
   }
 
   async #end(): Promise<void> {

@@ -181,8 +181,8 @@ test("creates a job exactly once if its transaction commits, and never if it rol
   await inTransaction("rollback", (tx) => kron.within(tx).enqueue("note", "lost"));
   let id = "";
   await inTransaction("commit", async (tx) => {
-    ({ timerId: id } = await kron.within(tx).enqueue("note", { name: "Ada's $1 ? \\ \u0000 é" }));
-    await kron.within(tx).enqueue([
+    ({ id } = await kron.within(tx).enqueue("note", { name: "Ada's $1 ? \\ \u0000 é" }));
+    await kron.within(tx).enqueueMany([
       { task: "note", payload: 1 },
       { task: "note", payload: 2, id: "two" },
     ]);
@@ -265,8 +265,8 @@ test("a Prisma URL never puts Kron's tables in the app's schema", async () => {
     is(await codeOf(() => startAt("kron_schema=public")), "KRON_STORE_UNUSABLE");
     for (const schema of ["schema=public", "schema=shop&kron_schema=kron"]) {
       const { kron } = await startAt(`connection_limit=1&${schema}&pool_timeout=0&pgbouncer=true&socket_timeout=3`);
-      const { timerId } = await kron.within(shop).enqueue("note");
-      is((await kron.finished(timerId)).outcome, "SUCCEEDED");
+      const { id } = await kron.within(shop).enqueue("note");
+      is((await kron.finished(id)).outcome, "SUCCEEDED");
       await kron.shutdown();
     }
   }
@@ -393,7 +393,7 @@ test("jobs and timers created through a tenant belong to that tenant", async () 
   const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
   const acme = kron.tenant("acme");
   await inTransaction("commit", async (tx) => {
-    is((await acme.within(tx).enqueue("note", "job", { id: "job" })).timerId, "job");
+    is((await acme.within(tx).enqueue("note", "job", { id: "job" })).id, "job");
     await acme.within(tx).schedule("later", { task: "note", after: "1h" });
   });
   await untilEmpty(schema);
@@ -469,7 +469,7 @@ test("a row can't take a reserved ID, and gets a valid one whatever its task is 
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
   const reserved = { task: "note", id: "kron:notify:1-0" };
-  is(await codeOf(() => kron.within(pool).enqueue([reserved])), "KRON_ID_INVALID");
+  is(await codeOf(() => kron.within(pool).enqueueMany([reserved])), "KRON_ID_INVALID");
   const rows = [reserved, { ...reserved, after: 0 }, { task: "n".repeat(200) }, { task: "kron" }];
   is((await insertAndGetErrors(pool, schema, rows)).length, 2);
   is((await kron.list({ prefix: "job:" })).length, 2);
@@ -547,7 +547,7 @@ test("another task's ID is rejected in the transaction, and a row that uses it i
   await kron.enqueue("note", 1, { id: "42" });
   const tx = kron.within(pool);
   is(await codeOf(() => tx.enqueue("invoice", 1, { id: "42" })), "KRON_ID_TAKEN");
-  is(await codeOf(() => tx.enqueue([{ task: "note" }, { task: "invoice", id: "42" }])), "KRON_ID_TAKEN");
+  is(await codeOf(() => tx.enqueueMany([{ task: "note" }, { task: "invoice", id: "42" }])), "KRON_ID_TAKEN");
   is(await codeOf(() => tx.schedule("42", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
   const errors = await insertAndGetErrors(pool, schema, [
     { task: "invoice", id: "42" },

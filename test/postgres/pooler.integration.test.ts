@@ -67,7 +67,7 @@ else {
       await kron?.start();
     }
     const jobs =
-      (await second?.enqueue(Array.from({ length: 100 }, (_, payload) => ({ task: "double", payload })))) ?? [];
+      (await second?.enqueueMany(Array.from({ length: 100 }, (_, payload) => ({ task: "double", payload })))) ?? [];
     const results = await Promise.all(jobs.map((job) => job.finished()));
     is(
       results.reduce((sum, { result }) => sum + Number(result), 0),

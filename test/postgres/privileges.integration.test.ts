@@ -52,14 +52,14 @@ test("the documented privileges are enough for an app that uses tenants and tran
   await until(() => payloads.length === 1, "the transaction's job has run");
   await kron.checkpoint();
   await kron.checkpoint();
-  const { timerId, finished } = await kron.enqueue("note", 2);
+  const { id, finished } = await kron.enqueue("note", 2);
   await finished();
   await (await kron.tenant("acme").enqueue("note", 3)).finished();
   equal(payloads, [1, 2, 3]);
   await pool.end();
   await kron.shutdown();
   match(command(["store", "status", "--store", url]).stdout, /^schema +left$/m);
-  match(command(["timer", "history", "--store", url, timerId]).stdout, /SUCCEEDED/);
+  match(command(["timer", "history", "--store", url, id]).stdout, /SUCCEEDED/);
   await admin.close();
   await server.remove();
 });

@@ -161,14 +161,14 @@ test("runs in other processes continue when the leader shuts down", async () => 
       finish = resolve;
     });
   });
-  const { timerId } = await third.enqueue("encode");
+  const { id } = await third.enqueue("encode");
   await until(() => context !== undefined, "the run has started");
   await first.shutdown();
   is((await second.runs()).length, 1);
   finish();
-  await third.finished(timerId);
+  await third.finished(id);
   equal(
-    (await second.history(timerId)).map(({ outcome, attempts }) => [outcome, attempts]),
+    (await second.history(id)).map(({ outcome, attempts }) => [outcome, attempts]),
     [["SUCCEEDED", 1]],
   );
   is(context?.signal.aborted, false);
@@ -211,7 +211,7 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
       payload: index,
     }));
     jobs += batch.length;
-    const created = await first.enqueue(batch);
+    const created = await first.enqueueMany(batch);
     await Promise.all(created.map((job) => job.finished()));
     await first.checkpoint();
   }
@@ -320,7 +320,7 @@ test("finished() keeps waiting across a failover", async () => {
   await first.shutdown({ drain: 0 });
   isDone = true;
   is((await finished).result, "done");
-  is((await second.trigger(job.timerId)).timerId, job.timerId);
+  is((await second.trigger(job.id)).timerId, job.id);
   await second.shutdown();
 });
 

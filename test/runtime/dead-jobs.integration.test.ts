@@ -53,7 +53,7 @@ for (const mode of modes) {
       kron.task("mail", { retry: false }, ({ idempotencyKey }) => {
         if (keys.push(idempotencyKey) <= 3) throw new Error("Mailbox is full");
       });
-      await kron.enqueue(["a", "b", "c"].map((id) => ({ task: "mail", id })));
+      await kron.enqueueMany(["a", "b", "c"].map((id) => ({ task: "mail", id })));
       const deadCount = async (): Promise<number> => (await kron.queue("mail").counts()).dead;
       await until(async () => (await deadCount()) === 3, "three dead jobs");
       const { errors } = await page.call<QueueDetails>("queue.details", { queue: "mail" });

@@ -17,7 +17,7 @@ if (process.argv[3] === "once") {
     return endless();
   });
 } else {
-  const [first] = await kron.enqueue([
+  const [first] = await kron.enqueueMany([
     { task: "remind", id: "ada", payload: { to: "ada" } },
     { task: "remind", id: "bob", payload: { to: "bob" } },
   ]);

@@ -5,4 +5,4 @@ import { Kron } from "../support/shipped.ts";
 const kron = new Kron({ dataDir: String(process.argv[2]), snapshot: "file" });
 kron.task("call", { rate: "3/1h" }, () => console.log("started"));
 await kron.start();
-await kron.enqueue(Array.from({ length: 8 }, () => ({ task: "call" })));
+await kron.enqueueMany(Array.from({ length: 8 }, () => ({ task: "call" })));

@@ -49,7 +49,10 @@ test("counts each task's outcomes since the first scrape, and reports waiting jo
   kron.task("mail", { retry: false }, ({ payload }) => payload === "fine" || fail());
   await kron.start();
   is(seriesValue(await kron.metrics(), 'kron_task_finished_total{task="mail",outcome="dead"}'), 0);
-  await kron.enqueue([...["fine", "fine", "bad"].map((payload) => ({ task: "mail", payload })), { task: "missing" }]);
+  await kron.enqueueMany([
+    ...["fine", "fine", "bad"].map((payload) => ({ task: "mail", payload })),
+    { task: "missing" },
+  ]);
   await clock.advance("90s");
   const exposition = await kron.metrics();
   const series = [
@@ -143,7 +146,7 @@ test("one tenant can't crowd out the series of the others", async () => {
   await using kron = createKron();
   await kron.start();
   const [noisy, quiet] = [kron.tenant("noisy"), kron.tenant("quiet")];
-  await noisy.enqueue(Array.from({ length: 1_000 }, (_, index) => ({ task: `task${index}` })));
+  await noisy.enqueueMany(Array.from({ length: 1_000 }, (_, index) => ({ task: `task${index}` })));
   for (const id of ["a", "b", "c"]) await noisy.schedule(id, { every: "1h", task: "task0", tags: ["metrics"] });
   await quiet.schedule("d", { every: "1h", task: "mail" });
   await kron.schedule("e", { every: "1h", task: "report" });

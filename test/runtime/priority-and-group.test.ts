@@ -18,7 +18,7 @@ for (const role of ["leader", "attached"] as const) {
     kron.task("bulk", { priority: 10 }, report);
     await instances.leader.start();
     await instances.attached.start({ attach: true });
-    const jobs = await kron.enqueue([
+    const jobs = await kron.enqueueMany([
       { task: "plain" },
       { task: "plain", priority: -3, group: "acme" },
       { task: "plain", priority: -3, group: "Åland" },
@@ -66,7 +66,7 @@ test("a job that has been evicted to the history keeps its priority and group", 
   await kron.start();
   await (await kron.enqueue("mail", null, { id: "first", priority: 2, group: "acme" })).finished();
   for (let batch = 0; batch < 12; batch++) {
-    const jobs = await kron.enqueue(Array.from({ length: 1_000 }, () => ({ task: "mail" })));
+    const jobs = await kron.enqueueMany(Array.from({ length: 1_000 }, () => ({ task: "mail" })));
     await jobs.at(-1)?.finished();
   }
   const timer = await kron.status("first");

@@ -12,10 +12,13 @@ import { suite } from "../support/suite.ts";
 const test = suite("queues in every mode");
 
 /** Expects a `media` queue with a concurrency of 1, whose `thumbnail` task pushes its job's ID to `started`. */
-async function checkQueue(kron: Pick<Kron, "queue" | "queues" | "enqueue">, started: readonly string[]): Promise<void> {
+async function checkQueue(
+  kron: Pick<Kron, "queue" | "queues" | "enqueue" | "enqueueMany">,
+  started: readonly string[],
+): Promise<void> {
   const media = kron.queue("media");
   await media.pause({ reason: "outage" });
-  await kron.enqueue([
+  await kron.enqueueMany([
     { task: "thumbnail", id: "bulk", priority: 1 },
     { task: "thumbnail", id: "a1", group: "a" },
     { task: "thumbnail", id: "a2", group: "a" },
@@ -35,7 +38,7 @@ async function checkQueue(kron: Pick<Kron, "queue" | "queues" | "enqueue">, star
 
 /** Asserts that a batch too large for an ordinary request is still atomic, and that its IDs can be file paths. */
 async function checkBatch(
-  kron: Pick<Kron, "queue" | "enqueue" | "promote" | "finished">,
+  kron: Pick<Kron, "queue" | "enqueue" | "enqueueMany" | "promote" | "finished">,
   length = 1_200,
   totalBytes = 1_200_000,
 ): Promise<void> {
@@ -49,12 +52,12 @@ async function checkBatch(
     after: "1h",
   }));
   is(
-    await codeOf(() => kron.enqueue(jobs.with(-1, { task: "other", id: "a1", payload, after: "1h" }))),
+    await codeOf(() => kron.enqueueMany(jobs.with(-1, { task: "other", id: "a1", payload, after: "1h" }))),
     "KRON_ID_TAKEN",
   );
   is(await codeOf(() => kron.enqueue("thumbnail", null, { id: `${longestId}x` })), "KRON_ID_INVALID");
   is((await kron.queue("media").counts()).scheduled, 0);
-  is((await kron.enqueue(jobs)).length, jobs.length);
+  is((await kron.enqueueMany(jobs)).length, jobs.length);
   is((await kron.queue("media").counts()).scheduled, jobs.length);
   for (const id of longestIds) {
     await kron.promote(id);

@@ -33,7 +33,7 @@ test("counts follow jobs through every state, and as time passes", async () => {
   await kron.start();
   await kron.schedule("later", { task: "flaky", after: "3h" });
   equal(await media.counts(), { ...none, scheduled: 1 });
-  await kron.enqueue([{ task: "flaky" }, { task: "doomed" }, { task: "unhandled" }]);
+  await kron.enqueueMany([{ task: "flaky" }, { task: "doomed" }, { task: "unhandled" }]);
   await clock.advance("1m");
   equal(await media.counts(), { ...none, scheduled: 1, retrying: 1, dead: 1 });
   equal(await kron.queue("unhandled").counts(), { ...none, waiting: 1, oldestWaitingMs: 60_000 });
@@ -123,7 +123,7 @@ test("a tenant counts and pauses only its own jobs, and can't change shared limi
   const kron = createKron();
   await kron.start();
   const [acme, globex] = [kron.tenant("acme"), kron.tenant("globex")];
-  await acme.enqueue([{ task: "mail" }, { task: "secret" }]);
+  await acme.enqueueMany([{ task: "mail" }, { task: "secret" }]);
   await globex.enqueue("mail");
   await acme.queue("mail").pause();
   const counts = await Promise.all([acme, globex, kron].map((scope) => scope.queue("mail").counts()));
@@ -156,8 +156,8 @@ test("clear() cancels pending jobs with a history entry each, and leaves everyth
   const kron = createKron();
   kron.task("doomed", { retry: false }, fail);
   await kron.start();
-  for (let batch = 0; batch < 3; batch++) await kron.enqueue(Array.from({ length: 900 }, () => ({ task: "mail" })));
-  await kron.enqueue([{ task: "mail", id: "later", after: "1h" }, { task: "other" }]);
+  for (let batch = 0; batch < 3; batch++) await kron.enqueueMany(Array.from({ length: 900 }, () => ({ task: "mail" })));
+  await kron.enqueueMany([{ task: "mail", id: "later", after: "1h" }, { task: "other" }]);
   await kron.schedule("digest", { task: "mail", every: "1h" });
   await kron.tenant("acme").enqueue("mail");
   const mail = kron.queue("mail");

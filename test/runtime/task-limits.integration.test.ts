@@ -52,7 +52,7 @@ for (const role of ["leader", "attached"] as const) {
       if (role === "leader") block();
       else queueMicrotask(block);
     });
-    await instances.leader.enqueue([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
+    await instances.leader.enqueueMany([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
     await until(() => calledMs.length === 4, "all jobs have run");
     const [first = 0, , third = 0] = calledMs;
     // A busy machine only widens the gap, unless it stalls between counting an attempt and calling its handler.
@@ -77,7 +77,7 @@ test("concurrency limits apply per process, and rate limits across processes", a
   attached.task("encode", { concurrency: 2, rate: "5/1h" }, countIn("attached"));
   await leader.start();
   await attached.start({ attach: true });
-  await leader.enqueue(Array.from({ length: 9 }, () => ({ task: "encode" })));
+  await leader.enqueueMany(Array.from({ length: 9 }, () => ({ task: "encode" })));
   await until(() => finishers.length === 3, "three runs have started");
   for (const kron of [leader, attached]) {
     const waitingJobs = (await kron.list()).filter(({ state }) => state === "waiting");
@@ -112,10 +112,10 @@ test("each process adds its slots, and they fill evenly", async () => {
   }
   await leader.start();
   await attached.start({ attach: true });
-  await attached.enqueue([{ task: "fetch" }, { task: "fetch" }]);
+  await attached.enqueueMany([{ task: "fetch" }, { task: "fetch" }]);
   await until(() => finishers.length === 2, "two runs have started");
   equal(counts, [1, 1]);
-  await attached.enqueue(Array.from({ length: 3 }, () => ({ task: "fetch" })));
+  await attached.enqueueMany(Array.from({ length: 3 }, () => ({ task: "fetch" })));
   await until(() => finishers.length === 4, "all slots are in use");
   equal(counts, [2, 2]);
   finishers[0]?.();
@@ -133,7 +133,7 @@ test("a process never gets more runs than it has slots, even if another process 
   leader.task("mail", () => "sent");
   await leader.start();
   await attached.start({ attach: true });
-  const jobs = await leader.enqueue(Array.from({ length: 3 }, () => ({ task: "encode" })));
+  const jobs = await leader.enqueueMany(Array.from({ length: 3 }, () => ({ task: "encode" })));
   for (const [index, job] of jobs.entries()) {
     await until(() => finishers.length === index + 1, "the next run has started");
     is((await (await leader.enqueue("mail")).finished()).result, "sent");
@@ -152,7 +152,7 @@ test("jobs from several tasks that start together aren't interrupted for lack of
   await leader.start();
   await attached.start({ attach: true });
   const names = ["resize", "sharpen", "resize", "sharpen", "resize", "sharpen"];
-  const jobs = await leader.enqueue(names.map((task) => ({ task })));
+  const jobs = await leader.enqueueMany(names.map((task) => ({ task })));
   for (const job of jobs) is((await job.finished()).result, "done");
   await attached.shutdown();
   await leader.shutdown();

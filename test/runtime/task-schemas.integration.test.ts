@@ -16,19 +16,19 @@ test.after(removeDirectories);
 /** The same task defined with each library. The payload and result types are inferred. */
 const libraries = {
   zod: (kron: Kron) => {
-    const payload = z.object({ to: z.string(), list: z.array(z.number()).default([]) });
-    return kron.task("remind", { payload }, async ({ payload: { to, list } }) => ({
+    const schema = z.object({ to: z.string(), list: z.array(z.number()).default([]) });
+    return kron.task("remind", { schema }, async ({ payload: { to, list } }) => ({
       text: to.trim(),
       sum: list.length,
     }));
   },
   valibot: (kron: Kron) => {
-    const payload = v.object({ to: v.string(), list: v.optional(v.array(v.number()), []) });
-    return kron.task("remind", { payload }, ({ payload: { to, list } }) => ({ text: to.trim(), sum: list.length }));
+    const schema = v.object({ to: v.string(), list: v.optional(v.array(v.number()), []) });
+    return kron.task("remind", { schema }, ({ payload: { to, list } }) => ({ text: to.trim(), sum: list.length }));
   },
   arktype: (kron: Kron) => {
-    const payload = type({ to: "string", list: type("number[]").default(() => []) });
-    return kron.task("remind", { payload }, ({ payload: { to, list } }) => ({ text: to.trim(), sum: list.length }));
+    const schema = type({ to: "string", list: type("number[]").default(() => []) });
+    return kron.task("remind", { schema }, ({ payload: { to, list } }) => ({ text: to.trim(), sum: list.length }));
   },
 };
 
@@ -52,7 +52,7 @@ for (const [name, define] of Object.entries(libraries)) {
       () => remind.enqueue({ to: 5 }),
       // @ts-expect-error: a string where the schema has numbers
       () => remind.schedule("remind:eve", { after: "1h", payload: { to: "eve", list: ["a"] } }),
-      () => kron.enqueue([{ task: "remind", payload: { to: "ada" } }, { task: "remind" }]),
+      () => kron.enqueueMany([{ task: "remind", payload: { to: "ada" } }, { task: "remind" }]),
       () => kron.schedule("remind:kim", { task: "remind", cron: "0 8 * * *", payload: { to: "kim", list: [1, "a"] } }),
       () => kron.trigger("remind:bob", { payload: { to: 5 } }),
     ]) {
@@ -78,14 +78,14 @@ test("a payload that no longer matches after a deploy is marked dead immediately
   const dataDir = freshDirectory();
   const before = createKron({ dataDir });
   await before.start();
-  await before.enqueue([1, 2].map((n) => ({ task: "remind", id: `remind:${n}`, payload: { to: n } })));
+  await before.enqueueMany([1, 2].map((n) => ({ task: "remind", id: `remind:${n}`, payload: { to: n } })));
   await before.shutdown();
 
   const kron = createKron({ dataDir });
   const calls: unknown[] = [];
   // Async validation behaves the same way.
-  const payload = z.object({ to: z.string().refine(async () => true) });
-  kron.task("remind", { payload, retry: { maxAttempts: 5 } }, (context) => void calls.push(context));
+  const schema = z.object({ to: z.string().refine(async () => true) });
+  kron.task("remind", { schema, retry: { maxAttempts: 5 } }, (context) => void calls.push(context));
   await kron.start();
   for (const n of [1, 2]) {
     const { outcome, error } = await kron.finished(`remind:${n}`);

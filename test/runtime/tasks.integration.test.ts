@@ -30,16 +30,16 @@ test("an explicit ID still deduplicates after its job is evicted, even in a batc
   await kron.start();
   await (await kron.enqueue("mail", 1, { id: "ada" })).finished();
   for (let round = 0; round < 14; round++) {
-    const jobs = await kron.enqueue(Array.from({ length: 1_000 }, () => ({ task: "mail" })));
+    const jobs = await kron.enqueueMany(Array.from({ length: 1_000 }, () => ({ task: "mail" })));
     await jobs.at(-1)?.finished();
   }
   assert.is((await kron.enqueue("mail", 1, { id: "ada" })).action, "unchanged");
-  const list = await kron.enqueue([{ task: "mail" }, { task: "mail", id: "ada" }]);
+  const list = await kron.enqueueMany([{ task: "mail" }, { task: "mail", id: "ada" }]);
   assert.equal(
     list.map(({ action }) => action),
     ["created", "unchanged"],
   );
-  assert.equal(await kron.enqueue([]), []);
+  assert.equal(await kron.enqueueMany([]), []);
   await kron.shutdown();
 });
 
@@ -52,15 +52,15 @@ test("enqueue() delays a job with after or at, on the leader and in an attached 
   const at = new Date("2100-01-01T00:00Z");
   for (const kron of [leader, app]) {
     const earliestMs = Date.now() + 3_600_000;
-    const [delayed, fixed, expired] = await kron.enqueue([
+    const [delayed, fixed, expired] = await kron.enqueueMany([
       { task: "mail", after: "1h" },
       { task: "mail", at },
       { task: "mail", at: "2020-01-01T00:00Z", misfire: { within: "1h" } },
     ]);
     assert.is((await expired?.finished())?.outcome, "MISSED");
-    assert.ok(((await kron.status(delayed?.timerId ?? ""))?.nextRunAtMs ?? 0) >= earliestMs);
-    assert.is((await kron.enqueue("mail", 1, { id: fixed?.timerId, after: 0 })).action, "unchanged");
-    assert.is((await kron.status(fixed?.timerId ?? ""))?.nextRunAtMs, at.getTime());
+    assert.ok(((await kron.status(delayed?.id ?? ""))?.nextRunAtMs ?? 0) >= earliestMs);
+    assert.is((await kron.enqueue("mail", 1, { id: fixed?.id, after: 0 })).action, "unchanged");
+    assert.is((await kron.status(fixed?.id ?? ""))?.nextRunAtMs, at.getTime());
     assert.is(await codeOf(() => kron.enqueue("mail", 1, { after: "1h", at })), "KRON_OPTION_INVALID");
   }
   await app.shutdown();
@@ -97,11 +97,11 @@ test("enqueue() generates an ID or deduplicates by the given one, and accepts ba
     { task: "mail", payload: 2, id: "x" },
     { task: "mail", id: "x" },
   ];
-  const [generated, explicit, repeated] = await kron.enqueue(jobs);
-  assert.match(generated?.timerId ?? "", /^mail:[\w-]{12}$/);
+  const [generated, explicit, repeated] = await kron.enqueueMany(jobs);
+  assert.match(generated?.id ?? "", /^mail:[\w-]{12}$/);
   assert.equal(
     [generated?.action, explicit, repeated?.action],
-    ["created", { timerId: "x", action: "created" }, "unchanged"],
+    ["created", { id: "x", action: "created" }, "unchanged"],
   );
   assert.is((await kron.enqueue("mail", 3)).action, "created");
   await until(() => received.length === 3, "all jobs have run");
@@ -252,7 +252,7 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   assert.is((await cancelled).outcome, "CANCELLED");
   const unclaimed = await next.enqueue("nobody");
   const pending = unclaimed.finished();
-  await next.cancel(unclaimed.timerId);
+  await next.cancel(unclaimed.id);
   assert.equal([(await pending).outcome, (await unclaimed.finished()).outcome], ["CANCELLED", "CANCELLED"]);
   await attached.shutdown();
   await next.shutdown();
@@ -282,10 +282,7 @@ test("many concurrent finished() calls don't trigger a Node.js warning", async (
   await attached.start({ attach: true });
   const job = await kron.enqueue("mail");
   const { signal } = new AbortController();
-  const waits = Array.from({ length: 20 }, () => [
-    job.finished({ signal }),
-    attached.finished(job.timerId, { signal }),
-  ]);
+  const waits = Array.from({ length: 20 }, () => [job.finished({ signal }), attached.finished(job.id, { signal })]);
   kron.task("mail", noop);
   await Promise.all(waits.flat());
   await attached.shutdown();
@@ -325,8 +322,8 @@ test("jobs with similar options don't get each other's settings", async () => {
     [{ maxAttempts: undefined }, 3, 0],
   ] as const;
   for (const [options, maxAttempts, timeoutMs] of [...cases, ...cases]) {
-    const { timerId } = await kron.enqueue("none", 1, options);
-    const definition = await storedDefinition(kron, timerId);
+    const { id } = await kron.enqueue("none", 1, options);
+    const definition = await storedDefinition(kron, id);
     assert.equal([definition.retry.maxAttempts, definition.timeoutMs], [maxAttempts, timeoutMs]);
   }
   const cyclic: Record<string, unknown> = {};
@@ -350,7 +347,7 @@ test("each attempt uses its task's current options unless the job overrides them
   const record = ({ timerId, maxAttempts }: RunContext): void => {
     seen[timerId] = maxAttempts;
   };
-  await kron.enqueue([
+  await kron.enqueueMany([
     { task: "mail", id: "early", payload: { to: "ada" } },
     { task: "mail", id: "own", retry: { maxAttempts: 3 } },
     { task: "mail", id: "own timeout", timeout: 0 },
@@ -407,11 +404,11 @@ test("rejects invalid tasks and jobs up front", async () => {
   }
   const invalidCalls = [
     [() => kron.enqueue("mail", 1, { every: "2d" } as never), "KRON_OPTION_INVALID"],
-    [() => kron.enqueue([{ task: "mail", delay: 5 } as never]), "KRON_OPTION_INVALID"],
-    [() => kron.enqueue([{} as never]), "KRON_OPTION_INVALID"],
+    [() => kron.enqueueMany([{ task: "mail", delay: 5 } as never]), "KRON_OPTION_INVALID"],
+    [() => kron.enqueueMany([{} as never]), "KRON_OPTION_INVALID"],
     // biome-ignore lint/suspicious/noSparseArray: the hole is the invalid input under test
-    [() => kron.enqueue([, { task: "mail" }] as never), "KRON_OPTION_INVALID"],
-    [() => kron.enqueue(Array.from({ length: 10_001 }, () => ({ task: "mail" }))), "KRON_OPTION_INVALID"],
+    [() => kron.enqueueMany([, { task: "mail" }] as never), "KRON_OPTION_INVALID"],
+    [() => kron.enqueueMany(Array.from({ length: 10_001 }, () => ({ task: "mail" }))), "KRON_OPTION_INVALID"],
     [() => kron.enqueue("mail", noop as never), "KRON_PAYLOAD_INVALID"],
   ] as const;
   for (const [call, code] of invalidCalls) {
@@ -422,7 +419,7 @@ test("rejects invalid tasks and jobs up front", async () => {
   await kron.start();
   const payload = "x".repeat(250_000);
   const oversizedBatch = Array.from({ length: 40 }, () => ({ task: "mail", payload }));
-  assert.is(await codeOf(() => kron.enqueue(oversizedBatch)), "KRON_PAYLOAD_INVALID");
+  assert.is(await codeOf(() => kron.enqueueMany(oversizedBatch)), "KRON_PAYLOAD_INVALID");
   await kron.shutdown();
 });
 
@@ -443,7 +440,7 @@ test("a process stays within its concurrency when jobs from several tasks start 
     });
   }
   await attached.start({ attach: true });
-  const jobs = await kron.enqueue([...tasks, ...tasks].map((task) => ({ task })));
+  const jobs = await kron.enqueueMany([...tasks, ...tasks].map((task) => ({ task })));
   for (const job of jobs) assert.is((await job.finished()).outcome, "SUCCEEDED");
   assert.is(peak, 2);
   await attached.shutdown();

@@ -67,8 +67,8 @@ test("a task serves all tenants, and the context identifies the run's tenant", a
   await kron.start();
   const acme = kron.tenant("acme");
   const job = await acme.enqueue("remind", 1, { id: "ada" });
-  assert.equal([job.timerId, (await job.finished()).outcome], ["ada", "SUCCEEDED"]);
-  const [second] = await acme.enqueue([{ task: "remind", id: "bob", payload: 2 }]);
+  assert.equal([job.id, (await job.finished()).outcome], ["ada", "SUCCEEDED"]);
+  const [second] = await acme.enqueueMany([{ task: "remind", id: "bob", payload: 2 }]);
   await second?.finished();
   await (await kron.enqueue("remind", 3, { id: "ada" })).finished();
   await kron.shutdown();

@@ -126,13 +126,13 @@ async function enqueue(): Promise<void> {
   report({ kind: "enqueuing", mark, atMs: Date.now() });
   // Groups come and go, as customers would.
   const group = `customer-${Math.floor(Date.now() / 2_000) + random.int(0, 5)}`;
-  const { timerId } = await timers.enqueue(task, mark, { after, group, priority: random.int(0, 3) });
-  report({ kind: "job", mark, status: "acknowledged", timer: `${timers === kron ? null : "acme"}/${timerId}` });
+  const { id } = await timers.enqueue(task, mark, { after, group, priority: random.int(0, 3) });
+  report({ kind: "job", mark, status: "acknowledged", timer: `${timers === kron ? null : "acme"}/${id}` });
 }
 
 async function enqueueAndCancel(): Promise<void> {
-  const { timerId } = await kron.enqueue("reminder", null, { after: "30d" });
-  await kron.cancel(timerId);
+  const { id } = await kron.enqueue("reminder", null, { after: "30d" });
+  await kron.cancel(id);
 }
 
 /** Returns the fencing token, so that a run's result identifies the attempt that produced it. */

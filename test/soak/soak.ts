@@ -102,8 +102,8 @@ async function fillRetention(options: KronOptions): Promise<void> {
   for (let count = 0; count <= defaultStateLimits.maxEvictable; count += 1_000) {
     const createJobs = (after?: string) =>
       Array.from({ length: 1_000 }, () => ({ task: "filler", payload: randomUUID(), after }));
-    await (await kron.enqueue(createJobs())).at(-1)?.finished();
-    await kron.enqueue(createJobs("1d"));
+    await (await kron.enqueueMany(createJobs())).at(-1)?.finished();
+    await kron.enqueueMany(createJobs("1d"));
   }
   await kron.queue("filler").clear();
   await kron.shutdown();

@@ -140,7 +140,7 @@ async function enqueueJob(): Promise<void> {
   const requestFact = { kind: "job" as const, mark, status: "requested" as const, timer: "" };
   await request(requestFact, async () => {
     const job = await timersFor(tenant).enqueue(task, mark);
-    requestFact.timer = `${tenant}/${job.timerId}`;
+    requestFact.timer = `${tenant}/${job.id}`;
     if (random.chance(0.2)) void reportResult(mark, job.finished());
   });
 }
@@ -150,14 +150,14 @@ async function enqueueInTransaction(database: Database, tenant: Tenant, task: st
   const rollback = new Error("Deliberate rollback");
   reportFact({ kind: "job", mark, status: isRolledBack ? "rolled-back" : "requested" });
   try {
-    const { timerId } = await database.transaction(async (query) => {
+    const { id } = await database.transaction(async (query) => {
       const job = await timersFor(tenant)
         .within((statement) => query(statement))
         .enqueue(task, mark);
       if (isRolledBack) throw rollback;
       return job;
     });
-    reportFact({ kind: "job", mark, status: "acknowledged", timer: `${tenant}/${timerId}` });
+    reportFact({ kind: "job", mark, status: "acknowledged", timer: `${tenant}/${id}` });
   } catch (error) {
     // Any other error means that the database is down.
     if (error !== rollback) await sleep(20);

@@ -157,7 +157,7 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   app.task("digest", () => undefined);
   await app.start();
   const digests = app.queue("digest");
-  await app.enqueue(["a", "b", "b", "b"].map((group, at) => ({ task: "send", id: `m${at}`, group })));
+  await app.enqueueMany(["a", "b", "b", "b"].map((group, at) => ({ task: "send", id: `m${at}`, group })));
   await until(async () => (await mail.counts()).dead === 4, "the jobs are dead");
   isBroken = false;
   terminal = new Terminal(["tui", "--data-dir", directory]);
@@ -194,7 +194,7 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   submit("e5");
   await confirm(/Change the limits of digest\?/);
   await until(async () => (await digests.status()).limits.concurrency === 5, "the limit has changed");
-  await app.enqueue(Array.from({ length: 1_000 }, () => ({ task: "digest" })));
+  await app.enqueueMany(Array.from({ length: 1_000 }, () => ({ task: "digest" })));
   terminal.press("Right");
   await terminal.shows(/\[waiting 1,000\]/);
   terminal.press("Enter");

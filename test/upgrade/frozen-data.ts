@@ -71,7 +71,7 @@ async function writeGeneration(kron: Kron, generation: string): Promise<void> {
   await kron.cancel(id("cancelled"));
   await kron.enqueue("succeed", null, { id: id("promoted"), at: farFuture });
   await kron.promote(id("promoted"));
-  await kron.enqueue(["dead", "dismissed"].map((name) => ({ task: "fail", id: id(name) })));
+  await kron.enqueueMany(["dead", "dismissed"].map((name) => ({ task: "fail", id: id(name) })));
   for (const name of ["promoted", "dead", "dismissed"]) await kron.finished(id(name));
   await kron.dismiss(id("dismissed"));
   await kron.enqueue("snooze", null, { id: id("snoozed") });

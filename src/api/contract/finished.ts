@@ -1,5 +1,6 @@
 /** The options and result of `finished()`, shared by `Kron` and `Client`. */
 
+import { splitScopedId } from "../../core/model/ids.ts";
 import type { RunOutcome } from "../../core/model/outcome.ts";
 import { optionError, parseNonEmptyString, validateOptions } from "../../core/options/option-parser.ts";
 import type { ErrorInfo, HistoryEntry } from "../../core/views/views.ts";
@@ -26,8 +27,16 @@ export interface FinishedOptions {
   readonly runId?: string | undefined;
 }
 
-/** The result of `enqueue`. `action` is `"unchanged"` if the call was deduplicated against an existing job with the same ID. */
-export interface EnqueuedJob<Result = unknown> extends ScheduleResult {
+/** What an `enqueue` call did. */
+export interface EnqueueResult {
+  /** The job's ID. */
+  readonly id: string;
+  /** `"created"`, or `"queued"` in a transaction. `"unchanged"` or `"updated"` if the call was merged into a job with the same ID. */
+  readonly action: ScheduleResult["action"];
+}
+
+/** The job that `enqueue` returns. */
+export interface EnqueuedJob<Result = unknown> extends EnqueueResult {
   /** Resolves when the job finishes, whatever the outcome. */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
 }
@@ -69,38 +78,52 @@ export function toRunResult({
   return { outcome, result, ...(resultOmittedReason !== undefined && { resultOmittedReason }), error };
 }
 
-/** Adds `finished()` to each result of `enqueue`. */
-export function toEnqueuedJobs(jobs: readonly ScheduleResult[], waitForResult: WaitForResult): readonly EnqueuedJob[] {
-  return jobs.map((job) => withFinished(job, (options = {}) => waitForResult(job.timerId, { signal: options.signal })));
+/** Returns the handle for a job. `scopedId` is the ID to pass to `waitForResult`, and may include a tenant. */
+export function toEnqueuedJob(
+  scopedId: string,
+  action: EnqueueResult["action"],
+  waitForResult: WaitForResult,
+): EnqueuedJob {
+  return new JobHandle(scopedId, action, waitForResult);
 }
 
 /** Adds `finished()` to the result of `trigger`. */
 export function toTriggeredRun(run: TriggerResult, waitForResult: WaitForResult): TriggeredRun {
   // A promoted run may be queued behind the active one and have no run ID yet.
   const runId = run.action === undefined ? run.runId : undefined;
-  return withFinished(run, (options = {}) => waitForResult(run.timerId, { runId, signal: options.signal }));
+  return Object.assign(new RunHandle(run.timerId, runId, waitForResult), run);
 }
 
-/** Returns a copy of `result` with a `finished` method that doesn't show up when it's logged or serialized. */
-export function withFinished<Result extends object>(
-  result: Result,
-  finished: EnqueuedJob["finished"],
-): Result & Pick<EnqueuedJob, "finished"> {
-  return Object.assign(new Finishable(finished), result);
-}
+/**
+ * The methods are getters on the prototype, so they work when destructured, don't show up when a handle is logged or serialized, and cost
+ * nothing unless they're used.
+ */
+class RunHandle {
+  readonly #scopedId: string;
+  readonly #runId: string | undefined;
+  readonly #waitForResult: WaitForResult;
 
-/** Keeps `finished` on the prototype. Defining a non-enumerable property on every result would cost more than building the result. */
-class Finishable {
-  readonly #finished: EnqueuedJob["finished"];
-
-  constructor(finished: EnqueuedJob["finished"]) {
-    this.#finished = finished;
+  constructor(scopedId: string, runId: string | undefined, waitForResult: WaitForResult) {
+    this.#scopedId = scopedId;
+    this.#runId = runId;
+    this.#waitForResult = waitForResult;
   }
 
-  /** A getter rather than a method, so that `finished` still works when destructured. */
   get finished(): EnqueuedJob["finished"] {
-    return this.#finished;
+    return (options = {}) => this.#waitForResult(this.#scopedId, { runId: this.#runId, signal: options.signal });
   }
 }
-// Without a `constructor`, results print as plain objects.
-Reflect.deleteProperty(Finishable.prototype, "constructor");
+
+class JobHandle extends RunHandle implements EnqueuedJob {
+  readonly id: string;
+  readonly action: EnqueueResult["action"];
+
+  constructor(scopedId: string, action: EnqueueResult["action"], waitForResult: WaitForResult) {
+    super(scopedId, undefined, waitForResult);
+    this.id = splitScopedId(scopedId).name;
+    this.action = action;
+  }
+}
+
+// Without a `constructor`, handles print as plain objects.
+for (const { prototype } of [RunHandle, JobHandle]) Reflect.deleteProperty(prototype, "constructor");

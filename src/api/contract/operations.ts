@@ -30,6 +30,7 @@ import type {
   TimelineView,
   TimerTable,
 } from "../dashboard/responses.ts";
+import type { EnqueueResult } from "./finished.ts";
 import { health } from "./health-schemas.ts";
 import { type JobDetails, type JobPage, jobStates, type QueueDetails } from "./job-views.ts";
 import { clearableStates, queueChangeResult, queueChanges, queueView } from "./queue-schemas.ts";
@@ -623,8 +624,8 @@ export const operations = {
       requestId: batchRequestId,
       traceparent,
     }),
-    output: typed<readonly ScheduleResult[]>(
-      "`[{ timerId, action }]`, where `action` is `created` or, if the job already existed, `unchanged` or `updated`",
+    output: typed<readonly EnqueueResult[]>(
+      "`[{ id, action }]`, where `action` is `created` or, if the job already existed, `unchanged` or `updated`",
     ),
     http: "POST /v1/jobs",
   },

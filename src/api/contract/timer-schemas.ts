@@ -232,7 +232,7 @@ export const timerRouteSchemas = {
       requestId: batchRequestId,
       traceparent,
     }),
-    response: array(object({ timerId: string(), action: oneOf(["created", "updated", "unchanged"]) })),
+    response: array(object({ id: string(), action: oneOf(["created", "updated", "unchanged"]) })),
   },
   "timer.list": {
     id: "listTimers",

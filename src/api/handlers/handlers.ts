@@ -79,7 +79,8 @@ export const handlers = {
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
     isEvicted(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
-  "job.enqueue": ({ engine }, input) => enqueueJobs(engine, input),
+  "job.enqueue": async ({ engine }, input) =>
+    (await enqueueJobs(engine, input)).map(({ timerId, action }) => ({ id: timerId, action })),
   "job.copy": copyJob,
   "all.pause": pauseAll,
   "all.resume": resumeAll,

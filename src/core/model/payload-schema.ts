@@ -36,7 +36,7 @@ export type SchemaOutput<Schema extends StandardSchema> = NonNullable<Schema["~s
 /** The most issues to include in an error's details. */
 const maxIssues = 20;
 
-/** Validates a task's `payload` option. Throws `KRON_OPTION_INVALID`. */
+/** Validates a task's `schema` option. Throws `KRON_OPTION_INVALID`. */
 export function parseSchemaOption(schema: unknown): StandardSchema {
   // Some schemas are functions.
   const isObject = (typeof schema === "object" && schema !== null) || typeof schema === "function";
@@ -44,8 +44,8 @@ export function parseSchemaOption(schema: unknown): StandardSchema {
   if (typeof standard?.validate === "function") return schema as StandardSchema;
   const got = isPlainObject(schema) ? "an object without ~standard" : describe(schema);
   const hint =
-    "Use payload: z.object({ to: z.string() }), or the equivalent in valibot, arktype, or another Standard Schema library";
-  throw optionError("payload", `Expected the task's payload option to be a schema, got ${got}`, hint);
+    "Use schema: z.object({ to: z.string() }), or the equivalent in valibot, arktype, or another Standard Schema library";
+  throw optionError("schema", `Expected schema to be a Standard Schema, got ${got}`, hint);
 }
 
 /**

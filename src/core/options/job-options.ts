@@ -32,11 +32,11 @@ export interface TaskOptions extends AttemptOptions {
    * A schema from zod, valibot, arktype, or similar. Payloads are validated when this process creates a job or timer, and again before they
    * run.
    */
-  readonly payload?: StandardSchema | undefined;
+  readonly schema?: StandardSchema | undefined;
 }
 
 /** A task's options on a worker. The server controls timeouts and retries, though `retry.when` can override its retry decisions. */
-export type WorkerTaskOptions = Pick<TaskOptions, "payload" | "tags" | "queue" | "concurrency" | "rate"> & {
+export type WorkerTaskOptions = Pick<TaskOptions, "schema" | "tags" | "queue" | "concurrency" | "rate"> & {
   readonly retry?: Pick<RetryOptions, "when"> | undefined;
 };
 
@@ -66,11 +66,16 @@ export interface JobOptions extends AttemptOptions {
   readonly group?: string | undefined;
 }
 
-/** One job in a bulk `enqueue`. */
-export interface Job<Payload = unknown> extends JobOptions {
+/** One job in `enqueueMany`. */
+export interface JobInput<Payload = unknown> extends JobOptions {
   readonly task: string;
   readonly payload?: (Payload & Storable<Payload>) | undefined;
 }
+
+/** The unvalidated arguments of `enqueue` or `enqueueMany`. */
+export type EnqueueCall =
+  | { readonly task: unknown; readonly payload?: unknown; readonly options?: JobOptions | undefined }
+  | { readonly jobs: readonly JobInput[] };
 
 /** A request to create a job. The option values haven't been validated yet. */
 export interface JobRequest {
@@ -83,7 +88,7 @@ interface RandomBytes {
   bytes(count: number): Uint8Array;
 }
 
-const workerTaskNames: ReadonlySet<string> = new Set(["payload", "tags", "queue", "concurrency", "rate", "retry"]);
+const workerTaskNames: ReadonlySet<string> = new Set(["schema", "tags", "queue", "concurrency", "rate", "retry"]);
 const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inheritedPolicies.map(({ name }) => name)]);
 const jobNames: ReadonlySet<string> = new Set(["task", "id", ...Object.keys(jobOptions)]);
 /** For a single job, the task and payload are separate arguments. */
@@ -95,7 +100,7 @@ const unsupportedOptionHints: ReadonlyMap<string, string> = new Map([
   ...["delay", "startafter", "runat", "run_at"].map((name) => [name, delayHint] as const),
   ...["cron", "every", "repeat"].map((name) => [name, repeatHint] as const),
 ]);
-/** The most jobs per `enqueue` call. A batch is a single log entry, and nothing else happens while an entry is applied. */
+/** The most jobs per `enqueueMany` call. A batch is a single log entry, and nothing else happens while an entry is applied. */
 export const maxJobsPerEnqueue = 10_000;
 /** A generated ID starts with the task's name, unless that's longer than this. */
 const maxNameChars = 40;
@@ -114,9 +119,9 @@ export interface TaskSettings {
 export function parseTaskOptions(options: unknown, isForWorker = false): TaskSettings {
   const names = isForWorker ? workerTaskNames : taskNames;
   const raw = validateOptions(options, "the task options", "", names);
-  const { payload, queue, concurrency, rate, ...attempts } = raw;
+  const { schema, queue, concurrency, rate, ...attempts } = raw;
   return {
-    schema: payload === undefined ? undefined : parseSchemaOption(payload),
+    schema: schema === undefined ? undefined : parseSchemaOption(schema),
     placement: {
       queue: queue === undefined ? undefined : parseQueueName(queue, "queue"),
       limits: concurrency === undefined && rate === undefined ? undefined : parseQueueLimits(raw),
@@ -153,18 +158,17 @@ export function parseTaskArguments(
   return { task, options, callback };
 }
 
-/** Parses the arguments of `enqueue`: either an array of jobs, or a task, payload, and options. */
-export function parseEnqueueArguments(
-  { 0: first, 1: payload, 2: options }: readonly unknown[],
-  random: RandomBytes,
-): JobRequest[] {
-  return Array.isArray(first) ? parseJobs(first, random) : [parseJob(first, payload, options, random)];
+/** Parses the arguments of `enqueue` or `enqueueMany`. Throws `KRON_OPTION_INVALID`. */
+export function parseEnqueueCall(call: EnqueueCall, random: RandomBytes): JobRequest[] {
+  if ("jobs" in call) return parseJobs(call.jobs, random);
+
+  if (Array.isArray(call.task)) throw optionError("task", "Expected a task, got an array", "Use enqueueMany(jobs)");
+  return [parseJob(call.task, call.payload, call.options, random)];
 }
 
-/** Whether every job's ID is generated, and therefore new. The arguments must already have passed `parseEnqueueArguments`. */
-export function hasOnlyGeneratedIds(first: string | readonly Job[], options: unknown): boolean {
-  if (typeof first === "string") return (options as JobOptions | undefined)?.id === undefined;
-  return first.every(({ id }) => id === undefined);
+/** Whether every job's ID is generated, and therefore new. The call must already have passed `parseEnqueueCall`. */
+export function hasOnlyGeneratedIds(call: EnqueueCall): boolean {
+  return "jobs" in call ? call.jobs.every(({ id }) => id === undefined) : call.options?.id === undefined;
 }
 
 /** Parses an array of jobs, like `parseJob`. */

@@ -10,13 +10,19 @@
  * request or callback, and can only modify that task's one-time timers. A rejected row doesn't block the others.
  */
 
-import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJobs } from "../../api/contract/finished.ts";
+import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJob } from "../../api/contract/finished.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import { type TargetChoice, withDefaultZone } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
-import { lookupId, parseNewTimerId, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
-import { type Job, type JobOptions, jobIdPrefix, parseEnqueueArguments } from "../../core/options/job-options.ts";
+import { parseNewTimerId, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import {
+  type EnqueueCall,
+  type JobInput,
+  type JobOptions,
+  jobIdPrefix,
+  parseEnqueueCall,
+} from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
 import type { ScheduleOptions } from "../../core/options/options.ts";
 import type { Storable } from "../../core/options/storable.ts";
@@ -65,7 +71,8 @@ export interface WithinTransaction {
     payload?: Payload & Storable<Payload>,
     options?: JobOptions,
   ): Promise<EnqueuedJob<Received<Result>>>;
-  enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
+  /** Like `kron.enqueueMany`. */
+  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]>;
   /**
    * Like `kron.schedule` with a `task`. `after` counts from this call. The only existing timers it can change are that task's one-time
    * timers.
@@ -157,24 +164,25 @@ export class Outbox {
       this.#pollSoon();
       return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
     };
-    const enqueue = async (...job: readonly unknown[]) => {
-      const rawJobs = parseEnqueueArguments(job, settings.random).map(({ id, options }) => ({
+    const enqueue = async (call: EnqueueCall) => {
+      const rawJobs = parseEnqueueCall(call, settings.random).map(({ id, options }) => ({
         id,
         ...options,
         ...(isScheduleRow({ id, ...options }) && { unique: "ever" }),
       }));
       const timers = rawJobs.map((item) => this.#parse(item, tenant));
-      const jobOptions = (Array.isArray(job[0]) ? job[0] : [job[2]]) as readonly (JobOptions | undefined)[];
+      const jobOptions = "jobs" in call ? call.jobs : [call.options];
       const withIds = timers.filter((_, index) => jobOptions[index]?.id !== undefined);
       const existing = await this.#lookUp(withIds);
       rejectTakenIds(withIds, (id) => existing.get(id)?.definition);
-      const written = toEnqueuedJobs(await write(rawJobs, timers), (name, options) =>
-        this.#deps.finished(lookupId(tenant, name) ?? "", options),
-      );
-      return Array.isArray(job[0]) ? written : written[0];
+
+      await write(rawJobs, timers);
+      return timers.map(({ id }) => toEnqueuedJob(id, "queued", this.#deps.finished));
     };
     return {
-      enqueue: enqueue as WithinTransaction["enqueue"],
+      enqueue: (async (task: unknown, payload: unknown, options?: JobOptions) =>
+        (await enqueue({ task, payload, options }))[0]) as WithinTransaction["enqueue"],
+      enqueueMany: (jobs) => enqueue({ jobs }),
       schedule: async (id, options) => {
         const rawJob = { ...options, id: parseNewTimerId(id) };
         const timer = this.#parse(rawJob, tenant);

@@ -11,7 +11,7 @@ import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
 import { maxPageItems, type TimerBody, type TimerResponse } from "../../api/contract/timer-schemas.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import { type HandlerName, handlers } from "../../api/handlers/handlers.ts";
-import { lookupId, scopedId, type Tenant, withoutTenant } from "../../core/model/ids.ts";
+import { lookupId, scopedId, splitScopedId, type Tenant, withoutTenant } from "../../core/model/ids.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { Clock } from "../../ports.ts";
@@ -89,7 +89,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         traceparent: input.traceparent,
         tenant: resolveTenant(tenant, input) ?? "",
       });
-      return result.map(withoutTenant) as RouteOutput<"job.enqueue">;
+      return result.map(({ id, action }) => ({ id: splitScopedId(id).name, action })) as RouteOutput<"job.enqueue">;
     },
     // The JSON codec drops nulls, which here mean "remove the override".
     "queue.update": ({ identity, tenant, input, nulls }) => {

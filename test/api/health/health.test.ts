@@ -65,14 +65,14 @@ test("without expect or timeout, a job counts as hung at twice its task's longes
     kron.task<number>("render", ({ payload }) => new Promise<void>((done) => clock.wakeAfter(payload * 60_000, done)));
     await kron.enqueue("render", 5);
     await clock.advance("5m");
-    const { timerId } = await kron.enqueue("render", 12);
+    const { id } = await kron.enqueue("render", 12);
     await clock.advance("9m");
     await kron.enqueue("render", 3);
     await expect();
     await clock.advance("90s");
     const issue = await expect("warning hung render");
-    assertHas(issue, { count: 1, jobId: timerId, limit: "longest" });
-    assert.equal(issue.filter?.ids, [timerId]);
+    assertHas(issue, { count: 1, jobId: id, limit: "longest" });
+    assert.equal(issue.filter?.ids, [id]);
     await clock.advance("2m");
     await expect();
   }));
@@ -104,10 +104,10 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
   withLab(async ({ kron, clock }) => {
     const [acme, globex] = [kron.tenant("acme"), kron.tenant("globex")];
     kron.task("mail", { maxAttempts: 1 }, brokenHandler("Bounced").handler);
-    const { timerId } = await acme.enqueue("mail");
+    const { id } = await acme.enqueue("mail");
     await clock.settle();
     await kron.queue("mail").pause();
-    await Promise.all([acme.enqueue(jobs("mail", 5)), globex.enqueue(jobs("mail", 2))]);
+    await Promise.all([acme.enqueueMany(jobs("mail", 5)), globex.enqueueMany(jobs("mail", 2))]);
     await clock.advance("1h");
     const seenBy = async (scope: Pick<Kron, "health">) =>
       (await scope.health()).issues.map((issue) => [issue.kind, issue.tenant, "count" in issue && issue.count]);
@@ -116,7 +116,7 @@ test("a tenant sees only its own issues, and a shared pause counts only its own 
       ["paused", null, 7],
     ]);
     assert.equal(await seenBy(globex), [["paused", null, 2]]);
-    await acme.remove(timerId);
+    await acme.remove(id);
     assert.equal([(await acme.health()).resolved.length, (await globex.health()).resolved.length], [1, 0]);
   }));
 
@@ -130,7 +130,7 @@ test("issues survive a restart, and checks that need a runtime stay pending whil
   };
   const issues = ["critical failure-rate backup", "critical retry-storm charge"];
   await withLab(async ({ kron, expect }) => {
-    await kron.enqueue([...jobs("backup", 5), ...jobs("charge", 10)]);
+    await kron.enqueueMany([...jobs("backup", 5), ...jobs("charge", 10)]);
     await clock.advance("1m");
     await expect(...issues);
   }, open());

@@ -32,7 +32,7 @@ for (const mode of modes) {
         await job.finished();
         assert.equal(await runHealth(cliFlags), [8, ["critical dead-jobs mail"]]);
         assert.match(await kron.metrics(), /^kron_health_issue\{check="dead-jobs",.*task="mail"\} 1$/m);
-        await kron.dismiss(job.timerId);
+        await kron.dismiss(job.id);
         await until(async () => (await kron.health()).status === "ok", "every check passes");
         assert.ok((await kron.health()).resolved.some(({ kind }) => kind === "dead-jobs"));
       } finally {
@@ -50,8 +50,8 @@ test("HTTP returns the same issues as the socket, and a tenant sees only its own
   try {
     kron.task("mail", { maxAttempts: 1 }, bounce);
     await kron.start({ attach: true });
-    const { timerId } = await kron.tenant("acme").enqueue("mail");
-    await kron.tenant("acme").finished(timerId);
+    const { id } = await kron.tenant("acme").enqueue("mail");
+    await kron.tenant("acme").finished(id);
     const { issues } = await kron.health();
     assert.equal([issues.length, (await admin?.health())?.issues], [1, issues]);
     assert.is((await globex?.health())?.status, "ok");

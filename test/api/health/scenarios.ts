@@ -60,7 +60,7 @@ export const scenarios: readonly Scenario[] = [
       const backup = brokenHandler("Access denied");
       kron.task("backup", { maxAttempts: 1 }, backup.handler);
       for (let day = 0; day < 8; day++) {
-        await kron.enqueue(jobs("backup", 20));
+        await kron.enqueueMany(jobs("backup", 20));
         await clock.advance("24h");
       }
       const issue = await expect("critical failure-rate backup");
@@ -80,7 +80,7 @@ export const scenarios: readonly Scenario[] = [
       const invoice = brokenHandler("No template");
       const fridayMs = clock.nowMs();
       kron.task("invoice", { maxAttempts: 1 }, invoice.handler);
-      await kron.enqueue(jobs("invoice", 20));
+      await kron.enqueueMany(jobs("invoice", 20));
       await clock.advance("60h");
       await expect("critical failure-rate invoice");
       invoice.isFixed = true;
@@ -98,7 +98,7 @@ export const scenarios: readonly Scenario[] = [
     async play({ kron, clock, expect }) {
       const charge = brokenHandler("503 from the bank");
       kron.task("charge", { retry: { maxAttempts: 10, base: "10m" } }, charge.handler);
-      await kron.enqueue(jobs("charge", 200));
+      await kron.enqueueMany(jobs("charge", 200));
       await clock.advance("1h");
       assertHas(await expect("critical retry-storm charge"), { count: 200, rate: 1, error: "503 from the bank" });
       charge.isFixed = true;
@@ -128,12 +128,12 @@ export const scenarios: readonly Scenario[] = [
     async play({ kron, clock, expect }) {
       const media = kron.queue("media", { rate: "1/1m" });
       kron.task("resize", { queue: "media" }, () => undefined);
-      await kron.enqueue(jobs("resize", 30));
+      await kron.enqueueMany(jobs("resize", 30));
       await clock.advance("14m");
       await expect();
       await clock.advance("90s");
       assertHas(await expect("warning backlog media"), { count: 14, drainsInMs: 14 * minute });
-      await kron.enqueue(jobs("resize", 10));
+      await kron.enqueueMany(jobs("resize", 10));
       assertHas(await expect("critical backlog media"), { count: 24, drainsInMs: undefined });
       await media.update({ rate: "100/1m" });
       await clock.settle();
@@ -145,7 +145,7 @@ export const scenarios: readonly Scenario[] = [
     async play({ kron, clock, expect }) {
       kron.task("export", () => undefined);
       await kron.queue("export").pause({ reason: "migration" });
-      await kron.enqueue(jobs("export", 3));
+      await kron.enqueueMany(jobs("export", 3));
       await clock.advance("59m");
       await expect();
       await clock.advance("1m");
@@ -157,7 +157,7 @@ export const scenarios: readonly Scenario[] = [
   {
     name: "task coverage",
     async play({ kron, clock, expect }) {
-      await kron.enqueue(jobs("erp-order", 2));
+      await kron.enqueueMany(jobs("erp-order", 2));
       await clock.advance("59s");
       await expect();
       await clock.advance("20m");
@@ -185,9 +185,9 @@ export const scenarios: readonly Scenario[] = [
       const page = brokenHandler("Pager is down");
       kron.task("page", page.handler);
       kron.task("mail", { maxAttempts: 1 }, brokenHandler("Bounced").handler);
-      const { timerId } = await kron.enqueue("mail");
+      const { id } = await kron.enqueue("mail");
       await clock.advance("5m");
-      await kron.remove(timerId);
+      await kron.remove(id);
       assertHas(await expect("warning notifications-failing"), { rule: 1 });
       page.isFixed = true;
       await clock.advance("30m");

@@ -120,10 +120,10 @@ test("caps result sizes and pages through everything with cursors", async () => 
   kron.task("mail", { retry: false }, () => Promise.reject(new Error("550 no such mailbox")));
   await kron.start();
   const bodyOf = (n: number) => (n === 7 ? "x".repeat(200_000) : "lorem ".repeat(200));
-  const jobs = await kron.enqueue(
+  const jobs = await kron.enqueueMany(
     Array.from({ length: 80 }, (_, n) => ({ task: "mail", payload: { body: bodyOf(n) } })),
   );
-  const ids = jobs.map(({ timerId }) => timerId);
+  const ids = jobs.map(({ id }) => id);
   await Promise.all(ids.map((id) => kron.finished(id)));
   await kron.schedule("noisy", { cron: "@daily", command: [process.execPath, "--print", "'0123456789'.repeat(2000)"] });
   const { runId, finished } = await kron.trigger("noisy");

@@ -180,7 +180,7 @@ test("trigger and enqueue succeed if the runtime stops right after committing", 
   const { directory, stop } = await serve({
     "runtime.status": method(() => ({ dataDir: directory, pauses: [] })),
     "timer.trigger": method(() => ({ timerId: "t", runId: "run_1", state: "waiting" })),
-    "job.enqueue": method(() => [{ timerId: "t", action: "created" }]),
+    "job.enqueue": method(() => [{ id: "t", action: "created" }]),
     "timer.get": stopped,
     "task.list": stopped,
   });

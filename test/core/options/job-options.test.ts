@@ -31,14 +31,14 @@ test("hasOnlyGeneratedIds() is true only if no job has a caller-supplied ID", ()
   const [withId, withoutId] = [{ task: "mail", id: "a" }, { task: "mail" }];
   equal(
     [
-      hasOnlyGeneratedIds("mail", undefined),
-      hasOnlyGeneratedIds("mail", {}),
-      hasOnlyGeneratedIds([withoutId, withoutId], undefined),
+      hasOnlyGeneratedIds({ task: "mail", options: undefined }),
+      hasOnlyGeneratedIds({ task: "mail", options: {} }),
+      hasOnlyGeneratedIds({ jobs: [withoutId, withoutId] }),
     ],
     [true, true, true],
   );
   equal(
-    [hasOnlyGeneratedIds("mail", { id: "a" }), hasOnlyGeneratedIds([withoutId, withId], undefined)],
+    [hasOnlyGeneratedIds({ task: "mail", options: { id: "a" } }), hasOnlyGeneratedIds({ jobs: [withoutId, withId] })],
     [false, false],
   );
 });
@@ -61,9 +61,9 @@ test("rejects unsupported options and malformed jobs instead of ignoring them", 
   assertRejects(() => parseTaskOptions({ id: "a" }), /Unknown option: "id"/);
 });
 
-test("treats a task's payload option as its schema, including for workers", () => {
-  const payload = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } };
-  for (const isWorker of [false, true]) is(parseTaskOptions({ payload }, isWorker).schema, payload);
+test("parses a task's schema, including for workers", () => {
+  const schema = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } };
+  for (const isWorker of [false, true]) is(parseTaskOptions({ schema }, isWorker).schema, schema);
 });
 
 test.run();

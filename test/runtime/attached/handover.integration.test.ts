@@ -60,7 +60,7 @@ test("a draining leader leaves new runs to other processes, and their active run
   third.task("third", runs[2].callback);
   third.task("short", () => "done");
   await attachAsStandby((options) => third.start(options));
-  const jobs = await third.enqueue(["first", "second", "third"].map((task) => ({ task })));
+  const jobs = await third.enqueueMany(["first", "second", "third"].map((task) => ({ task })));
   await until(() => runs.every(({ context }) => context !== undefined), "all runs have started");
 
   const stopped = first.shutdown();
@@ -75,7 +75,7 @@ test("a draining leader leaves new runs to other processes, and their active run
   runs[2].finish("three");
   for (const [index, job] of jobs.entries()) {
     is((await job.finished()).result, ["one", "two", "three"][index]);
-    equal(await attemptsOf(third, job.timerId), [["SUCCEEDED", 1]]);
+    equal(await attemptsOf(third, job.id), [["SUCCEEDED", 1]]);
     is(runs[index]?.context?.signal.aborted, false);
   }
   await Promise.all([second.shutdown(), third.shutdown()]);
@@ -93,7 +93,7 @@ test("killing the leader interrupts only its own runs", async () => {
   await attachAsStandby((options) => second.start(options));
   third.task("third", runs[1].callback);
   await attachAsStandby((options) => third.start(options));
-  const jobs = await third.enqueue(["second", "third"].map((task) => ({ task })));
+  const jobs = await third.enqueueMany(["second", "third"].map((task) => ({ task })));
   await until(() => runs.every(({ context }) => context !== undefined), "both runs have started");
   await leader.kill();
   // These runs finish while there is no leader.
@@ -102,8 +102,8 @@ test("killing the leader interrupts only its own runs", async () => {
   const list = (): Promise<unknown> => third.list().catch(() => undefined);
   await until(list, "there is a new leader");
   for (const [index, job] of jobs.entries()) {
-    is((await third.finished(job.timerId)).result, ["two", "three"][index]);
-    equal(await attemptsOf(third, job.timerId), [["SUCCEEDED", 1]]);
+    is((await third.finished(job.id)).result, ["two", "three"][index]);
+    equal(await attemptsOf(third, job.id), [["SUCCEEDED", 1]]);
   }
   is((await third.finished("leader")).result, "again");
   equal(await attemptsOf(third, "leader"), [["SUCCEEDED", 2]]);
@@ -146,8 +146,8 @@ test("a leader that starts after a crash doesn't interrupt runs in attached apps
   await next.start();
   is((await next.finished("leader")).result, "again");
   run.finish("done");
-  is((await next.finished(job.timerId)).result, "done");
-  equal(await attemptsOf(next, job.timerId), [["SUCCEEDED", 1]]);
+  is((await next.finished(job.id)).result, "done");
+  equal(await attemptsOf(next, job.id), [["SUCCEEDED", 1]]);
   is(run.context?.signal.aborted, false);
   await Promise.all([worker.shutdown(), next.shutdown()]);
 });
@@ -218,7 +218,7 @@ test("an app that exits while there is no leader spools its results and errors t
     return { cents: 5n };
   });
   await worker.start({ attach: true });
-  await worker.enqueue(["paid", "declined"].map((id) => ({ task: "charge", id, payload: id })));
+  await worker.enqueueMany(["paid", "declined"].map((id) => ({ task: "charge", id, payload: id })));
   await until(() => finishers.length === 2, "both runs have started");
   await leader.kill();
   for (const finish of finishers) finish();
@@ -348,7 +348,7 @@ test("an app can shut down while it's reconnecting to a new leader", async () =>
   worker.task("long", run.callback);
   await worker.start({ attach: true });
   await worker.schedule("cancelled", { every: "1h" }, () => undefined);
-  const { timerId } = await worker.enqueue("long");
+  const { id } = await worker.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
   // Cancel from another process, so the worker only finds out when it reconnects.
   const { stdout } = await kronAsync(["timer", "cancel", "cancelled", "--data-dir", dataDir]);
@@ -359,7 +359,7 @@ test("an app can shut down while it's reconnecting to a new leader", async () =>
   await until(() => stopped !== undefined, "the shutdown has started");
   run.finish("done");
   await stopped;
-  equal(await attemptsOf(next, timerId), [["SUCCEEDED", 1]]);
+  equal(await attemptsOf(next, id), [["SUCCEEDED", 1]]);
   await next.shutdown();
 });
 

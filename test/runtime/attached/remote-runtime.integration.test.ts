@@ -40,9 +40,9 @@ test("deeply nested, large and empty values read the same over the socket as in 
     await leader.schedule(`waiting-${index}`, { task: "echo", after: "1d", payload });
   }
   for (const payload of [undefined, null, deepest]) {
-    const { timerId } = await leader.enqueue("echo", payload);
-    deepStrictEqual(await attached.finished(timerId), await leader.finished(timerId));
-    deepStrictEqual(await attached.history(timerId), await leader.history(timerId));
+    const { id } = await leader.enqueue("echo", payload);
+    deepStrictEqual(await attached.finished(id), await leader.finished(id));
+    deepStrictEqual(await attached.history(id), await leader.history(id));
   }
   deepStrictEqual(await attached.list(), await leader.list());
   deepStrictEqual((await attached.search({})).items, (await leader.search({})).items);
@@ -141,8 +141,8 @@ test("after and enqueue() use the leader's clock, not the caller's", async () =>
     await attached.start({ attach: true });
     const beforeMs = Date.now();
     await attached.schedule("later", { task: "mail", after: "1h" });
-    const { timerId } = await attached.enqueue("mail");
-    const dueMs = await Promise.all(["later", timerId].map(async (id) => (await leader.status(id))?.nextRunAtMs ?? 0));
+    const { id: jobId } = await attached.enqueue("mail");
+    const dueMs = await Promise.all(["later", jobId].map(async (id) => (await leader.status(id))?.nextRunAtMs ?? 0));
     const hours = dueMs.map((ms) => Math.abs(Math.round((ms - beforeMs) / 3_600_000)));
     assert.equal(hours, [1, 0]);
     await attached.shutdown();

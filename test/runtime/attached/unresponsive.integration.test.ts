@@ -74,7 +74,7 @@ else {
     });
     try {
       for (const app of apps) await app.line(/^ready$/);
-      const jobs = await second.enqueue(
+      const jobs = await second.enqueueMany(
         kinds.map(({ poolOption = "compute" }) => ({
           task: poolOption,
           payload: appLeaseMs * 1.5,

@@ -24,7 +24,7 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   await (await kron.enqueue("refund", { order: 42 }, { id: "refund:42" })).finished();
   for (let offset = 0; offset < 12_000; offset += 1_000) {
     const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${offset + n}`, payload: n }));
-    await (await kron.enqueue(jobs)).at(-1)?.finished();
+    await (await kron.enqueueMany(jobs)).at(-1)?.finished();
   }
   await kron.checkpoint();
   await kron.shutdown();
