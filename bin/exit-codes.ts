@@ -48,6 +48,7 @@ export const exitCodeByErrorCode: Partial<Record<KronErrorCode, ExitCodeValue>> 
   KRON_OPTION_INVALID: ExitCode.USAGE,
   KRON_PATH_NOT_FOUND: ExitCode.NOT_FOUND,
   KRON_PAYLOAD_INVALID: ExitCode.USAGE,
+  KRON_JOB_NOT_FOUND: ExitCode.NOT_FOUND,
   KRON_QUEUE_NOT_FOUND: ExitCode.NOT_FOUND,
   KRON_RUN_NOT_FOUND: ExitCode.NOT_FOUND,
   KRON_SHUTDOWN_TIMEOUT: ExitCode.INCOMPLETE,

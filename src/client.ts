@@ -11,13 +11,21 @@
 
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
+  BulkAction,
+  BulkChanges,
+  BulkFilter,
+  BulkItem,
+  BulkOptions,
+  BulkResult,
+  JobFilter,
+  JobListQuery,
+  Jobs,
+  Timers,
+} from "./api/contract/job-handle.ts";
+export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
+export type {
   HistoryQuery,
   RunsFilter,
-  SelectedTimer,
-  Selection,
-  SelectionAction,
-  SelectionOptions,
-  SelectionResult,
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";

@@ -16,11 +16,6 @@ export type {
   PauseAllOptions,
   ResumeAllOptions,
   RunsFilter,
-  SelectedTimer,
-  Selection,
-  SelectionAction,
-  SelectionOptions,
-  SelectionResult,
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";
@@ -131,4 +126,17 @@ checkNodeVersion();
 /** A ready-made `Kron` with default options, for apps that need only one. It opens nothing until you use it. */
 export const kron: Kron = new Kron();
 
+export type {
+  BulkAction,
+  BulkChanges,
+  BulkFilter,
+  BulkItem,
+  BulkOptions,
+  BulkResult,
+  JobFilter,
+  JobListQuery,
+  Jobs,
+  Timers,
+} from "./api/contract/job-handle.ts";
+export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
 export { kron as default };

@@ -14,6 +14,14 @@ import {
   toTriggeredRun,
   validateRunId,
 } from "./api/contract/finished.ts";
+import {
+  createJobsHandle,
+  createTimersHandle,
+  type JobCaller,
+  type JobOperationName,
+  type Jobs,
+  type Timers,
+} from "./api/contract/job-handle.ts";
 import { type InputOf, type TimerOperationName, timerChanges } from "./api/contract/operations.ts";
 import {
   type HistoryQuery,
@@ -22,14 +30,9 @@ import {
   parseHistoryQuery,
   parseInput,
   parsePauseOptions,
-  parseSelection,
   parseTimerChange,
   type ResumeAllOptions,
   type RunsFilter,
-  type Selection,
-  type SelectionAction,
-  type SelectionOptions,
-  type SelectionResult,
   type TimerChanges,
   type TimersFilter,
   toPlainOptions,
@@ -117,7 +120,8 @@ type OtherMethod =
   | "queues"
   | "cancelRun"
   | "retryRun"
-  | "changeSelection";
+  | "jobs"
+  | "timers";
 
 /** The subset of `Kron`'s methods that `kron.tenant()` returns, scoped to one tenant. */
 export type TenantTimers = {
@@ -320,6 +324,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const task = this.#tasks.add(name, args, this.#lifecycle.runtime);
     return withCallerStacks<Task>({
       name: task,
+      jobs: createJobsHandle(this.#jobCallerFor(null), task),
       enqueue: (payload, options) => this.enqueue(task, payload, options),
       schedule: (id, options) => this.schedule(id, { ...options, task }),
       finished: (id, options) => this.finished(id, options),
@@ -466,8 +471,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       list: (filter: TimersFilter = {}) => this.#listFor(tenant, filter),
       search: (query: string | SearchQuery = {}) => this.#searchFor(tenant, query),
       runs: (filter: RunsFilter = {}) => this.#runsFor(tenant, filter),
-      changeSelection: (...args: [unknown, unknown, unknown]) => this.#changeSelectionFor(tenant, ...args),
       getRun: (runId: string) => this.#runFor(tenant, runId),
+      jobs: createJobsHandle(this.#jobCallerFor(tenant)),
+      timers: createTimersHandle(this.#jobCallerFor(tenant)),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
       health: () => this.#lifecycle.health(tenant),
@@ -729,26 +735,34 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Applies an action, such as `pause`, `retry`, or `dismiss`, to up to 10,000 timers atomically, so a crash leaves either all of them
-   * changed or none. The result lists any timers that the action didn't apply to. If one of `ids` doesn't exist, this rejects with
-   * `KRON_TIMER_NOT_FOUND` and changes nothing.
+   * Reads jobs, and changes them in bulk. It excludes tenants' jobs: use `tenant(name).jobs` for those.
    *
-   * If you select jobs by `queue`, `query`, or `asOf`, there's no size limit, and they're changed in batches instead.
+   * @example
+   * ```ts
+   * const { items, cursor } = await kron.jobs.list({ task: "mail", state: "dead" });
+   * await kron.jobs.retry({ task: "mail", error: "ECONNREFUSED" });
+   * ```
    */
-  async changeSelection(
-    action: SelectionAction,
-    selection: Selection,
-    options: SelectionOptions = {},
-  ): Promise<SelectionResult> {
-    return this.#changeSelectionFor(null, action, selection, options);
-  }
+  readonly jobs: Jobs = createJobsHandle(this.#jobCallerFor(null));
 
-  async #changeSelectionFor(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
-    const input = { ...parseSelection(action, selection, options), tenant: tenant ?? "" };
-    // As with a single timer, runs can only be created after `start()`.
-    if (this.#lifecycle.state === "new" && action !== "trigger" && action !== "retry")
-      return this.#lifecycle.beforeStart.changeSelection(input);
-    return this.#lifecycle.call((runtime) => runtime.execute("selection.change", input));
+  /** Changes timers in bulk, as in `kron.timers.pause({ tags: ["reports"] })`. It excludes tenants' timers. */
+  readonly timers: Timers = createTimersHandle(this.#jobCallerFor(null));
+
+  #jobCallerFor(tenant: Tenant): JobCaller {
+    const call = async (name: JobOperationName, request: InputOf<JobOperationName>): Promise<unknown> => {
+      if ("id" in request)
+        return this.#readOne(() => this.#lifecycle.read("job.get", { id: lookupId(tenant, request.id) ?? "" }));
+
+      const { queue = "", timezone = this.#settings.timezone } = request;
+      const input = { ...request, timezone, tenant: tenant ?? "", isDeclared: this.#tasks.queues.has(queue) };
+      if (!("action" in input)) return this.#lifecycle.read(name as "job.list" | "job.count", input);
+
+      const execute = (runtime: TimerCalls) => runtime.execute(name as "job.change" | "timer.change", input);
+      // As with a single timer, runs can only be created after `start()`.
+      const startsRuns = input.action === "trigger" || input.action === "retry";
+      return startsRuns ? this.#lifecycle.call(execute) : this.#lifecycle.change(execute, { kind: "many" });
+    };
+    return call as JobCaller;
   }
 
   /**
@@ -792,14 +806,18 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /** Returns the current state of a timer or job, or undefined if the ID doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
-    const read = () => this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true });
+    return (await this.#readOne(() => this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true })))?.timer;
+  }
+
+  async #readOne<View>(read: () => Promise<View | null>): Promise<View | null> {
     const stored = await read();
-    if (stored !== null || this.#outbox === undefined) return stored?.timer;
+    if (stored !== null || this.#outbox === undefined) return stored;
+
     // The timer may still be in the outbox. See `Lifecycle.call`.
     const failure = await this.#outbox.flush();
     const row = await read();
     if (row === null && isKronError(failure)) throw failure;
-    return row?.timer;
+    return row;
   }
 
   /**

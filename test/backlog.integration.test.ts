@@ -34,7 +34,7 @@ async function fillAndDrain(kron: Kron): Promise<void> {
   ]) {
     assert.equal(await codeOf(call), "KRON_QUEUE_FULL", String(call));
   }
-  const retried = await kron.changeSelection("retry", { queue: "upload", state: "cancelled" });
+  const retried = await kron.jobs.retry({ queue: "upload", state: "cancelled" });
   assert.deepEqual([retried.matchedCount, retried.changedCount], [1, 0]);
   assert.equal((await enqueue(0)).action, "unchanged");
 

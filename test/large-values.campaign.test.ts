@@ -33,7 +33,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
   await Promise.all(ids.map(async (id) => assert.ok((await kron.status(id))?.payload === payload)));
 
   assert.equal((await queue.clear()).changedCount, ids.length);
-  assert.equal((await kron.changeSelection("retry", { queue: "large", state: "cancelled" })).changedCount, ids.length);
+  assert.equal((await kron.jobs.retry({ queue: "large", state: "cancelled" })).changedCount, ids.length);
 
   const finished = Promise.all(ids.map((id) => kron.finished(id)));
   await queue.resume();

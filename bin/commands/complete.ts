@@ -144,11 +144,11 @@ async function liveRuns({ client }: RuntimeConnection): Promise<Candidate[]> {
 
 async function storedTimers(context: CommandContext): Promise<Candidate[]> {
   const { state } = await readWithDeadline(context);
-  const { stateOf } = await import("../../src/engine/views.ts");
+  const { statusOf } = await import("../../src/core/views/timer-status.ts");
   const candidates: Candidate[] = [];
   for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
     const id = state.timers.idOf(timerIndex);
-    if (id !== undefined) candidates.push([id, stateOf(state, timerIndex, undefined)]);
+    if (id !== undefined) candidates.push([id, statusOf(state, timerIndex, state.atMs)[0]]);
   }
   return candidates.sort(([a], [b]) => (a < b ? -1 : 1));
 }

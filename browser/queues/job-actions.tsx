@@ -33,10 +33,10 @@ export async function changeJobs(
   { queue, state, query, ids, asOfMs }: JobSelection,
   options: { readonly timezone: string } & ({ readonly dryRun: true } | { readonly requestId: string }),
 ): Promise<number> {
-  // Passing a `query`, even an empty one, makes the server skip a job that's gone instead of rejecting the request.
-  const filter = ids === undefined ? { query, asOf: asOfMs } : { query: "", ids: [...ids] };
+  const filter = ids === undefined ? { query, asOf: asOfMs } : { ids: [...ids] };
   const input = { ...jobActions[action].change, queue, state: [state], ...filter, ...options };
-  return (await callApi("selection.change", input)).changedCount;
+  // A selected row may be a recurring timer.
+  return (await callApi(ids === undefined ? "job.change" : "timer.change", input)).changedCount;
 }
 
 /** Confirms an action with the exact number of jobs that it will change, then reports the result to `onResult`. */

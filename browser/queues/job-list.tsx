@@ -46,7 +46,7 @@ export function JobList(props: { readonly queue?: string; readonly defaultState:
   const key = JSON.stringify([state, query, cursor]);
   const live = useLive(key, async (): Promise<LoadedPage> => {
     const input = { queue, state, query: query || undefined, cursor: cursor || undefined, timezone: times.zone.name };
-    return { ...(await callApi("job.list", input)), queue, state, query, cursor };
+    return { ...(await callApi("job.table", input)), queue, state, query, cursor };
   });
   const page = live.value;
   const apiError = live.error?.key === key ? live.error.apiError : undefined;

@@ -77,12 +77,12 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
     .sort((a, b) => b.atMs - a.atMs);
   const retryLabel = `Retry ${pluralize(openIds.length, "run")}`;
   const retry = async (requestId: string): Promise<void> => {
-    const { changedCount, timers } = await callApi("selection.change", {
+    const { changedCount, items } = await callApi("timer.change", {
       action: "retry",
       ids: [...openIds],
       requestId,
     });
-    const reason = timers.find(({ changed }) => !changed)?.reason;
+    const reason = items.find(({ changed }) => !changed)?.reason;
     const skippedText =
       changedCount < openIds.length &&
       `${formatCount(openIds.length - changedCount)} couldn't be retried${reason ? `: ${reason}` : ""}.`;

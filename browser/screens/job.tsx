@@ -70,7 +70,7 @@ const commands: Partial<Readonly<Record<JobState, string>>> = {
 
 /** Route: `#/job/<id>`. */
 export async function jobScreen({ id }: Route): Promise<ScreenView> {
-  const details = await callApi("job.get", { id }).catch((error: unknown) => {
+  const details = await callApi("job.explain", { id }).catch((error: unknown) => {
     const { code } = toApiError(error);
     if (code !== "KRON_TIMER_NOT_FOUND") throw error;
     throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });

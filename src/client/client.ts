@@ -11,6 +11,13 @@ import {
   toTriggeredRun,
 } from "../api/contract/finished.ts";
 import {
+  createJobsHandle,
+  createTimersHandle,
+  type JobCaller,
+  type Jobs,
+  type Timers,
+} from "../api/contract/job-handle.ts";
+import {
   type InputOf,
   operations,
   type TimerOperationName,
@@ -22,10 +29,6 @@ import type {
   PauseAllOptions,
   ResumeAllOptions,
   RunsFilter,
-  Selection,
-  SelectionAction,
-  SelectionOptions,
-  SelectionResult,
   TimerChanges,
   TimersFilter,
 } from "../api/contract/params.ts";
@@ -33,7 +36,6 @@ import {
   parseFilter,
   parseHistoryQuery,
   parsePauseOptions,
-  parseSelection,
   parseTimerChange,
   toPlainOptions,
 } from "../api/contract/params.ts";
@@ -406,20 +408,17 @@ export class Client implements Disposable {
     return this.#call("timer.retry", { id: validateId(id), requestId: randomId(this.#random) });
   }
 
-  /**
-   * Applies an action, such as `pause`, `promote` or `retry`, to up to 10,000 timers atomically, or to any number of jobs selected
-   * by `queue` or `query`. The client's own retries never create extra runs.
-   */
-  async changeSelection(
-    action: SelectionAction,
-    selection: Selection,
-    options: SelectionOptions = {},
-  ): Promise<SelectionResult> {
-    return this.#call("selection.change", {
-      ...parseSelection(action, selection, options),
-      requestId: randomId(this.#random),
-    });
-  }
+  // The compiler can't resolve an operation's types while its name is generic.
+  readonly #callJobs: JobCaller = (name, input) => {
+    const deduplication = takesRequestId(name) && { requestId: randomId(this.#random) };
+    return this.#call(name, { ...input, ...deduplication } as never) as Promise<never>;
+  };
+
+  /** Reads jobs, and changes them in bulk. It covers the client's tenant, or else the jobs that have none. */
+  readonly jobs: Jobs = createJobsHandle(this.#callJobs);
+
+  /** Changes timers in bulk, with the same tenant scope as `jobs`. */
+  readonly timers: Timers = createTimersHandle(this.#callJobs);
 
   /** Makes a retrying run's next attempt due now, skipping its backoff. */
   async retryRun(runId: string): Promise<RetryResult> {

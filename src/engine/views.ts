@@ -3,17 +3,24 @@
 import type { TimerDefinition } from "../core/model/definition.ts";
 import type { HistoryRow } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
-import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../core/model/outcome.ts";
+import { outcomeOf, Status } from "../core/model/outcome.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import { type AttemptRecord, attemptLimitOf, formatRunId, isBackingOff, type Run } from "../core/model/run.ts";
 import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/run-details.ts";
 import { createOptionsFormatter } from "../core/options/definition-options.ts";
 import { jitterOf } from "../core/plan/recurrence.ts";
-import { isReboot } from "../core/state/definition-table.ts";
 import { formatPause } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import { redactDefinition } from "../core/views/redact.ts";
+import {
+  currentRunOf,
+  isFinishedState,
+  runStatusOf,
+  statusOf,
+  type TimerStatus,
+  waitingSinceMs,
+} from "../core/views/timer-status.ts";
 import type {
   AttemptView,
   ErrorInfo,
@@ -37,11 +44,11 @@ export type BlockedReason = "orphaned" | "unclaimed" | undefined;
 export function createTimerViewer(
   state: State,
   maxPayloadBytes = Number.POSITIVE_INFINITY,
-): (timerIndex: number, blockedReason: BlockedReason) => TimerRow {
+): (timerIndex: number, timerState: TimerState) => TimerRow {
   const { timers } = state;
   const redacted = new Map<TimerDefinition, TimerDefinition>();
   const optionsOf = createOptionsFormatter();
-  return (timerIndex, blockedReason) => {
+  return (timerIndex, timerState) => {
     const id = timers.idOf(timerIndex) ?? "";
     const { name, tenant } = splitScopedId(id);
     const stored = state.definitionOf(timerIndex);
@@ -58,7 +65,7 @@ export function createTimerViewer(
     const timer: TimerView = {
       id: name,
       tenant,
-      state: stateOf(state, timerIndex, blockedReason),
+      state: timerState,
       options: optionsOf(definition, anchorMs, { payload, tags: timers.ownTags(timerIndex), group }),
       payload,
       tags: [...state.tagsOf(timerIndex)],
@@ -82,7 +89,7 @@ export function createTimerViewer(
       fencingToken: timers.lastToken.get(timerIndex),
     };
     const pause = state.pauseOf(timerIndex);
-    const isInPause = pause !== undefined && timer.state !== "paused" && !isExhausted(state, timerIndex);
+    const isInPause = pause !== undefined && timer.state !== "paused" && !isFinishedState(timerState);
     const row = { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: formatPause(pause) } : timer };
     return isOmitted ? { ...row, omittedPayloadBytes: payloadBytes } : row;
   };
@@ -100,7 +107,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     runId: formatRunId(run.id),
     timerId: name,
     tenant,
-    state: runStateOf(run, clock.nowMs()),
+    state: runStatusOf(run, clock.nowMs())[0],
     isManual: run.isManual,
     attempt: run.attempt,
     maxAttempts: attemptLimitOf(run, retry),
@@ -118,13 +125,6 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     failures: (run.failures?.list() ?? []).map(viewFailure),
     ...viewDiagnostics(run, metadata),
   };
-}
-
-/** Returns a live run's public state. */
-export function runStateOf(run: Run, nowMs: number): RunView["state"] {
-  if (run.state !== "retrying") return run.state === "waiting" ? "waiting" : "running";
-  if (isBackingOff(run)) return "retrying";
-  return run.retryAtMs > nowMs ? "scheduled" : "waiting";
 }
 
 function viewDiagnostics(run: Run | HistoryRow, metadata: RunMetadata | undefined): RunDiagnostics {
@@ -147,34 +147,24 @@ export function nextDueMs({ timers }: State, timerIndex: number): number | undef
   return timers.status.get(timerIndex) === Status.PAUSED ? undefined : timers.nextAtMs.get(timerIndex) || undefined;
 }
 
-/** Returns the timer's public state. */
-export function stateOf(state: State, timerIndex: number, blockedReason: BlockedReason): TimerState {
-  const { timers } = state;
-  const status = timers.status.get(timerIndex);
-  const waiting = timers.waitingRuns.get(timerIndex);
-  // Even while its last run is still going. Otherwise nothing would show that it needs to be resumed.
-  if (status === Status.PAUSED) return "paused";
-  if (timers.runningRuns.get(timerIndex) > 0) return "running";
-  if (isFinishedStatus(status)) return finishedStateOf(status);
-  // A cron schedule with no occurrences left, or a timer that has run its `times`.
-  if (isExhausted(state, timerIndex))
-    return outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED" ? "missed" : "completed";
-  if (blockedReason === "orphaned") return "orphaned";
-  const runs = timers.liveRuns.get(timerIndex) > waiting ? state.runs.ofTimer(timerIndex) : [];
-  if (runs.some(isBackingOff)) return "retrying";
-  // Any run that's waiting is behind a snoozed or moved one, which `blockedReason` covers once it's due.
-  const isDue = blockedReason === "unclaimed" || (waiting > 0 && !runs.some((run) => run.state === "retrying"));
-  return isDue ? "waiting" : "scheduled";
+/** Like `statusOf`, but knows about prefetched jobs, which are running in the log while they still wait for a slot. */
+export function liveStatusOf({ data, dispatcher }: Engine, timerIndex: number, nowMs: number): TimerStatus {
+  const status = statusOf(data, timerIndex, nowMs);
+  const run = status[0] === "running" ? currentRunOf(data, timerIndex) : undefined;
+  return run !== undefined && dispatcher.prefetch.has(run) ? ["waiting", waitingSinceMs(run)] : status;
 }
 
-/** Whether the schedule has no more due times, and no remaining run could set one. */
-function isExhausted(state: State, timerIndex: number): boolean {
-  const { timers } = state;
-  return (
-    timers.nextAtMs.get(timerIndex) === 0 &&
-    timers.liveRuns.get(timerIndex) === 0 &&
-    (!isReboot(state.definitionOf(timerIndex)) || state.runsLeftOf(timerIndex) === 0)
-  );
+/** Returns the state in a `TimerView`. For a task's job, that's its status. Other timers also show that they need attention. */
+export function timerStateOf(engine: Engine, timerIndex: number): TimerState {
+  const { data, scheduler, clock } = engine;
+  const [state] = liveStatusOf(engine, timerIndex, clock.nowMs());
+  const isJob = data.isJob(timerIndex);
+  if (isFinishedState(state) || (isJob && data.definitionOf(timerIndex).target.kind === "task")) return state;
+
+  // Even while its last run is still going. Otherwise nothing would show that it needs to be resumed.
+  if (!isJob && data.timers.status.get(timerIndex) === Status.PAUSED) return "paused";
+  if (state === "running" || state === "paused") return state;
+  return scheduler.blockedReasonOf(timerIndex) === "orphaned" ? "orphaned" : state;
 }
 
 interface UnfinishedRunInfo {

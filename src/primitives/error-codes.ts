@@ -427,6 +427,11 @@ export const ERROR_CODES = {
    */
   KRON_TIMER_NOT_FOUND: "no timer has this ID",
   /**
+   * - **When**: You change a job that was never enqueued, was removed, or has expired from the history, or the ID is a recurring timer's.
+   * - **What to do**: Check the ID and the tenant with `jobs.list()` or `kron job list`.
+   */
+  KRON_JOB_NOT_FOUND: "no job has this ID",
+  /**
    * - **When**: For example, you `resume()` a finished timer, `trigger()` a running one that has `overlap: "skip"`, `retry()` one that
    *   hasn't failed, or trigger a cancelled recurring timer.
    * - **What to do**: Check the `state` in `status(id)`. To run a finished job again, call `trigger()`, or `retry()` if it didn't succeed.

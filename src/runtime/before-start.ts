@@ -1,15 +1,3 @@
-/**
- * Handles calls made on a `Kron` instance before it has started. Changes are queued, and `start()` applies them in order before any run
- * starts.
- *
- * Reads are served from an in-memory copy of the stored state (`offline-engine.ts`), with the changes queued so far applied to it.
- *
- * If the start is retried, it skips the changes that were already acknowledged. Otherwise a `cancel` followed by a `schedule` could run a
- * one-time job twice. When it does resend a change, it also resends that timer's later changes, so that the last one wins.
- */
-
-import type { InputOf, OutputOf } from "../api/contract/operations.ts";
-import { lookupId } from "../core/model/ids.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import { profileLimits } from "../journal/format/limits.ts";
 import { isKronError } from "../primitives/errors.ts";
@@ -72,25 +60,6 @@ export class BeforeStart {
       queued.isRejected = false;
       return result;
     });
-  }
-
-  /**
-   * Like `change`, for a selection. When the change is reapplied, it skips any `ids` that no longer exist. With a `limit` or `cursor`, it
-   * sticks to the timers that it changed the first time, since it would otherwise move on to the next page.
-   */
-  changeSelection(input: InputOf<"selection.change">): Promise<OutputOf<"selection.change">> {
-    let pinnedIds: readonly string[] | undefined;
-    return this.change(
-      async (timers) => {
-        const ids = pinnedIds && (await filterExisting(timers, input.tenant, pinnedIds));
-        const request = ids === undefined ? input : { ...input, ids, cursor: undefined };
-        const result = await timers.execute("selection.change", request);
-        const changed = result.timers.filter((timer) => timer.changed).map(({ timerId }) => timerId);
-        pinnedIds ??= (input.limit ?? input.cursor) === undefined ? input.ids : changed;
-        return result;
-      },
-      { kind: "many" },
-    );
   }
 
   /** Serves a read as if the runtime had started. */
@@ -201,17 +170,6 @@ async function applyChanges(
     bytes = 0;
   }
   await Promise.all(inFlight);
-}
-
-async function filterExisting(
-  timers: TimerCalls,
-  tenant: string | undefined,
-  names: readonly string[],
-): Promise<string[]> {
-  const get = (name: string) =>
-    timers.execute("timer.get", { id: lookupId(tenant || null, name) ?? name, orNull: true });
-  const rows = await Promise.all(names.map(get));
-  return names.filter((_, index) => rows[index] !== null);
 }
 
 /** Ignores errors from a timer that has finished since the call, or was never stored. */

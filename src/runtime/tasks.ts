@@ -1,6 +1,7 @@
 /** Queues, tasks, and their jobs: the implementation behind `kron.queue`, `kron.task`, and `kron.enqueue`. */
 
 import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
+import type { Jobs } from "../api/contract/job-handle.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { parsePayload } from "../core/model/payload-schema.ts";
 import {
@@ -23,6 +24,7 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { withMiddleware } from "../runners/middleware.ts";
+import type { Received } from "../runners/received.ts";
 import { extractRetryWhen } from "../runners/retry-when.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { Transaction } from "./modes/outbox.ts";
@@ -33,6 +35,8 @@ export interface Task<Payload = unknown, Result = unknown> {
   readonly name: string;
   /** Enqueues a job, and resolves once it's durable: `await remind.enqueue({ to: "ada" }, { id: "remind:ada" })`. */
   readonly enqueue: Enqueue<Payload, Result>;
+  /** Like `kron.jobs`, for this task's jobs only, with typed payloads and results. */
+  readonly jobs: Jobs<Received<Payload>, Result>;
   /** Like `kron.schedule`, for this task. */
   schedule(id: string, options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
   /** Like `kron.finished`, with a typed result. */

@@ -14,7 +14,7 @@ import type { RunView, TimerState, TimerView } from "../core/views/views.ts";
 /** A user action. `kind` is the name of the API operation, except for `job.change` and `jobs.change`. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
-  | { readonly kind: "selection.change"; readonly input: InputOf<"selection.change"> }
+  | { readonly kind: "timer.change"; readonly input: InputOf<"timer.change"> }
   | { readonly kind: "all.pause" | "all.resume"; readonly input: InputOf<"all.pause"> }
   | { readonly kind: "run.cancel"; readonly timerId: string; readonly runId: string }
   | { readonly kind: "queue.pause"; readonly input: InputOf<"queue.pause"> }

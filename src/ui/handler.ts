@@ -60,9 +60,9 @@ export interface Viewer {
 export const allowedOperations = [
   ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
   ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.retry"] as const),
-  ...(["run.cancel", "run.retry", "selection.change", "all.pause", "all.resume"] as const),
+  ...(["run.cancel", "run.retry", "job.change", "timer.change", "all.pause", "all.resume"] as const),
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
-  ...(["job.list", "job.get", "job.copy", "timer.promote", "timer.dismiss"] as const),
+  ...(["job.table", "job.explain", "job.copy", "timer.promote", "timer.dismiss"] as const),
   ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
   ...(["search", "tenant.list", "pulse", "health"] as const),
 ] satisfies readonly HandlerName[];

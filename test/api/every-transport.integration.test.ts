@@ -196,7 +196,7 @@ test("update() changes only the given options on every transport", async () => {
   await embedded.shutdown();
 });
 
-test("changeSelection() affects only the caller's tenant on every transport", async () => {
+test("a bulk change affects only the caller's tenant on every transport", async () => {
   const embedded = createKron();
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "many" });
@@ -206,36 +206,32 @@ test("changeSelection() affects only the caller's tenant on every transport", as
     for (const id of ["s:1", "s:2"]) await (transport as Client).schedule(id, { task: "t", every: "1h" });
   for (const transport of transports) {
     await transport.pause("s:2");
-    equal(await transport.changeSelection("pause", { prefix: "s:" }), {
+    equal(await transport.timers.pause({ prefix: "s:" }), {
       action: "pause",
       isDryRun: false,
       matchedCount: 2,
       changedCount: 1,
       skippedCount: 1,
-      remainingCount: 0,
-      timers: [
-        { timerId: "s:1", changed: true },
-        { timerId: "s:2", changed: false, reason: "Already paused" },
+      items: [
+        { id: "s:1", changed: true },
+        { id: "s:2", changed: false, reason: "Already paused" },
       ],
     });
-    is(await codeOf(() => transport.changeSelection("cancel", { ids: ["many␟s:1"] })), "KRON_TIMER_NOT_FOUND");
+    is((await transport.timers.cancel({ ids: ["many␟s:1"] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
     for (const selection of [{}, { all: false }, { prefix: "" }, { prefix: "", all: true }, { tags: [], prefix: "s:" }])
-      is(await codeOf(() => transport.changeSelection("cancel", selection)), "KRON_OPTION_INVALID");
-    is(
-      await codeOf(() => transport.changeSelection("cancel", { prefix: "s:", task: null as never })),
-      "KRON_OPTION_INVALID",
-    );
+      is(await codeOf(() => transport.timers.cancel(selection)), "KRON_OPTION_INVALID");
+    is(await codeOf(() => transport.timers.cancel({ prefix: "s:", task: null as never })), "KRON_OPTION_INVALID");
     const jobs = { queue: "t", query: "id:s:*", asOf: Date.now() + 60_000 };
-    is((await transport.changeSelection("dismiss", jobs, { dryRun: true })).matchedCount, 2);
-    is((await transport.changeSelection("dismiss", { ...jobs, asOf: 1 })).matchedCount, 0);
+    is((await transport.timers.dismiss(jobs, { dryRun: true })).matchedCount, 2);
+    is((await transport.timers.dismiss({ ...jobs, asOf: 1 })).matchedCount, 0);
     equal(await transport.dismiss("s:1"), { timerId: "s:1", changed: false });
   }
   await embedded.shutdown();
   const resume = (...args: string[]) => kronAsync(["timer", "resume", ...args, "--data-dir", dataDir]);
   is((await resume("--prefix", "")).exitCode, 2);
   equal((await resume("s:1", "many␟s:1")).stdout, "s:1: resumed\nmany␟s:1: resumed\n2 timers resumed\n");
-  const { stdout } = await resume("--state", "paused", "--limit", "1", "--dry-run");
-  equal(stdout, "many␟s:2: would be resumed\n1 of 4 timers would be resumed; 3 more skipped because of the limit\n");
+  const { stdout } = await resume("--state", "paused", "--dry-run");
+  equal(stdout, "s:2: would be resumed\n1 timer would be resumed\n");
 });
 
 test("update() preserves a timer's callback and secrets", async () => {

@@ -105,8 +105,8 @@ export class Driver {
         const { op, bulk, abort, payload } = call;
         if (bulk !== undefined) {
           const selection = bulk === "ids" ? { ids: [id] } : { prefix: id };
-          const { changedCount, timers } = await api.changeSelection(op, selection, { abort });
-          const code = bulk === "ids" ? (timers[0]?.code as Result | undefined) : undefined;
+          const { changedCount, items } = await api.timers[op](selection, { abort });
+          const code = bulk === "ids" ? (items[0]?.code as Result | undefined) : undefined;
           return code ?? resultOf({ changed: changedCount > 0 });
         }
         if (op === "cancel") return resultOf(await api.cancel(id, { abort }));

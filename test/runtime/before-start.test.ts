@@ -321,10 +321,10 @@ test("bulk changes before start() stay in order with other changes", async () =>
   await kron.pauseAll();
   await kron.resumeAll();
   for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, noop);
-  assert.is((await kron.changeSelection("pause", { all: true })).changedCount, 2);
+  assert.is((await kron.timers.pause({ all: true })).changedCount, 2);
   await kron.resume("b");
   await kron.schedule("c", { every: "1h" }, noop);
-  assert.is(await codeOf(() => kron.changeSelection("trigger", { all: true })), "KRON_NOT_STARTED");
+  assert.is(await codeOf(() => kron.timers.trigger({ all: true })), "KRON_NOT_STARTED");
   await kron.start();
   const states = (await kron.list()).map(({ state }) => state);
   assert.equal([await kron.pauses(), states], [[], ["paused", "scheduled", "scheduled"]]);
@@ -339,40 +339,11 @@ test("a queued bulk change still applies to its other timers if one of its IDs n
   await first.shutdown();
   const kron = createKron({ dataDir });
   await kron.schedule("kept", { every: "1h" }, noop);
-  await kron.changeSelection("pause", { ids: ["gone", "kept"] });
-  await kron.changeSelection("cancel", { ids: ["gone"] });
+  await kron.timers.pause({ ids: ["gone", "kept"] });
+  await kron.timers.cancel({ ids: ["gone"] });
   rmSync(dataDir, { recursive: true });
   await kron.start();
   assert.is((await kron.status("kept"))?.state, "paused");
-  await kron.shutdown();
-});
-
-test("a queued bulk change respects its limit when start() is retried", async () => {
-  const dataDir = freshDirectory();
-  const leader = createKron({ dataDir });
-  for (const id of ["a", "b", "c"]) await leader.schedule(id, { every: "1h" }, noop);
-  await leader.start();
-  const kron = createKron({ dataDir });
-  await kron.changeSelection("cancel", { all: true }, { limit: 1 });
-  // Simulate a first `start()` that applied this change and then lost a response.
-  await leader.cancel("a");
-  await kron.start({ attach: true });
-  const states = await Promise.all(["b", "c"].map(async (id) => (await kron.status(id))?.state));
-  assert.equal(states, ["scheduled", "scheduled"]);
-  for (const instance of [kron, leader]) await instance.shutdown();
-});
-
-test("a queued bulk change applies only to timers after its cursor", async () => {
-  const kron = createKron();
-  const ids = ["a", "b", "c"];
-  for (const id of ids) await kron.schedule(id, { every: "1h" }, noop);
-  const { next } = await kron.changeSelection("pause", { ids }, { limit: 1, dryRun: true });
-  await kron.changeSelection("pause", { ids }, { limit: 1, cursor: next });
-  await kron.start();
-  assert.equal(
-    (await kron.list()).map(({ state }) => state),
-    ["scheduled", "paused", "scheduled"],
-  );
   await kron.shutdown();
 });
 

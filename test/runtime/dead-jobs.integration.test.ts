@@ -3,8 +3,8 @@
 import { createServer } from "node:http";
 import { pathToFileURL } from "node:url";
 import { equal, is } from "uvu/assert";
+import type { BulkResult } from "../../src/api/contract/job-handle.ts";
 import type { JobDetails, JobPage, QueueDetails } from "../../src/api/contract/job-views.ts";
-import type { SelectionResult } from "../../src/api/contract/params.ts";
 import type * as Ui from "../../src/ui.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
@@ -66,12 +66,12 @@ for (const mode of modes) {
         asOfMs: asOf,
         rows,
         totals,
-      } = await page.call<JobPage>("job.list", { queue: "mail", state: "dismissed" });
+      } = await page.call<JobPage>("job.table", { queue: "mail", state: "dismissed" });
       equal([rows.map(({ id }) => id).sort(), totals.dead], [["a", "b"], 1]);
 
-      const { idempotencyKey } = await page.call<JobDetails>("job.get", { id: "a" });
+      const { idempotencyKey } = await page.call<JobDetails>("job.explain", { id: "a" });
       const selection = { action: "retry", queue: "mail", state: ["dismissed"], asOf, requestId: "1" };
-      is((await page.call<SelectionResult>("selection.change", selection)).changedCount, 2);
+      is((await page.call<BulkResult>("job.change", selection)).changedCount, 2);
       await until(async () => keys.length === 5, "the retries");
       equal([keys.filter((key) => key === idempotencyKey).length, await deadCount()], [2, 1]);
     } finally {

@@ -19,7 +19,7 @@ import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/ev
 import type { Message } from "../../src/engine/execution/app-protocol.ts";
 import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
-import { createTimerViewer, viewRow } from "../../src/engine/views.ts";
+import { createTimerViewer, timerStateOf, viewRow } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
 import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
@@ -313,8 +313,7 @@ export class EngineRig {
 
   row(id: string): TimerRow {
     const timerIndex = findTimer(this.engine.data, id);
-    const blockedReason = this.engine.scheduler.blockedReasonOf(timerIndex);
-    return createTimerViewer(this.engine.data)(timerIndex, blockedReason);
+    return createTimerViewer(this.engine.data)(timerIndex, timerStateOf(this.engine, timerIndex));
   }
 
   history(id: string): HistoryEntry[] {

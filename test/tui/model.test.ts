@@ -229,10 +229,10 @@ test("the palette changes a selection after a dry run and a confirmation", () =>
   const typed = [":", ..."retry m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
   const input = { action: "retry", task: "mail", state: ["dead"], error: "no route", dryRun: true };
   equal(JSON.parse(JSON.stringify(effectsOf(timerListModel(), ...typed))), [
-    { kind: "execute", action: { kind: "selection.change", input } },
+    { kind: "execute", action: { kind: "timer.change", input } },
   ]);
   match(after(timerListModel(), ...keys(":", ..."pause many tsak:mail", "enter")).notice?.text ?? "", "got tsak:mail");
-  const action = { kind: "selection.change", input: { action: "retry", ids: ["a"] } } as const;
+  const action = { kind: "timer.change", input: { action: "retry", ids: ["a"] } } as const;
   const prompt = { kind: "confirm", prompt: "Retry 1 timer (a)?", action } as const;
   equal(effectsOf(after(timerListModel(), prompt), "y"), [{ kind: "execute", action }]);
   equal(effectsOf(after(timerListModel(), ...keys("/"), prompt), "y"), []);

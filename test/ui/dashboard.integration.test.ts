@@ -210,7 +210,7 @@ test("a tenant can access only its own timers", async () => {
   assert.equal(idsOf(await as("reader").call("timer.table&tenant=other")), ["foreign"]);
   assert.equal(await as("reader").call("tenant.list"), ["acme", "other"]);
   for (const id of ["report", "foreign", "other\u241fforeign"]) {
-    for (const name of ["timer.get", "timer.pause", "run.explain", "job.get", "timer.dismiss"])
+    for (const name of ["timer.get", "timer.pause", "run.explain", "job.explain", "timer.dismiss"])
       assert.match(await acme.rejection(`call=${name}`, { id }), /^404 /);
   }
   for (const query of ["call=overview&tenant=other", "pulse&tenant=other", "call=tenant.list"]) {
@@ -218,10 +218,8 @@ test("a tenant can access only its own timers", async () => {
   }
   assert.not.match(JSON.stringify(await acme.call("search", { tenant: "other" })), /foreign|report/);
   assert.not.match((await acme.post("call=search", { query: "id:other\u241fforeign" })).text, '"timerId"');
-  const all = { action: "pause", state: ["scheduled"], dryRun: true, tenant: "other" };
-  assert.equal((await acme.call<{ timers: unknown }>("selection.change", all)).timers, [
-    { timerId: "own", changed: true },
-  ]);
+  const all = { action: "pause", state: ["scheduled"], dryRun: true, tenant: "other", allTenants: true };
+  assert.equal((await acme.call<{ items: unknown }>("timer.change", all)).items, [{ id: "own", changed: true }]);
   assert.equal((await acme.call<ProcessList>("process.list")).processes, []);
   assert.is(((await acme.post("session")).json as Session).source, null);
   assert.equal(await acme.call("timer.pause", { id: "own" }), { timerId: "own", changed: true });
@@ -236,7 +234,7 @@ test("a tenant can access only its own timers", async () => {
 test("redacts secrets in responses and returns markup as plain data", async () => {
   for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
   const reader = as("reader");
-  const timerQueries = ["timer.get", "job.get", "timer.history", "run.explain"];
+  const timerQueries = ["timer.get", "job.explain", "timer.history", "run.explain"];
   const responses = await Promise.all([
     ...["overview", "activity", "timeline", "timer.table", "failure.list", "search"].map((name) => reader.call(name)),
     ...["hook", "echo"].flatMap((id) => timerQueries.map((name) => reader.call(name, { id }))),

@@ -21,7 +21,7 @@ import { formatPause } from "../../../src/core/state/pauses.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { type ClusterHealth, clusterHealthOf } from "../../../src/core/views/cluster-view.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
-import { runStateOf } from "../../../src/engine/views.ts";
+import { runStatusOf } from "../../../src/core/views/timer-status.ts";
 import { type DroppedTotals, removedRowsOf } from "../../../src/history/pruning.ts";
 import type { Series } from "../../../src/history/summary.ts";
 import { quote } from "../../../src/primitives/describe.ts";
@@ -448,7 +448,7 @@ function pendingJson(pending: Pending, pendingContext: PendingContext, nowMs: nu
       return {
         timerId: timerIdOf(state, run),
         runId: formatRunId(id),
-        state: runStateOf(run, nowMs),
+        state: runStatusOf(run, nowMs)[0],
         isManual,
         attempt,
         scheduledAtMs,

@@ -58,6 +58,7 @@ const excludedOperations: readonly string[] = [
   "pulse",
   "timeline",
   "timer.table",
+  "job.table",
   "runtime.metrics",
 ];
 /** Input fields reserved for Kron's own clients. */

@@ -29,7 +29,7 @@ export async function fetchJobs(
 ): Promise<Omit<QueryResult<"jobs">, "scanMs">> {
   try {
     const input = { ...filter, query: query || undefined, timezone: zone.name, limit: jobsPerPage };
-    return { page: await client.call("job.list", input, { signal }) };
+    return { page: await client.call("job.table", input, { signal }) };
   } catch (error) {
     if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
     return { error: printable(error.message) };
@@ -62,8 +62,8 @@ export async function changeJob(
   client: OperationClient,
   { action, state, id }: Extract<Action, { readonly kind: "job.change" }>,
 ): Promise<string> {
-  const input = { ...jobActions[action].change, ids: [id], state: [state], by: userName() };
-  const { changedCount } = await client.call("selection.change", input);
+  const input = { ...jobActions[action].change, ids: [id], state: [state], allTenants: true, by: userName() };
+  const { changedCount } = await client.call("timer.change", input);
   return describeJobResult(action, state, id, changedCount);
 }
 
@@ -75,9 +75,17 @@ export async function changeJobs(
 ): Promise<string | Confirmation> {
   const { action, state, jobs, confirmedCount } = change;
   const { queue, query, tenant, asOfMs: asOf } = jobs;
-  const selection = { queue, tenant, asOf, query: query || undefined, timezone: zone.name, state: [state] };
+  const selection = {
+    queue,
+    tenant,
+    asOf,
+    query: query || undefined,
+    timezone: zone.name,
+    state: [state],
+    allTenants: true,
+  };
   const input = { ...jobActions[action].change, ...selection, dryRun: confirmedCount === undefined, by: userName() };
-  const { changedCount } = await client.call("selection.change", input, { deadlineMs });
+  const { changedCount } = await client.call("job.change", input, { deadlineMs });
   if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, changedCount);
   if (changedCount === 0) return `No ${state} jobs to change.`;
   const { title, description } = confirmJobAction(action, state, changedCount);

@@ -101,9 +101,13 @@ export class LiveSource implements Source {
         const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
         return `${printable(action.timerId)}: retrying ${runId}`;
       }
-      case "selection.change": {
+      case "timer.change": {
         const { kind, input } = action;
-        const result = await client.call(kind, { ...input, by: userName() }, { deadlineMs: longCallTimeoutMs });
+        const result = await client.call(
+          kind,
+          { ...input, allTenants: true, by: userName() },
+          { deadlineMs: longCallTimeoutMs },
+        );
         return selectionOutcome(input, result);
       }
       case "all.pause":
@@ -177,7 +181,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
     jobs: (query, signal) => timed(() => fetchJobs(client, query, zone, signal)),
     job: (id, signal) =>
       timed(async () => {
-        const details = await client.call("job.get", { id }, { signal });
+        const details = await client.call("job.explain", { id }, { signal });
         const error = details.job.error && (details.timer.lastError ?? details.job.error);
         return { ...details, fields: jobDetailRows(details, zone), errorLines: errorLines(error) };
       }),
@@ -281,17 +285,18 @@ function withTenant(run: RunView): RunView {
   return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
 }
 
-/** After a dry run, returns a confirmation prompt for exactly the timers that would change. Otherwise, describes the result. */
-function selectionOutcome(
-  input: InputOf<"selection.change">,
-  result: OutputOf<"selection.change">,
-): string | Confirmation {
-  const ids = result.timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
-  if (!result.isDryRun || ids.length === 0) return formatSelectionResult(result);
+/** After a dry run, returns a confirmation prompt for the timers that would change. Otherwise, describes the result. */
+function selectionOutcome(input: InputOf<"timer.change">, result: OutputOf<"timer.change">): string | Confirmation {
+  const ids = result.items.filter(({ changed }) => changed).map(({ id }) => id);
+  if (!result.isDryRun || result.changedCount === 0) return formatSelectionResult(result);
   const verb = result.action.charAt(0).toUpperCase() + result.action.slice(1);
   const first = `${truncateText(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
-  const action = { kind: "selection.change", input: { ...input, ids, dryRun: false } } as const;
-  return { prompt: `${verb} ${formatTimerCount(ids.length)} (${first})?`, action };
+  // A result lists only some of a large selection.
+  const action = {
+    kind: "timer.change",
+    input: { ...input, ...(ids.length === result.changedCount && { ids }), dryRun: false },
+  } as const;
+  return { prompt: `${verb} ${formatTimerCount(result.changedCount)} (${first})?`, action };
 }
 
 /** After a dry run, returns a confirmation prompt with its counts. Otherwise, describes the result. */

@@ -1,6 +1,6 @@
 /** Defines the commands for timers, jobs, runs, tasks and queues. */
 
-import { selectionActions, timerChanges } from "../../../src/api/contract/operations.ts";
+import { bulkActions, timerChanges } from "../../../src/api/contract/operations.ts";
 import { clearableStates } from "../../../src/api/contract/queue-schemas.ts";
 import { cronOnlyNames, jobOptions, policies, recurringOnlyNames } from "../../../src/core/options/option-table.ts";
 import { scheduleChoices } from "../../../src/core/options/options.ts";
@@ -116,7 +116,7 @@ function addQueryCommands(timer: KronCommand): void {
 
 function addChangeCommands(timer: KronCommand): void {
   for (const { name, verb, summary, options, example } of timerChanges) {
-    const action = selectionActions.some((candidate) => candidate === verb) ? (verb as BulkCommand) : undefined;
+    const action = bulkActions.some((candidate) => candidate === verb) ? (verb as BulkCommand) : undefined;
     const command = action
       ? addBulkCommand(timer, action)
       : timer.command(`${verb} <timer>`).handler(loadChanges, "timerChange", name);

@@ -1,12 +1,10 @@
 /** Runs `kron timer pause` and the other bulk actions, for timers selected by ID or by filter. */
 
+import type { BulkAction, BulkResult } from "../../../src/api/contract/job-handle.ts";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
-import type { SelectionAction, SelectionResult } from "../../../src/api/contract/params.ts";
 import { formatAction, formatSelectionResult } from "../../../src/api/contract/selection-text.ts";
-import { toNumberIfNumeric } from "../../../src/core/options/option-parser.ts";
 import type { TimerState } from "../../../src/core/views/views.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
-import { shellQuote } from "../../../src/text/shell.ts";
 import { type QueryResult, withProvenance } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
@@ -22,7 +20,7 @@ type SelectionFlags = Options<
   WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
 
 /** The actions that are commands. To change a priority, use `kron timer update`. */
-export type BulkCommand = Exclude<SelectionAction, "prioritize">;
+export type BulkCommand = Exclude<BulkAction, "prioritize">;
 
 /** A bulk change may have to scan every timer first. */
 const deadlineMs = 300_000;
@@ -47,22 +45,17 @@ export async function changeTimers(
   if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
     throw new CommandError(ExitCode.USAGE, "--payload and --wait only work with a single timer");
   }
-  const limit = toNumberIfNumeric(options.limit) as number | undefined;
-  const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
+  const input = { action, ids: id === undefined ? undefined : ids, ...filter, dryRun, abort, catchUp };
   const timezone = query === undefined ? undefined : displayZone(context).name;
   const { provenance, ...result } = await changeSelection(context, { ...input, timezone });
   printResult(context, result, () => {
-    for (const { timerId, changed, runId, reason } of result.timers) {
+    for (const { id: timerId, changed, runId, reason } of result.items) {
       const outcome = changed ? [formatAction(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
       context.output.line(printable(`${timerId}: ${outcome}`));
     }
     context.output.line(formatSelectionResult(result));
-    if (result.next !== undefined)
-      context.output.message(
-        printable(`note: more timers match; to continue, add --cursor ${shellQuote(result.next)}`),
-      );
   });
-  const isRejected = id !== undefined && result.timers.some(({ code }) => code !== undefined);
+  const isRejected = id !== undefined && result.items.some(({ code }) => code !== undefined);
   return provenance.report() || (isRejected ? ExitCode.FAILURE : ExitCode.OK);
 }
 
@@ -75,14 +68,14 @@ async function changeSingleTimer(context: CommandContext, action: BulkCommand, i
 /** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */
 async function changeSelection(
   context: CommandContext,
-  input: InputOf<"selection.change">,
-): Promise<QueryResult<SelectionResult>> {
+  input: InputOf<"timer.change">,
+): Promise<QueryResult<BulkResult>> {
   const startsRuns = input.action === "trigger" || input.action === "retry";
   const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
   return withProvenance(
     context,
     access,
-    (client) => client.call("selection.change", { ...input, by: userName() }, { deadlineMs }),
-    { isIdempotent: input.limit === undefined },
+    (client) => client.call("timer.change", { ...input, by: userName() }, { deadlineMs }),
+    { isIdempotent: true },
   );
 }

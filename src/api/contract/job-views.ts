@@ -1,19 +1,79 @@
-/** Response types for the queue and job screens: `job.list`, `job.get` and `queue.details`. Times are in epoch milliseconds. */
+/** The views of a job, and the response types for the queue and job screens. Times are in epoch milliseconds. */
 
 import type { Tenant } from "../../core/model/ids.ts";
 import type { QueuePause } from "../../core/policy/queue.ts";
 import type { Pause } from "../../core/state/pauses.ts";
-import type { ErrorInfo, HistoryEntry, RunView, TimerView } from "../../core/views/views.ts";
+import type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerView } from "../../core/views/views.ts";
 import type { QueueView } from "./queue-schemas.ts";
 
-/** The states that jobs are listed by. They're the ones that `counts()` uses, so a retry whose delay has passed is `waiting`. */
+/** Every `JobState`. */
 export const jobStates = [
   ...(["waiting", "running", "retrying", "scheduled", "paused"] as const),
   ...(["dead", "dismissed", "completed", "cancelled", "missed"] as const),
 ] as const;
 
-/** One of `jobStates`. */
-export type JobState = (typeof jobStates)[number];
+/** A job's state. It's `waiting` whenever it's due but hasn't started, even after a backoff. See the [job lifecycle](docs/guide/lifecycle.md). */
+export type JobState =
+  | "waiting"
+  | "running"
+  | "retrying"
+  | "scheduled"
+  | "paused"
+  | "dead"
+  | "dismissed"
+  | "completed"
+  | "cancelled"
+  | "missed";
+
+/** A job. Times are in epoch milliseconds, and properties that don't apply are absent. */
+export interface JobView<Payload = unknown, Result = unknown> {
+  /** Unique within its tenant. */
+  readonly id: string;
+  readonly tenant: Tenant;
+  /** Absent for a one-time timer with another kind of target, which you can only find by its ID. */
+  readonly task?: string;
+  readonly queue?: string;
+  readonly state: JobState;
+  readonly payload: Payload;
+  /** The handler's return value, once the job has completed. */
+  readonly result?: Result;
+  /** Why there's no result, if it couldn't be stored. */
+  readonly resultOmittedReason?: string;
+  /** The error from the last of `failures`, unless the job has completed. */
+  readonly error?: ErrorInfo;
+  /** How many attempts have started. Retrying a finished job resets this. */
+  readonly attempts: number;
+  readonly maxAttempts: number;
+  /** The unsuccessful attempts, oldest first. */
+  readonly failures: readonly AttemptView[];
+  /** The most recently reported progress. */
+  readonly progress?: unknown;
+  /** What's blocking a waiting job, such as a pause, a limit, or a missing handler. */
+  readonly delayedBy?: string;
+  /** Lower runs first. */
+  readonly priority: number;
+  readonly group?: string;
+  /** Its own tags plus its task's. */
+  readonly tags: readonly string[];
+  /** Whether the job itself is paused. It stays `running` until its attempt ends. */
+  readonly isPaused: boolean;
+  /** Whether it was cancelled during an attempt that's still running. */
+  readonly isCancelling: boolean;
+  readonly runId?: string;
+  readonly createdAtMs: number;
+  /** When its next attempt is due or, if it's running or has finished, when its run was scheduled. */
+  readonly dueAtMs?: number;
+  /** When its latest attempt started. */
+  readonly startedAtMs?: number;
+  readonly finishedAtMs?: number;
+}
+
+/** A page of jobs. */
+export interface JobList<Payload = unknown, Result = unknown> {
+  readonly items: readonly JobView<Payload, Result>[];
+  /** Pass this to get the next page. Undefined on the last one. */
+  readonly cursor?: string | undefined;
+}
 
 /** A job, as a row in a list. */
 export interface JobRow {
@@ -34,6 +94,8 @@ export interface JobRow {
   /** The current or latest attempt number, or 0 before the first. */
   readonly attempt: number;
   readonly maxAttempts: number;
+  /** The start of its payload, as JSON. Absent if it has none, or one over 4 KiB. */
+  readonly payloadPreview?: string | undefined;
   /** Whether its latest attempt ended in a snooze. */
   readonly isSnoozed: boolean;
   /** Its latest error, without the stack or any details except `noRetry`. Absent once it has completed. */
@@ -48,9 +110,9 @@ export interface JobRow {
   readonly progress?: unknown;
 }
 
-/** The `job.list` response. */
+/** The `job.table` response. */
 export interface JobPage {
-  /** Pass this to `selection.change`, with the same filter, to select these jobs and no newer ones. */
+  /** Pass this to `job.change`, with the same filter, to select these jobs and no newer ones. */
   readonly asOfMs: number;
   /** Waiting jobs are sorted by priority and then due time, finished ones newest first, and the rest by `atMs`. */
   readonly rows: readonly JobRow[];
@@ -58,7 +120,7 @@ export interface JobPage {
   readonly next?: string | undefined;
   /** How many jobs in each state match the filter. */
   readonly totals: Readonly<Record<JobState, number>>;
-  /** The finished states whose total is only a lower bound, as in "1,000+". A dry run of `selection.change` has the exact count. */
+  /** The finished states whose total is only a lower bound, as in "1,000+". A dry run of `job.change` has the exact count. */
   readonly partialStates: readonly JobState[];
 }
 
@@ -86,7 +148,7 @@ export type StartCondition = { readonly isBlocking: boolean } & (
   | { readonly kind: "position"; readonly aheadCount: number }
 );
 
-/** The `job.get` response. `run.explain` has a run's output, and other runs with the same error. */
+/** The `job.explain` response. `run.explain` has a run's output, and other runs with the same error. */
 export interface JobDetails {
   readonly asOfMs: number;
   readonly job: JobRow;

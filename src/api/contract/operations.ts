@@ -32,7 +32,14 @@ import type {
 } from "../dashboard/responses.ts";
 import type { EnqueueResult } from "./finished.ts";
 import { health } from "./health-schemas.ts";
-import { type JobDetails, type JobPage, jobStates, type QueueDetails } from "./job-views.ts";
+import {
+  type JobDetails,
+  type JobList,
+  type JobPage,
+  type JobView,
+  jobStates,
+  type QueueDetails,
+} from "./job-views.ts";
 import { clearableStates, queueChangeResult, queueChanges, queueView } from "./queue-schemas.ts";
 import type {
   DirectorySizes,
@@ -173,11 +180,6 @@ export const traceparent = optional(
 );
 const idSubstring = string("Match IDs that contain this substring", { min: 1, max: maxTimerIdBytes });
 const searchText = string("", { min: 1, max: 1_000 });
-const jobFilter = {
-  queue: optional(string("Match the jobs in this queue", { min: 1, max: 200 })),
-  query: optional(string("Match jobs by search terms, such as `group:acme error:timeout`", { max: 1_000 })),
-  timezone: optional(string("The time zone for dates in `query`. Default UTC", { max: 100 })),
-};
 const timerSorts = ["id", "next", "last", "duration", "state", "attention"] as const;
 const startedRunState = oneOf(["running", "waiting"]);
 
@@ -220,17 +222,75 @@ const queueInput = {
 };
 const changedBy = optional(string("Who made the change", { min: 1, max: 100 }));
 
-/** The maximum number of timers in one bulk change, which has to fit in a single log entry. */
-export const maxSelectionSize = 10_000;
-
 /** The default number of timers that get their own metric series. */
 export const defaultMaxMetricTimers = 1_000;
 
-/** The actions that can be applied to a selection of timers. */
-export const selectionActions = [
+/** The actions that can be applied in bulk. */
+export const bulkActions = [
   ...(["pause", "resume", "cancel", "promote", "prioritize"] as const),
   ...(["trigger", "retry", "dismiss", "remove"] as const),
 ] as const;
+
+/** The page size of a job list without a `limit`. */
+export const defaultJobsPerPage = 50;
+
+/** The properties of a `JobFilter`. */
+export const filterFields = {
+  ids: optional(array(string(), "Match any of these IDs", maxJobsPerEnqueue)),
+  prefix: optional(string("Match IDs that start with this prefix", { min: 1, max: maxTimerIdBytes })),
+  task: optional(string("Filter by task", { min: 1, max: 200 })),
+  queue: optional(string("Filter by queue", { min: 1, max: 200 })),
+  state: optional(array(oneOf([...jobStates, "failed"]), "Match any of these states. `failed` means `dead`", 100)),
+  group: optional(string("Filter by group", { min: 1, max: 1_000 })),
+  tags,
+  error: optional(string("A case-insensitive substring of the latest error", { min: 1, max: 1_000 })),
+  text: optional(
+    array(searchText, "Substrings that must each appear in the ID, task, tags, payload or latest error", 20),
+  ),
+  since: timeParam("Match items that are due, started or finished at or after this time. Same format as in `search`"),
+  until: timeParam("The inclusive upper bound, in the same format as `since`"),
+  query: optional(string("More conditions, as search terms such as `dead group:acme error:timeout`", { max: 1_000 })),
+  timezone: optional(string("The time zone for dates. Default UTC", { max: 100 })),
+};
+const jobFilter = {
+  ...filterFields,
+  tenant: optional(string("The tenant to select from. Defaults to items without a tenant")),
+  allTenants: optional(boolean("If no tenant is specified, select from every tenant")),
+  isDeclared: queueInput.isDeclared,
+};
+const bulkChange = {
+  action: oneOf(bulkActions),
+  ...jobFilter,
+  all: optional(boolean("Required if there is no other filter")),
+  asOf: optional(integer("Select only items that were already in their state at this time, in epoch milliseconds")),
+  dryRun: optional(boolean("Report what would change without changing anything")),
+  abort: optional(boolean("For `cancel`: also abort active runs")),
+  catchUp: optional(boolean("For `resume`: apply the misfire policy to occurrences that passed while paused")),
+  priority: optional(
+    integer(
+      "For `prioritize`: the new priority. Defaults to one that runs before every other job",
+      -(2 ** 31),
+      2 ** 31 - 1,
+    ),
+  ),
+  by,
+  requestId,
+};
+const bulkItem = object({
+  id,
+  changed: boolean(),
+  runId: optional(runId),
+  reason: optional(string("Why it wasn't changed")),
+  code: optional(string("The error code, if the change was rejected rather than unnecessary")),
+});
+const bulkResult = object({
+  action: oneOf(bulkActions),
+  isDryRun: boolean(),
+  matchedCount: integer(),
+  changedCount: integer("Items that were changed, or would be in a dry run"),
+  skippedCount: integer("Items that the action didn't apply to"),
+  items: array(bulkItem, "One for each of `ids`, or else up to 100 of the matches"),
+});
 
 /** The maximum number of items in one `search` response. */
 export const maxSearchItems = 1_000;
@@ -373,71 +433,16 @@ export const operations = {
     output: retried,
     http: "POST /v1/timers/:id/retry",
   },
-  "selection.change": {
+  "timer.change": {
     ...change,
     summary:
-      "Pause, resume, cancel, promote, prioritize, trigger, retry, dismiss or remove all matching timers or jobs",
+      "Pause, resume, cancel, trigger, retry, dismiss or remove all matching timers. Tasks' jobs only match by ID",
     input: object({
-      action: oneOf(selectionActions),
-      ids: optional(array(string(), "Select these timers. A missing one fails an atomic change", maxSelectionSize)),
-      all: optional(boolean("Select all timers. Required if there is no other filter")),
-      prefix: optional(string("Match IDs that start with this prefix", { min: 1, max: maxTimerIdBytes })),
-      tags,
-      task: optional(string("Filter by task", { min: 1, max: 200 })),
-      state: optional(
-        array(
-          oneOf(timerStates),
-          "Without `ids`, defaults to unfinished timers, plus dead ones for `retry` and `dismiss`",
-          100,
-        ),
-      ),
-      error: optional(
-        string("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
-      ),
-      ...jobFilter,
-      asOf: optional(
-        integer(
-          "Select only jobs that were already in their state at this time, in epoch milliseconds. With this, `queue` or `query`, any number of jobs are changed, in batches. Otherwise, up to 10,000 timers are changed atomically",
-        ),
-      ),
-      tenant,
-      limit: optional(
-        integer("The maximum number of timers to change, in ID order, or in the order of `ids`", 1, maxSelectionSize),
-      ),
-      cursor: optional(string("The `next` value from an earlier request that reached its `limit`")),
-      dryRun: optional(boolean("Report what would change without changing anything")),
-      abort: optional(boolean("For `cancel`: also abort active runs")),
-      catchUp: optional(boolean("For `resume`: apply the misfire policy to occurrences that passed while paused")),
-      priority: optional(
-        integer(
-          "For `prioritize`: the new priority. Defaults to one that runs before every other job",
-          -(2 ** 31),
-          2 ** 31 - 1,
-        ),
-      ),
-      by,
-      requestId,
+      ...bulkChange,
+      state: optional(array(oneOf([...timerStates, "failed"]), "Defaults to unfinished timers", 100)),
     }),
-    output: object({
-      action: oneOf(selectionActions),
-      isDryRun: boolean(),
-      matchedCount: integer("Timers that matched"),
-      changedCount: integer("Timers that were changed, or would be in a dry run"),
-      skippedCount: integer("Timers that matched, but that the action didn't apply to"),
-      remainingCount: integer("Timers left unchanged because of `limit`"),
-      next: optional(string("The `cursor` for the remaining timers, if any")),
-      timers: array(
-        object({
-          timerId,
-          changed: boolean(),
-          runId: optional(runId),
-          reason: optional(string("Why the timer wasn't changed")),
-          code: optional(string("The error code that changing this timer individually would return")),
-        }),
-        "Every timer listed in `ids` or changed atomically, plus the first 100 others",
-      ),
-    }),
-    http: "POST /v1/selection",
+    output: bulkResult,
+    http: "POST /v1/timer-changes",
   },
   "timer.get": {
     ...read,
@@ -468,6 +473,7 @@ export const operations = {
       prefix: optional(string("Match IDs that start with this prefix", { max: maxTimerIdBytes })),
       task: optional(string("", { max: 200 })),
       tags,
+      omitJobs: optional(boolean("Leave out enqueued jobs")),
       since: timeParam("Only timers created at or after this time. Same format as in `search`"),
       maxPayloadSize,
       limit,
@@ -629,11 +635,46 @@ export const operations = {
     ),
     http: "POST /v1/jobs",
   },
+  "job.get": {
+    ...read,
+    summary: "Get a job with its payload, result and attempts, or null if there is none",
+    input: object({ id }),
+    output: typed<JobView | null>("the job, or null"),
+    http: "GET /v1/jobs/:id",
+  },
   "job.list": {
+    ...read,
+    summary: "List a page of the matching jobs",
+    input: object({
+      ...jobFilter,
+      limit: optional(integer(`Default ${defaultJobsPerPage}`, 1, 1_000)),
+      cursor: optional(string("The previous page's `cursor`")),
+    }),
+    output: typed<JobList>("`{ items, cursor }`. If `cursor` is set there may be more jobs, even after a short page"),
+    http: "GET /v1/jobs",
+  },
+  "job.count": {
+    ...read,
+    summary: "Count the matching jobs, including finished ones",
+    input: object(jobFilter),
+    output: object({ count: integer() }),
+    http: "GET /v1/job-count",
+  },
+  "job.change": {
+    ...change,
+    summary:
+      "Retry, cancel, promote, pause, resume, prioritize, dismiss or remove all matching jobs. By default, `retry` selects dead and retrying jobs, `dismiss` dead ones, and the rest unfinished ones",
+    input: object(bulkChange),
+    output: bulkResult,
+    http: "POST /v1/job-changes",
+  },
+  "job.table": {
     ...read,
     summary: "Get a page of the jobs in one state, and how many jobs match in each state",
     input: object({
-      ...jobFilter,
+      queue: filterFields.queue,
+      query: filterFields.query,
+      timezone: filterFields.timezone,
       state: oneOf(jobStates),
       tenant,
       limit: optional(integer("Default 50", 1, 500)),
@@ -642,7 +683,7 @@ export const operations = {
     }),
     output: typed<JobPage>("`{ asOfMs, rows, next, totals, partialStates }`"),
   },
-  "job.get": {
+  "job.explain": {
     ...read,
     summary: "Get a job with its attempts, and every condition that it's waiting for",
     input: object({ id }),

@@ -6,6 +6,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
+import { jobRouteSchemas } from "./job-schemas.ts";
 import { jsonSchemaOf, toJson } from "./json-codec.ts";
 import {
   type InputOf,
@@ -43,9 +44,12 @@ interface RouteSchemas {
   readonly mediaType?: "text/plain; version=0.0.4; charset=utf-8" | "text/event-stream";
 }
 
-const routeSchemas = { ...timerRouteSchemas, ...runRouteSchemas, ...serverRouteSchemas } as const satisfies Partial<
-  Record<HttpName, RouteSchemas>
->;
+const routeSchemas = {
+  ...timerRouteSchemas,
+  ...jobRouteSchemas,
+  ...runRouteSchemas,
+  ...serverRouteSchemas,
+} as const satisfies Partial<Record<HttpName, RouteSchemas>>;
 
 /** An operation's HTTP route. */
 export interface Route extends Operation, RouteSchemas {

@@ -1,7 +1,7 @@
-/** Formats the result of `selection.change` for the CLI and the terminal UI. */
+/** Formats the result of a bulk change for the CLI and the terminal UI. */
 
 import { formatCount } from "../../text/format.ts";
-import type { SelectionResult } from "./params.ts";
+import type { BulkResult } from "./job-handle.ts";
 
 const pastParticiples = {
   pause: "paused",
@@ -16,17 +16,16 @@ const pastParticiples = {
 };
 
 /** Returns the action's past participle, such as `paused`, or `would be paused` for a dry run. */
-export function formatAction({ action, isDryRun }: Pick<SelectionResult, "action" | "isDryRun">): string {
+export function formatAction({ action, isDryRun }: Pick<BulkResult, "action" | "isDryRun">): string {
   return isDryRun ? `would be ${pastParticiples[action]}` : pastParticiples[action];
 }
 
 /** Returns a one-line summary, such as `1,200 of 1,203 timers paused`. */
-export function formatSelectionResult(result: SelectionResult): string {
-  const { matchedCount, changedCount, remainingCount } = result;
-  if (matchedCount === 0) return "No timers match the selection";
+export function formatSelectionResult(result: BulkResult, noun: "job" | "timer" = "timer"): string {
+  const { matchedCount, changedCount } = result;
+  if (matchedCount === 0) return `No ${noun}s match the selection`;
   const part = changedCount === matchedCount ? "" : `${formatCount(changedCount)} of `;
-  const skipped = remainingCount === 0 ? "" : `; ${formatCount(remainingCount)} more skipped because of the limit`;
-  return `${part}${formatTimerCount(matchedCount)} ${formatAction(result)}${skipped}`;
+  return `${part}${formatCount(matchedCount)} ${noun}${matchedCount === 1 ? "" : "s"} ${formatAction(result)}`;
 }
 
 /** Formats a count, such as `1 timer` or `1,203 timers`. */

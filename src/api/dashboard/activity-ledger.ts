@@ -12,7 +12,7 @@ import type { FinishedRun } from "../../core/model/history.ts";
 import { type AttemptRecord, isBackingOff, type Run } from "../../core/model/run.ts";
 import { lateMsOf, type RunMetadata } from "../../core/model/run-details.ts";
 import type { State } from "../../core/state/state.ts";
-import { phaseOf } from "../queues/job-counts.ts";
+import { statusOf } from "../../core/views/timer-status.ts";
 import { getOrCreate } from "./aggregates.ts";
 
 /** One bucket's counts. In a ledger, `waiting` and `retrying` are net changes. `sumLedgers` turns them into levels. */
@@ -68,7 +68,7 @@ export class Ledger {
 
   /** Adds a timer's unfinished work as of `nowMs`. It's counted in the same state as in its queue's counts. */
   addUnfinished(state: State, timerIndex: number, nowMs: number): void {
-    const [phase, dueMs] = phaseOf(state, timerIndex, nowMs);
+    const [phase, dueMs] = statusOf(state, timerIndex, nowMs);
     const createdAtMs = state.timers.createdAtMs.get(timerIndex);
     const pendingUntilMs = phase === "waiting" ? dueMs : nowMs;
     let hasStarted = false;

@@ -5,8 +5,8 @@ import { lookupId, reservedPrefix, type Tenant } from "../../core/model/ids.ts";
 import { isFinishedStatus, outcomeCode, Status } from "../../core/model/outcome.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
-import { systemClock } from "../../system/system.ts";
-import { type QueryContext, scanTimers } from "../handlers/reads.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import { scanTimers } from "../handlers/scan-timers.ts";
 import { cachedScan } from "./aggregates.ts";
 import { type Prefix, PrefixIndex } from "./prefixes.ts";
 import type { GroupKey } from "./responses.ts";
@@ -163,7 +163,7 @@ export function scanAllTimers(
   visit: (timerIndex: number) => void,
   signal?: AbortSignal,
 ): Promise<number> {
-  return scanTimers({ engine, realClock: systemClock() }, visit, signal);
+  return scanTimers(engine.data, visit, { signal });
 }
 
 /** Returns a number below 2^16 that changes when the index is reused for another timer. */

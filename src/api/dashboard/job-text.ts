@@ -29,7 +29,7 @@ export interface Times {
 
 interface ActionText {
   readonly label: string;
-  /** The `selection.change` input. Add the job's state as a filter, so that a job that has moved on is skipped. */
+  /** The `job.change` input. Add the job's state as a filter, so that a job that has moved on is skipped. */
   readonly change: { readonly action: string; readonly abort?: true };
   /** Whether it needs confirmation even for a single job. Bulk actions always do. */
   readonly needsConfirmation: boolean;
@@ -53,7 +53,7 @@ export type JobAction = keyof typeof jobActions;
 
 /** How to present the jobs in one state. */
 export interface StateText {
-  /** How `job.list` sorts them. */
+  /** How `job.table` sorts them. */
   readonly order: string;
   /** The headings for the two values that `describeJobRow` returns. */
   readonly detail: string;

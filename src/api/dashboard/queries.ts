@@ -5,8 +5,8 @@ import { isPlainObject } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
-import { getJob } from "../jobs/get-job.ts";
-import { listJobs } from "../jobs/list-jobs.ts";
+import { getJobDetails } from "../jobs/explain-job.ts";
+import { getJobTable } from "../jobs/list-jobs.ts";
 import { getQueueDetails } from "../queues/queue-details.ts";
 import { activity } from "./activity.ts";
 import { cachedScan, Deadline } from "./aggregates.ts";
@@ -26,8 +26,8 @@ export type DashboardQueryName =
   | "timer.table"
   | "failure.list"
   | "run.explain"
-  | "job.list"
-  | "job.get"
+  | "job.table"
+  | "job.explain"
   | "queue.details"
   | "process.list"
   | "tenant.list"
@@ -64,8 +64,8 @@ const queries: {
     return listFailures(context, grouping, lastPeriod(context, spanMs), deadline);
   }),
   "run.explain": withGrouping(explainRun),
-  "job.list": (context, input, signal) => listJobs(context, input, deadlineOf(input), signal),
-  "job.get": getJob,
+  "job.table": (context, input, signal) => getJobTable(context, input, deadlineOf(input), signal),
+  "job.explain": getJobDetails,
   "queue.details": (context, input) => getQueueDetails(context, input, deadlineOf(input)),
   "process.list": (context, input) => listProcesses(context, tenantIn(input)),
   "tenant.list": listTenants,

@@ -7,6 +7,7 @@
 
 import { optionError } from "../../core/options/option-parser.ts";
 import { describe } from "../../primitives/describe.ts";
+import { PageCollector } from "../handlers/page-collector.ts";
 
 /** A row's position in the sort order. */
 export interface Position {
@@ -34,12 +35,12 @@ export interface TablePage {
 }
 
 /** Collects a page. */
-export class PageCollector {
+export class TablePager {
   readonly #options: PageOptions;
   readonly #cursor: Position;
   /** The rows on each side of the cursor, nearest first. */
-  readonly #before: Position[] = [];
-  readonly #after: Position[] = [];
+  readonly #before: PageCollector<Position>;
+  readonly #after: PageCollector<Position>;
   #precedingCount = 0;
   #total = 0;
 
@@ -47,40 +48,32 @@ export class PageCollector {
   constructor(options: PageOptions) {
     this.#options = options;
     this.#cursor = parseCursor(options.cursor);
+    this.#before = new PageCollector(Math.min(options.before, options.limit), (a, b) => this.#compare(b, a));
+    // The extra row supplies the cursor of the next page.
+    this.#after = new PageCollector(options.limit + 1, (a, b) => this.#compare(a, b));
   }
 
   /** Adds a row. Decoding an ID is slow, so `idOf` is called only if the key alone doesn't rule the row out. */
   add(key: number, timerIndex: number, idOf: (timerIndex: number) => string): void {
-    const { before, limit } = this.#options;
     const tied = key === this.#cursor.key ? { key, id: idOf(timerIndex) } : undefined;
     const isBefore = tied === undefined ? key < this.#cursor.key : this.#compare(tied, this.#cursor) < 0;
     this.#total += 1;
     if (isBefore) this.#precedingCount += 1;
+    if (isBefore && this.#options.before === 0) return;
+
     const nearest = isBefore ? this.#before : this.#after;
-    const direction = isBefore ? -1 : 1;
-    // The extra row supplies the cursor of the next page.
-    const capacity = isBefore ? Math.min(before, limit) : limit + 1;
-    const farthest = nearest[capacity - 1];
-    if (capacity === 0 || (farthest !== undefined && direction * (key - farthest.key) > 0)) return;
-    const position = tied ?? { key, id: idOf(timerIndex) };
-    if (farthest !== undefined && direction * this.#compare(position, farthest) > 0) return;
-    let low = 0;
-    for (let high = nearest.length; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (direction * this.#compare(nearest[middle] as Position, position) < 0) low = middle + 1;
-      else high = middle;
-    }
-    nearest.splice(low, 0, position);
-    if (nearest.length > capacity) nearest.pop();
+    const farthestKey = nearest.cutoff?.key ?? key;
+    if (isBefore ? key >= farthestKey : key <= farthestKey) nearest.add(tied ?? { key, id: idOf(timerIndex) });
   }
 
   finish(): TablePage {
     const { limit } = this.#options;
-    const positions = [...this.#before.toReversed(), ...this.#after];
+    const before = this.#before.page();
+    const positions = [...before.toReversed(), ...this.#after.page()];
     const next = positions[limit];
     return {
       positions: positions.slice(0, limit),
-      offset: this.#precedingCount - this.#before.length,
+      offset: this.#precedingCount - before.length,
       total: this.#total,
       next: next && formatCursor(next),
     };

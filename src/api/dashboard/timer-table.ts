@@ -8,7 +8,7 @@ import { Status } from "../../core/model/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { createTimerViewer, stateOf } from "../../engine/views.ts";
+import { createTimerViewer, timerStateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
@@ -18,7 +18,7 @@ import { jitteredDueMs } from "./due-counts.ts";
 import { isAlive, isDead, type Scope, taskOfJob } from "./groups.ts";
 import { lastRunsOf, peekLastRuns, typicalDurationMs } from "./last-runs.ts";
 import type { GroupKey, LastRun, TableCounts, TableSummary, TableTimer, TimerTable } from "./responses.ts";
-import { formatCursor, PageCollector, type TablePage } from "./table-page.ts";
+import { formatCursor, type TablePage, TablePager } from "./table-page.ts";
 
 type Query = InputOf<"timer.table">;
 
@@ -40,7 +40,7 @@ export async function timerTable(
   deadline: Deadline,
 ): Promise<TimerTable> {
   const { wait: _, lastRuns: hasLastRuns = false, ...query } = input;
-  const { data, scheduler } = context.engine;
+  const { data } = context.engine;
   const { page, ...scanned } = await scope.shareScan(context, ["table", query], () => scan(context, scope, query));
   const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
   const view = createTimerViewer(data, 0);
@@ -48,7 +48,7 @@ export async function timerTable(
     const timerIndex = data.timers.indexOf(scope.idOf(position.id));
     // The timer was removed after the scan.
     if (timerIndex === undefined) return [];
-    const { definition, anchorMs, timer } = view(timerIndex, scheduler.blockedReasonOf(timerIndex));
+    const { definition, anchorMs, timer } = view(timerIndex, timerStateOf(context.engine, timerIndex));
     const lastRuns = history?.runs.get(position.id) ?? [];
     return {
       id: position.id,
@@ -76,7 +76,7 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
   const { sort = "id", descending = false, cursor, before = 0, limit = 50, state, show, task } = query;
   const match = query.match?.toLowerCase();
   const atMs = engine.clock.nowMs();
-  const collector = new PageCollector({ cursor, before, limit, hasDescendingIds: descending && sort === "id" });
+  const collector = new TablePager({ cursor, before, limit, hasDescendingIds: descending && sort === "id" });
   const summary = query.summary === true ? new SummaryCollector(engine.data, query) : undefined;
   const keyOf = sortKeys[sort];
   const nameOf = (timerIndex: number): string => scope.nameOf(engine.data.timers.idOf(timerIndex) ?? "");
@@ -143,10 +143,6 @@ const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: 
     return conditions.running(data, timerIndex) ? -1 : jitteredDueMs(data, timerIndex);
   },
 };
-
-function timerStateOf({ data, scheduler }: Engine, timerIndex: number): TimerState {
-  return stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex));
-}
 
 type Counts = { -readonly [Name in keyof TableCounts]: number };
 

@@ -70,12 +70,11 @@ export const handlers = {
   },
   "timer.retry": (context, { id, by, requestId }) =>
     runCommands(context).retry(id, timerRequestKey("retry", id, requestId), by),
-  async "selection.change"(context, input) {
-    const requestId = requestKey(`${input.action} selection`, input.tenant, input.requestId);
-    if ((input.queue ?? input.query ?? input.asOf) === undefined)
-      return (await loadSelection()).changeSelection(context, input, requestId);
-    return (await loadChangeJobs()).changeJobs(context, input, requestId);
-  },
+  "timer.change": bulkChange("timers"),
+  "job.change": bulkChange("jobs"),
+  "job.get": async (context, input) => (await loadJobs()).getJob(context, input),
+  "job.list": async (context, input, signal) => (await loadJobs()).listJobs(context, input, signal),
+  "job.count": async (context, input, signal) => (await loadJobs()).countJobs(context, input, signal),
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
     isEvicted(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
@@ -89,7 +88,7 @@ export const handlers = {
   "queue.get": async (context, input) => (await loadQueues()).getQueue(context, input),
   "queue.pause": async (context, input) => (await loadQueues()).pauseQueue(context, input),
   "queue.resume": async (context, input) => (await loadQueues()).resumeQueue(context, input),
-  "queue.clear": async (context, input) => (await loadClearQueue()).clearQueue(context, input),
+  "queue.clear": async (context, input) => (await loadChangeJobs()).clearQueue(context, input),
   "queue.update": async (context, input) => (await loadQueues()).updateQueue(context, input),
   search: async (context, input, signal) => (await loadSearch()).search(context, input, signal),
   "run.status": getRun,
@@ -113,8 +112,8 @@ export const handlers = {
   "timer.table": dashboardQuery("timer.table"),
   "failure.list": dashboardQuery("failure.list"),
   "run.explain": dashboardQuery("run.explain"),
-  "job.list": dashboardQuery("job.list"),
-  "job.get": dashboardQuery("job.get"),
+  "job.table": dashboardQuery("job.table"),
+  "job.explain": dashboardQuery("job.explain"),
   "queue.details": dashboardQuery("queue.details"),
   "process.list": dashboardQuery("process.list"),
   "tenant.list": dashboardQuery("tenant.list"),
@@ -147,10 +146,9 @@ export function executeOperation<Name extends HandlerName>(
   }
 }
 
-const loadSelection = lazily(() => import("./selection.ts"));
+const loadJobs = lazily(() => import("../jobs/list-jobs.ts"));
 const loadChangeJobs = lazily(() => import("../jobs/change-jobs.ts"));
 const loadQueues = lazily(() => import("../queues/queue-handlers.ts"));
-const loadClearQueue = lazily(() => import("../queues/clear-queue.ts"));
 const loadSearch = lazily(() => import("./search.ts"));
 const loadHealth = lazily(() => import("../health/health-monitor.ts"));
 const loadMetricsModule = lazily(() => import("../telemetry/metrics.ts"));
@@ -159,6 +157,13 @@ const loadDashboardQueries = lazily(() => import("../dashboard/queries.ts"));
 function dashboardQuery<Name extends DashboardQueryName>(name: Name) {
   return async (context: QueryContext, input: InputOf<Name>, signal: AbortSignal): Promise<OutputOf<Name>> =>
     (await loadDashboardQueries()).runDashboardQuery(name, context, input, signal);
+}
+
+function bulkChange(scope: "jobs" | "timers") {
+  return async (context: QueryContext, input: InputOf<"timer.change">): Promise<OutputOf<"timer.change">> => {
+    const requestId = requestKey(`bulk ${input.action} ${scope}`, input.tenant, input.requestId);
+    return (await loadChangeJobs()).changeInBulk(context, { scope, input, requestId });
+  };
 }
 
 function runCommands({ engine, commands, history }: QueryContext): RunCommands {

@@ -16,10 +16,10 @@ import { formatInstant, maxInstantMs, parseInstant } from "../../core/time/insta
 import type { Engine } from "../../engine/engine.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
-import { systemClock } from "../../system/system.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { PausedTimer, PauseResult } from "../contract/results.ts";
-import { type QueryContext, scanTimers } from "./reads.ts";
+import type { QueryContext } from "./reads.ts";
+import { scanTimers } from "./scan-timers.ts";
 
 /** A `PauseResult` lists at most this many timers: those that miss the most due times. */
 const maxListedTimers = 20;
@@ -128,7 +128,7 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
   const { timers, runs } = engine.data;
   const totals = { timerCount: 0, pausedCount: 0, runningCount: 0, waitingCount: 0, runCount: 0, missedCount: 0 };
   let mostAffected: readonly PausedTimer[] = [];
-  await scanTimers({ engine, realClock: systemClock() }, (timerIndex) => {
+  await scanTimers(engine.data, (timerIndex) => {
     if (!isWanted(timers.tenantOf(timerIndex))) return;
     for (const { state, retryAtMs } of runs.ofTimer(timerIndex)) {
       if (state === "running") totals.runningCount += 1;

@@ -14,6 +14,7 @@ import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
+import { runStatusOf } from "../../core/views/timer-status.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
@@ -27,13 +28,13 @@ import {
   lastRowsOf,
   readEvictedTimer,
 } from "../../engine/maintenance/evicted-timers.ts";
-import { createTimerViewer, runStateOf, stateOf, viewRow, viewRun } from "../../engine/views.ts";
+import { createTimerViewer, timerStateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
 import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
-import type { ServedRuntime } from "./served-runtime.ts";
+import { scanTimers } from "./scan-timers.ts";
 
 /** What an operation's handler works with. The engine may be live or loaded offline. */
 export interface QueryContext {
@@ -52,11 +53,11 @@ export async function getTimer(
   if (evicted !== undefined) return createEvictedViewer(maxPayloadSize)(evicted);
   const timerIndex = orNull === true ? engine.data.timers.indexOf(id) : findTimer(engine.data, id);
   if (timerIndex === undefined) return null;
-  const row = createTimerViewer(engine.data, maxPayloadSize)(timerIndex, engine.scheduler.blockedReasonOf(timerIndex));
+  const row = createTimerViewer(engine.data, maxPayloadSize)(timerIndex, timerStateOf(engine, timerIndex));
   const reason =
     engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined
       ? undefined
-      : delayedBy(engine, timerIndex);
+      : engine.scheduler.delayedBy(timerIndex);
   const running =
     row.timer.runningCount === 0
       ? undefined
@@ -180,9 +181,6 @@ export async function listAll<Name extends ListName>(
   return value?.items ?? [];
 }
 
-/** How many timers to examine between chances to yield. */
-const timersPerYield = 256;
-
 /** Lists timers by ID. A timer that exists throughout appears exactly once. One created or removed in the meantime may be missing. */
 async function* listTimers(context: QueryContext, input: InputOf<"timer.list">): AsyncIterable<Chunk<TimerRow>> {
   const { engine, history } = context;
@@ -195,16 +193,17 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     (task === undefined || scheduler.tasks.taskOf(timerIndex) === task) &&
     (since === undefined || timers.createdAtMs.get(timerIndex) >= since) &&
     (tags === undefined || hasTags(data.tagsOf(timerIndex), tags)) &&
-    (state === undefined || state.includes(stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex))));
+    (state === undefined || state.includes(timerStateOf(engine, timerIndex)));
   const isWanted = (id: string): boolean =>
     id > cursor && (prefix === undefined || hasPrefix(splitScopedId(id), prefix));
   const ids: string[] = [];
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (timerIndex % timersPerYield === 0) yield [];
-    if (!timers.has(timerIndex) || !belongsToTenant(engine, timerIndex, tenant) || !matches(timerIndex)) continue;
+  const collect = (timerIndex: number): void => {
+    if (!belongsToTenant(engine, timerIndex, tenant) || !matches(timerIndex)) return;
     const id = timers.idOf(timerIndex) ?? "";
     if (isWanted(id)) ids.push(id);
-  }
+  };
+  await scanTimers(data, collect, { isCheap: true });
+
   const evicted = yield* findEvicted(context, { ...input, since }, isWanted, ids);
   const view = createTimerViewer(data, input.maxPayloadSize);
   const viewEvicted = createEvictedViewer(input.maxPayloadSize);
@@ -225,7 +224,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
       timerIndex === undefined ? (evicted.get(id) ?? (await readEvictedTimer(data, history, id))) : undefined;
     const row =
       timerIndex !== undefined && matches(timerIndex)
-        ? view(timerIndex, scheduler.blockedReasonOf(timerIndex))
+        ? view(timerIndex, timerStateOf(engine, timerIndex))
         : evictedTimer && viewEvicted(evictedTimer);
     if (row === undefined || state?.includes(row.timer.state) === false) continue;
     chunk.push([row, id]);
@@ -368,7 +367,7 @@ function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterab
   const isWanted = (run: Run): boolean =>
     run.id > after &&
     run.state !== "finished" &&
-    state?.includes(runStateOf(run, engine.clock.nowMs())) !== false &&
+    state?.includes(runStatusOf(run, engine.clock.nowMs())[0]) !== false &&
     belongsToTenant(engine, run.timerIndex, tenant);
   for (const run of timerId === undefined ? data.runs.values() : data.runs.ofTimer(findTimer(data, timerId))) {
     if (run.id > lastId || remaining === 0) return;
@@ -382,30 +381,4 @@ function parseCursor(cursor: string | undefined): number | undefined {
   if (cursor === undefined) return undefined;
   if (/^[1-9]\d{0,14}$/.test(cursor)) return Number(cursor);
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier page");
-}
-
-/** Describes the pauses, limits, and missing processes that are delaying a timer's due run. Undefined if there are none. */
-export function delayedBy({ scheduler }: Engine, timerIndex: number): string | undefined {
-  return scheduler.delayedBy(timerIndex);
-}
-
-/** Visits every timer in time slices. Resolves to the milliseconds spent, excluding yields. Rejects with `signal.reason`. */
-export async function scanTimers(
-  { engine, realClock }: Pick<ServedRuntime, "engine" | "realClock">,
-  visit: (timerIndex: number) => void,
-  signal?: AbortSignal,
-): Promise<number> {
-  const { timers } = engine.data;
-  const timeSlice = new TimeSlice(realClock);
-  let scanMs = 0;
-  let fromMs = realClock.monotonicMs();
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (timers.has(timerIndex)) visit(timerIndex);
-    if (!timeSlice.isOver) continue;
-    scanMs += realClock.monotonicMs() - fromMs;
-    await timeSlice.next();
-    signal?.throwIfAborted();
-    fromMs = realClock.monotonicMs();
-  }
-  return scanMs + realClock.monotonicMs() - fromMs;
 }

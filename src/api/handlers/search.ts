@@ -7,7 +7,7 @@
 
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
 import { hasPrefix, lookupId, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
+import { isFinishedStatus } from "../../core/model/outcome.ts";
 import { payloadOfRun } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
@@ -20,9 +20,10 @@ import { parseInstant } from "../../core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { mergeFilters, parseSearchQuery, type SearchFilter } from "../../core/views/search-syntax.ts";
+import { currentRunOf, occurrenceStatusOf, runStatusOf } from "../../core/views/timer-status.ts";
 import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { runStateOf, viewRow, viewRun } from "../../engine/views.ts";
+import { liveStatusOf, viewRow, viewRun } from "../../engine/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { systemClock } from "../../system/system.ts";
@@ -30,14 +31,15 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import { systemZones } from "../../system/zone-source.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
-import { delayedBy, type QueryContext } from "./reads.ts";
+import { PageCollector } from "./page-collector.ts";
+import type { QueryContext } from "./reads.ts";
+import { scanTimers } from "./scan-timers.ts";
 import { containsWord, createBytePrefilter } from "./search-text.ts";
 
 /** After this long in the history, a search returns what it has so far, with a cursor. */
 const budgetMs = 1_000;
 /** A page ends once it reaches this size. */
 const maxPageBytes = 256 * 1024;
-const timersPerCheck = 16;
 
 /** Returns one page of results. Rejects with a validation error, a history read error, or `signal.reason`. */
 export async function search(
@@ -61,16 +63,25 @@ export async function search(
     signal.throwIfAborted();
   };
   if (below === undefined && matcher.wantsUnfinished) {
-    const unfinished = new UnfinishedCollector(context.engine, matcher, limit, after);
-    for (const timerIndex of unfinished.timerIndexes()) {
-      for (const candidate of unfinished.candidatesOf(timerIndex)) {
+    const unfinished = new UnfinishedSearch(context.engine, matcher, limit, after);
+    const considerAll = async (candidates: readonly Candidate[]): Promise<void> => {
+      for (const candidate of candidates) {
         unfinished.consider(candidate);
         if (timeSlice.isOver) await yieldToEventLoop();
       }
-      if (timerIndex % timersPerCheck === 0 && timeSlice.isOver) await yieldToEventLoop();
-    }
+    };
+    const visit = (timerIndex: number) => {
+      const candidates = unfinished.candidatesOf(timerIndex);
+      return candidates.length > 1 ? considerAll(candidates) : candidates[0] && unfinished.consider(candidates[0]);
+    };
 
-    for (const [index, match] of unfinished.newest().entries()) {
+    const { data } = context.engine;
+    const { timerId, run } = matcher;
+    const only = timerId === undefined ? data.runs.get(run ?? 0)?.timerIndex : data.timers.indexOf(timerId);
+    if (only !== undefined) await visit(only);
+    else if ((timerId ?? run) === undefined) await scanTimers(data, visit, { signal, clock, isDescending: true });
+
+    for (const [index, match] of unfinished.matches.page().entries()) {
       const item = unfinished.withPayload(match);
       const isFull = item !== undefined && addAndCheckFull(item);
       if (isFull || index === limit - 1) return { items, next: `w${match.position.join("_")}` };
@@ -117,7 +128,7 @@ function parseCursor(cursor: string | undefined): { readonly after?: Position; r
 
 /** Combines a query's terms with its other fields. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID` or `KRON_ZONE_INVALID`. */
 export function parseSearchFilter(
-  query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">,
+  query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor"> & { readonly group?: string | undefined },
   nowMs: number,
 ): SearchFilter {
   const { query: words = "", timezone = "UTC", since, until, late, ...fields } = query;
@@ -257,33 +268,20 @@ interface Match {
   readonly position: Position;
 }
 
-/** Collects the newest matching unfinished items, holding at most two pages' worth. */
-class UnfinishedCollector {
+/** Finds the newest matching unfinished items. */
+class UnfinishedSearch {
   readonly #engine: Engine;
   readonly #matcher: Matcher;
-  readonly #limit: number;
   readonly #after: Position | undefined;
   readonly #nowMs: number;
-  #matches: Match[] = [];
-  /** The last position of a full page. Older items can be skipped. */
-  #last: Position | undefined;
+  readonly matches: PageCollector<Match>;
 
   constructor(engine: Engine, matcher: Matcher, limit: number, after: Position | undefined) {
     this.#engine = engine;
     this.#matcher = matcher;
-    this.#limit = limit;
+    this.matches = new PageCollector(limit, (a, b) => compare(a.position, b.position));
     this.#after = after;
     this.#nowMs = engine.clock.nowMs();
-  }
-
-  /** Yields the timer indexes to examine, highest first, since those tend to be the newest timers. */
-  *timerIndexes(): Generator<number> {
-    const { timers, runs } = this.#engine.data;
-    const { timerId, run } = this.#matcher;
-    if (timerId === undefined && run === undefined)
-      for (let timerIndex = timers.indexCount - 1; timerIndex >= 0; timerIndex--) yield timerIndex;
-    const timerIndex = timerId === undefined ? runs.get(run ?? 0)?.timerIndex : timers.indexOf(timerId);
-    if (timerIndex !== undefined) yield timerIndex;
   }
 
   candidatesOf(timerIndex: number): readonly Candidate[] {
@@ -304,18 +302,12 @@ class UnfinishedCollector {
       ? [data.timers.createdAtMs.get(timerIndex), timerIndex, 0]
       : [run.dueAtMs, timerIndex, run.id];
     if (this.#after !== undefined && compare(position, this.#after) <= 0) return;
-    if (this.#last !== undefined && compare(position, this.#last) > 0) return;
+    if (compare(position, this.matches.cutoff?.position ?? position) > 0) return;
     const item = this.#itemOf(candidate);
     if (item === undefined) return;
 
     const id = data.timers.idOf(timerIndex) ?? "";
-    if (this.#matches.push({ item, id, run, position }) < 2 * this.#limit) return;
-    this.#matches = this.newest();
-    this.#last = this.#matches.at(-1)?.position;
-  }
-
-  newest(): Match[] {
-    return this.#matches.sort((a, b) => compare(a.position, b.position)).slice(0, this.#limit);
+    this.matches.add({ item, id, run, position });
   }
 
   /** Returns a match's complete item, or undefined if its timer has left the state during the scan. */
@@ -343,7 +335,7 @@ class UnfinishedCollector {
     } = matcher.filter;
     const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
     const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(data, timerIndex, scheduledAtMs));
-    const state = run === undefined ? this.#stateOf(timerIndex, atMs) : runStateOf(run, this.#nowMs);
+    const state = this.#stateOf({ timerIndex, run });
     const task = scheduler.tasks.taskOf(timerIndex);
     const isMatch =
       state !== undefined &&
@@ -362,7 +354,7 @@ class UnfinishedCollector {
     const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, group, tags, detail };
     if (!matcher.matchesText(searchable, () => this.#readPayload(timerIndex, run))) return undefined;
     const view = run && viewRun(this.#engine, run);
-    const delay = state === "running" ? undefined : delayedBy(this.#engine, timerIndex);
+    const delay = state === "running" ? undefined : scheduler.delayedBy(timerIndex);
     return itemOf(searchable, {
       state,
       atMs,
@@ -373,16 +365,16 @@ class UnfinishedCollector {
     });
   }
 
-  /**
-   * Returns the state of a timer's next occurrence. A recurring timer's is only searchable if it's waiting or the filter lists its state.
-   */
-  #stateOf(timerIndex: number, atMs: number): SearchState | undefined {
+  /** A recurring timer's next occurrence is only searchable if it's waiting, or the filter lists its state. */
+  #stateOf({ timerIndex, run }: Candidate): SearchState | undefined {
     const { data } = this.#engine;
-    const state =
-      data.timers.status.get(timerIndex) === Status.PAUSED ? "paused" : atMs > this.#nowMs ? "scheduled" : "waiting";
-    return state === "waiting" || isOneShot(data.definitionOf(timerIndex)) || this.#matcher.listsState(state)
-      ? state
-      : undefined;
+    const isJob = data.isJob(timerIndex);
+    if (isJob && run === currentRunOf(data, timerIndex))
+      return liveStatusOf(this.#engine, timerIndex, this.#nowMs)[0] as SearchState;
+    if (run !== undefined) return runStatusOf(run, this.#nowMs)[0];
+
+    const [state] = occurrenceStatusOf(data, timerIndex, this.#nowMs);
+    return state === "waiting" || isJob || this.#matcher.listsState(state) ? state : undefined;
   }
 }
 

@@ -6,9 +6,9 @@ import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outc
 import { formatPause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
+import { runStatusOf } from "../../core/views/timer-status.ts";
 import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
 import { describeTaskDelay } from "../../engine/scheduling/delay-reasons.ts";
-import { runStateOf } from "../../engine/views.ts";
 import type { IpcMethod, IpcStream } from "../../ipc/methods.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { createPreflightCheck } from "../../runners/preflight.ts";
@@ -31,8 +31,9 @@ import { listWorkers } from "../workers/engine-work-api.ts";
 import { type HandlerName, handlers } from "./handlers.ts";
 import { createLeaderGuard, type LeaderGuard } from "./leader-guard.ts";
 import { type ForwardedRead, listReaderOf, readFromLeader, readListPart } from "./leader-reads.ts";
-import { listAll, paginate, scanTimers } from "./reads.ts";
+import { listAll, paginate } from "./reads.ts";
 import { listOutput, readOutput } from "./run-output.ts";
+import { scanTimers } from "./scan-timers.ts";
 import {
   clusterOf,
   clusterWideStatus,
@@ -199,7 +200,7 @@ async function checkLocalPrerequisites(runtime: ServedRuntime): Promise<NodePrer
   const findMissingPrerequisite = createPreflightCheck(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
   const timers: { timerId: string; missing: string }[] = [];
   let count = 0;
-  await scanTimers(runtime, (timerIndex) => {
+  await scanTimers(runtime.engine.data, (timerIndex) => {
     const missing = findMissingPrerequisite(timerIndex);
     if (missing === undefined) return;
     count += 1;
@@ -229,7 +230,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     const view = viewOf(task);
     const runs = timers.liveRuns.get(timerIndex) === 0 ? [] : data.runs.ofTimer(timerIndex);
     for (const run of runs) {
-      const state = runStateOf(run, nowMs);
+      const state = runStatusOf(run, nowMs)[0];
       if (state !== "scheduled") view[`${state}Count`] += 1;
     }
     // With a live run, "unclaimed" may describe that run, which is already counted.
@@ -238,7 +239,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     if (isDue || scheduler.lanes.laneOf(timerIndex) !== undefined) view.waitingCount += 1;
     if (isDead(data, timerIndex)) view.deadCount += 1;
   };
-  await scanTimers(runtime, add, signal);
+  await scanTimers(runtime.engine.data, add, { signal });
   for await (const rows of lastRowsOf(data, runtime.history, ["dead"], {})) {
     for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
   }

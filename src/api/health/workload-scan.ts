@@ -15,10 +15,10 @@ import { formatRunId, type Run } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
+import { statusOf } from "../../core/views/timer-status.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { isAlive } from "../dashboard/groups.ts";
-import { phaseOf } from "../queues/job-counts.ts";
 
 /** How many of a tenant's timers get a workload for each check. The rest are only counted. */
 const maxTimerWorkloads = 200;
@@ -96,7 +96,7 @@ export class WorkloadScan {
     const tenant = this.#tenantOf(timers.tenantOf(timerIndex));
     const task = target.kind === "task" ? this.#taskOf(tenant, target.task) : undefined;
     const isJob = task !== undefined && isOneShot(definition);
-    const [phase, dueMs] = phaseOf(state, timerIndex, this.nowMs);
+    const [phase, dueMs] = statusOf(state, timerIndex, this.nowMs);
     if (task !== undefined) this.#visitTask(task, timerIndex, phase === "waiting" ? dueMs : undefined);
     if (!isJob) this.#visitTimer(tenant, timerIndex, task === undefined && phase === "waiting" ? dueMs : undefined);
     else if (phase === "dead") this.#addDead(task, timerIndex, timers.lastFinishedAtMs.get(timerIndex));

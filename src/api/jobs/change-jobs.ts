@@ -1,123 +1,152 @@
 /**
- * Implements `selection.change` for jobs that are selected by queue, search terms, or `asOf`: the ones that `job.list` shows.
+ * The one bulk change, behind `job.change`, `timer.change`, and `queue.clear`.
  *
- * There may be a million of them, so they're changed in batches of one log entry each, with the same plans as any other selection. That
- * isn't atomic, but it's safe to repeat. A job only matches if it has been in its state since `asOf`, so one that was retried and has
- * died again isn't retried a second time.
+ * There may be a million matches, so they're changed in batches of one log entry each, with the same plans as a single change. That isn't
+ * atomic. Jobs that are enqueued or finish after the change begins are left alone, so it always ends, and retries no job twice.
  */
 
-import type { Outcome, Rejection } from "../../core/apply/applied.ts";
+import { type Outcome, rejected } from "../../core/apply/applied.ts";
 import { lookupId, splitScopedId } from "../../core/model/ids.ts";
+import { Kind } from "../../core/model/record.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
-import type { TimerRow } from "../../core/views/views.ts";
+import type { ChangePlan } from "../../core/plan/change-plans.ts";
+import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
+import { type TimerRow, type TimerState, timerStates } from "../../core/views/views.ts";
 import type { TimerPlan } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { createEvictedViewer, evictedTimerOf } from "../../engine/maintenance/evicted-timers.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { yieldToEventLoop } from "../../system/system.ts";
-import { type JobState, jobStates } from "../contract/job-views.ts";
-import type { InputOf, OutputOf } from "../contract/operations.ts";
+import { type BulkItem, type BulkResult, requireCondition } from "../contract/job-handle.ts";
+import type { JobState } from "../contract/job-views.ts";
+import type { InputOf } from "../contract/operations.ts";
+import type { QueueClearResult } from "../contract/queue-schemas.ts";
 import { cached } from "../dashboard/aggregates.ts";
 import type { QueryContext } from "../handlers/reads.ts";
-import {
-  changesFinishedTimer,
-  createPlanner,
-  maxUnchanged,
-  planEvicted,
-  selectedStates,
-  toResponseItem,
-  validateSelection,
-} from "../handlers/selection.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
-import {
-  currentRunOf,
-  type EvictedJob,
-  isFinishedState,
-  JobFilter,
-  type JobStatus,
-  jobStatusOf,
-} from "./job-filter.ts";
+import { changesFinishedTimer, createPlanner, predictOutcome, toBulkItem, validateAction } from "./bulk-plans.ts";
+import { type EvictedJob, JobMatcher, withExplicitTenant } from "./job-filter.ts";
 
-type Input = InputOf<"selection.change">;
-type Response = OutputOf<"selection.change">;
+type Input = InputOf<"timer.change">;
 
+/** A bulk change, and the key that deduplicates it. */
+interface BulkRequest {
+  readonly scope: "jobs" | "timers";
+  readonly input: Input;
+  readonly requestId?: string | undefined;
+}
+
+/** How many matches a response lists, unless they were selected by ID. */
+const maxItems = 100;
 /** Planning and applying a batch blocks the event loop, so it has to be small. */
 const maxBatchSize = 200;
 /** Restoring or prioritizing a job writes its payload to the log, and cancelling it copies the payload into the history. */
 const maxBatchBytes = 1024 * 1024;
 
 /** Rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything. It continues even if the caller disconnects. */
-export async function changeJobs(
+export async function changeInBulk(
   context: QueryContext,
-  input: Input,
-  requestId: string | undefined,
-): Promise<Response> {
-  validateSelection(input);
-  if ((input.limit ?? input.cursor) !== undefined) {
-    throw optionError("limit", "limit and cursor don't apply to jobs that are selected by queue, query or asOf");
-  }
-  if (input.state?.includes("orphaned")) {
-    throw optionError("state", "Jobs in a queue are never orphaned", "Select waiting or scheduled jobs instead");
-  }
-  if (requestId === undefined || input.dryRun === true) return execute(context, input, undefined);
+  { scope, input: given, requestId }: BulkRequest,
+): Promise<BulkResult> {
+  const input = withExplicitTenant(given);
+  requireCondition(input);
+  validateAction(input);
+  if (requestId === undefined || input.dryRun === true) return execute(context, { scope, input });
+
   // A repeated request shares the first one's result.
-  const request = cached<{ response?: Promise<Response> | undefined }>(
+  const request = cached<{ response?: Promise<BulkResult> | undefined }>(
     context.engine,
     input.tenant || null,
-    ["change jobs", requestId],
+    ["bulk change", requestId],
     () => ({}),
   );
-  request.response ??= execute(context, input, requestId).catch((error: unknown) => {
+  request.response ??= execute(context, { scope, input, requestId }).catch((error: unknown) => {
     request.response = undefined;
     throw error;
   });
   return request.response;
 }
 
-async function execute(context: QueryContext, input: Input, requestId: string | undefined): Promise<Response> {
-  const { engine, commands } = context;
-  const { queue, tenant, dryRun } = input;
-  const filter = await JobFilter.create(context, input);
-  if (queue !== undefined) await getQueue(context, { queue, tenant });
-  // Wait so that the selection reflects earlier calls.
-  await commands.settled();
-  // The log records the request with its first batch. If it's resent after a failover, it only gets the jobs that are left.
-  const firstBatchAtMs = requestId === undefined ? undefined : engine.data.requests.get(requestId)?.atMs;
-  const asOfMs = Math.min(input.asOf ?? engine.clock.nowMs(), (firstBatchAtMs ?? Number.POSITIVE_INFINITY) - 1);
-  const lastRow = await lastRowAsOf(context, input, asOfMs);
-  const planOf = await createPlanner(context, input);
-  const change = new JobChange(context, { input, asOfMs, lastRow, requestId, planOf });
-  // Otherwise a prefetched job could start between the check of its state and its change.
-  const stopsPrefetch = dryRun !== true && change.states.includes("waiting");
-  await (stopsPrefetch ? engine.dispatcher.prefetch.whileDisabled(() => change.apply(filter)) : change.apply(filter));
-  return change.response();
-}
+/** Cancels a queue's pending and paused jobs, or removes its dead ones. Without a tenant, it covers all tenants. */
+export async function clearQueue(context: QueryContext, input: InputOf<"queue.clear">): Promise<QueueClearResult> {
+  const states = input.state ?? ["waiting", "scheduled", "retrying", "paused"];
+  if (states.length === 0) throw optionError("state", "Expected at least one state, got an empty array");
 
-/**
- * Returns a history row cutoff: jobs that were cancelled or missed in a later row finished after `asOfMs`, and aren't selected. A job that
- * never ran has no other record of when it finished.
- */
-async function lastRowAsOf({ engine, history }: QueryContext, input: Input, asOfMs: number): Promise<number> {
-  let lastRow = engine.data.historyCount;
-  if (selectedStates(input)?.some((state) => state === "cancelled" || state === "missed") === false) return lastRow;
-  for await (const { rows } of history.read({ outcomes: ["CANCELLED", "MISSED"], sinceMs: asOfMs + 1 })) {
-    for (const { seq } of rows) lastRow = Math.min(lastRow, seq - 1);
+  let changedCount = 0;
+  for (const action of ["cancel", "remove"] as const) {
+    const state = states.filter((each) => action === (each === "dead" ? "remove" : "cancel"));
+    if (state.length > 0)
+      changedCount += (await execute(context, { scope: "jobs", input: { ...input, action, state } })).changedCount;
   }
-  return lastRow;
+  return { changedCount, isDryRun: input.dryRun === true };
 }
 
-interface JobChangeOptions {
-  readonly input: Input;
-  readonly asOfMs: number;
-  /** See `lastRowAsOf`. */
-  readonly lastRow: number;
-  readonly requestId: string | undefined;
+async function execute(context: QueryContext, request: BulkRequest): Promise<BulkResult> {
+  const { engine, commands } = context;
+  const { scope, input } = request;
+  const matcher = await JobMatcher.create(context, scope, input, defaultStatesOf(request));
+  if (input.queue !== undefined) await getQueue(context, { ...input, queue: input.queue });
+
+  const change = async (): Promise<BulkResult> => {
+    // Wait so that the selection reflects earlier calls.
+    await commands.settled();
+    if (engine.pendingEnqueues > 0) await engine.logWriter.caughtUp();
+    const cutoff = await findCutoff(context, request, matcher);
+    return new BulkChange(context, {
+      ...request,
+      matcher,
+      cutoff,
+      planOf: await createPlanner(context, input),
+    }).apply();
+  };
+  // Otherwise a prefetched job could start between the check of its state and its change.
+  const stopsPrefetch = input.dryRun !== true && matcher.states.includes("waiting");
+  return stopsPrefetch ? engine.dispatcher.prefetch.whileDisabled(change) : change();
+}
+
+/** If finished jobs were selected by default, triggering a task would rerun all of them. */
+function defaultStatesOf({ scope, input: { action } }: BulkRequest): readonly TimerState[] {
+  const unfinished = timerStates.filter((state) => !isFinishedState(state));
+  if (action !== "retry" && action !== "dismiss") return unfinished;
+  // A recurring timer whose last run is dead is still scheduled.
+  if (scope === "timers") return [...unfinished, "dead"];
+  return action === "retry" ? ["retrying", "dead"] : ["dead"];
+}
+
+/** The point after which new matches are left alone, as a time, a log record, and a history row. Infinity means no limit. */
+interface Cutoff {
+  readonly atMs: number;
+  readonly record: number;
+  readonly row: number;
+}
+
+async function findCutoff(
+  { engine: { data }, history }: QueryContext,
+  { input, requestId }: BulkRequest,
+  { ids, states }: JobMatcher,
+): Promise<Cutoff> {
+  const never = Number.POSITIVE_INFINITY;
+  // The log records the request with its first batch. If it's resent after a failover, it only gets the jobs that are left.
+  const firstBatchAtMs = requestId === undefined ? undefined : data.requests.get(requestId)?.atMs;
+  const atMs = Math.min(input.asOf ?? never, (firstBatchAtMs ?? never) - 1);
+  const cutoff = { atMs, record: ids ? never : data.recordCount, row: ids ? never : data.historyCount };
+  if (atMs === never || !states.some((state) => state === "cancelled" || state === "missed")) return cutoff;
+
+  // A job that never ran has no other record of when it finished.
+  for await (const { rows } of history.read({ outcomes: ["CANCELLED", "MISSED"], sinceMs: atMs + 1 })) {
+    for (const { seq } of rows) cutoff.row = Math.min(cutoff.row, seq - 1);
+  }
+  return cutoff;
+}
+
+interface BulkChangeOptions extends BulkRequest {
+  readonly matcher: JobMatcher;
+  readonly cutoff: Cutoff;
   readonly planOf: (id: string) => Promise<ChangePlan>;
 }
 
-/** A job that matched. `evicted` is set if it was found in the history. */
+/** A job or timer that matched. `evicted` is set if it was found in the history. */
 interface Match {
   readonly id: string;
   readonly state: JobState;
@@ -125,84 +154,60 @@ interface Match {
 }
 
 /** One request's progress. */
-class JobChange {
-  readonly states: readonly JobState[];
+class BulkChange {
   readonly #context: QueryContext;
-  readonly #options: JobChangeOptions;
-  readonly #items: Response["timers"][number][] = [];
+  readonly #options: BulkChangeOptions;
+  readonly #items = new Map<string, BulkItem>();
   #batch: Match[] = [];
   #batchBytes = 0;
   #matchedCount = 0;
   #changedCount = 0;
 
-  constructor(context: QueryContext, options: JobChangeOptions) {
-    const selected: readonly string[] = selectedStates(options.input) ?? jobStates;
-    this.states = jobStates.filter((state) => selected.includes(state));
+  constructor(context: QueryContext, options: BulkChangeOptions) {
     this.#context = context;
     this.#options = options;
   }
 
-  async apply(filter: JobFilter): Promise<void> {
-    const { ids } = this.#options.input;
-    await (ids === undefined ? this.#addAll(filter) : this.#addListed(filter, ids));
+  async apply(): Promise<BulkResult> {
+    const { matcher, input } = this.#options;
+    await matcher.scanAll(
+      (timerIndex, status) => this.#addTimer(timerIndex, status),
+      (job) => this.#addEvicted(job),
+    );
     await this.#flush();
+
+    const names = input.ids === undefined ? [...this.#items.keys()].sort() : [...new Set(input.ids)];
+    const items = names.map((name) => this.#items.get(name) ?? this.#explainMismatch(name));
+    const [matchedCount, changedCount] = [Math.max(this.#matchedCount, items.length), this.#changedCount];
+    return {
+      action: input.action,
+      isDryRun: input.dryRun === true,
+      matchedCount,
+      changedCount,
+      skippedCount: matchedCount - changedCount,
+      items,
+    };
   }
 
-  async #addAll(filter: JobFilter): Promise<void> {
-    const { timers, historyCount } = this.#context.engine.data;
-    // A finished job may be evicted after we've seen it, and then turn up in the history too.
-    const seenRows = new Set<number>();
-    await filter.scan((timerIndex, status) => {
-      if (!this.#isSelected(timerIndex, status)) return;
-      if (isFinishedState(status[0])) seenRows.add(timers.lastRow.get(timerIndex));
-      return this.#addTimer(timerIndex, status);
-    });
-    for await (const { jobs } of filter.readEvicted(this.states, { below: historyCount + 1 })) {
-      for (const job of jobs) {
-        if (job.row.finishedAtMs <= this.#options.asOfMs && !seenRows.has(job.row.seq)) await this.#addEvicted(job);
-      }
-    }
-  }
-
-  /** IDs usually come from a list on screen, so one that no longer matches or exists is skipped rather than rejected. */
-  async #addListed(filter: JobFilter, names: readonly string[]): Promise<void> {
-    const { data, clock } = this.#context.engine;
-    const { input, asOfMs } = this.#options;
-    for (const name of new Set(names)) {
-      const id = input.tenant === undefined ? name : (lookupId(input.tenant || null, name) ?? "");
-      const evicted = isEvicted(data, id) ? await filter.findEvicted(id, this.states) : undefined;
-      const timerIndex = data.timers.indexOf(id);
-      const status = timerIndex === undefined ? undefined : filter.match(timerIndex, clock.nowMs());
-      if (timerIndex !== undefined && status !== undefined && this.#isSelected(timerIndex, status)) {
-        await this.#addTimer(timerIndex, status);
-      } else if (evicted !== undefined && evicted.row.finishedAtMs <= asOfMs) await this.#addEvicted(evicted);
-      else this.#record(id || name, noLongerSelected);
-    }
-  }
-
-  response(): Response {
-    const { action, dryRun: isDryRun = false } = this.#options.input;
-    const [matchedCount, changedCount] = [this.#matchedCount, this.#changedCount];
-    const skippedCount = matchedCount - changedCount;
-    return { action, isDryRun, matchedCount, changedCount, skippedCount, remainingCount: 0, timers: this.#items };
-  }
-
-  #isSelected(timerIndex: number, status: JobStatus): boolean {
+  #isBeforeCutoff(timerIndex: number, status: TimerStatus): boolean {
     const { engine } = this.#context;
-    const { asOfMs, lastRow } = this.#options;
-    const [state] = status;
-    if ((state === "cancelled" || state === "missed") && engine.data.timers.lastRow.get(timerIndex) > lastRow)
-      return false;
-    return this.states.includes(state) && enteredAtMs(engine, timerIndex, status) <= asOfMs;
+    const { timers } = engine.data;
+    const { atMs, record, row } = this.#options.cutoff;
+    const isNew = isFinishedState(status[0])
+      ? timers.lastRow.get(timerIndex) > row
+      : timers.rank.get(timerIndex) > record;
+    return !isNew && (atMs === Number.POSITIVE_INFINITY || enteredAtMs(engine, timerIndex, status) <= atMs);
   }
 
-  #addTimer(timerIndex: number, [state]: JobStatus): Promise<void> | undefined {
+  #addTimer(timerIndex: number, status: TimerStatus): Promise<void> | undefined {
     const { data } = this.#context.engine;
-    return this.#add({ id: data.timers.idOf(timerIndex) as string, state }, data.historyBytesOf(timerIndex));
+    if (!this.#isBeforeCutoff(timerIndex, status)) return undefined;
+    return this.#add({ id: data.timers.idOf(timerIndex) as string, state: status[0] }, data.historyBytesOf(timerIndex));
   }
 
   #addEvicted(evicted: EvictedJob): Promise<void> | undefined {
     const { row, state } = evicted;
+    if (row.finishedAtMs > this.#options.cutoff.atMs) return undefined;
     return this.#add({ id: row.timerId, state, evicted }, row.payload?.length ?? 0);
   }
 
@@ -227,24 +232,29 @@ class JobChange {
   async #change(batch: readonly Match[]): Promise<void> {
     const { engine, commands } = this.#context;
     const { input, requestId, planOf } = this.#options;
-    if (input.dryRun !== true) await this.#restore(batch);
+    if (input.dryRun !== true && input.action !== "remove") await this.#restore(batch);
+
     const plans = new Map<string, TimerPlan>();
     for (const { id, state } of batch) {
-      const plan = this.#withRecheck(id, await planOf(id));
-      const isDryRun = input.dryRun === true;
-      const records = isEvicted(engine.data, id)
-        ? planEvicted(state, input)
-        : isDryRun
-          ? commands.tryPlan(plan)
-          : undefined;
-      if (records === undefined) plans.set(id, plan);
-      else if ("kind" in records) this.#record(id, records);
-      else this.#record(id, isDryRun && records.length > 0 ? { kind: "accepted" } : undefined);
+      const isPredictable =
+        isEvicted(engine.data, id) && (input.dryRun === true || !changesFinishedTimer(state, input));
+      if (isPredictable) this.#record(id, predictOutcome(state, input));
+      else plans.set(id, this.#withRecheck(id, await planOf(id)));
     }
     if (plans.size === 0) return;
+
     const isRecorded = requestId === undefined || engine.data.requests.get(requestId) !== undefined;
-    const outcomes = await commands.changeMany(plans, isRecorded ? undefined : requestId);
+    const outcomes =
+      input.dryRun === true
+        ? [...plans.values()].map((plan) => this.#tryPlan(plan))
+        : await commands.changeMany(plans, isRecorded ? undefined : requestId);
     for (const [at, id] of [...plans.keys()].entries()) this.#record(id, outcomes[at]);
+  }
+
+  #tryPlan(plan: TimerPlan): Outcome | undefined {
+    const records = this.#context.commands.tryPlan(plan);
+    if ("kind" in records) return records;
+    return records.length > 0 ? { kind: "accepted" } : undefined;
   }
 
   /** Restores the evicted jobs that are going to change. */
@@ -261,42 +271,50 @@ class JobChange {
     await Promise.all(restores);
   }
 
-  /** Wraps a plan so that it throws if the job no longer belongs to the selection. */
+  /** Wraps a plan so that it throws if its job no longer matches. */
   #withRecheck(id: string, plan: ChangePlan): TimerPlan {
-    const { engine } = this.#context;
-    const { action, ids } = this.#options.input;
+    const { data } = this.#context.engine;
+    const { input, matcher } = this.#options;
     return (planning) => {
-      const timerIndex = findTimer(engine.data, id);
-      const status = jobStatusOf(engine, timerIndex, planning.nowMs);
-      if (status === undefined || !this.#isSelected(timerIndex, status)) {
-        throw new KronError(noLongerSelected.code, noLongerSelected.reason);
-      }
-      // Cancelling a queue's scheduled jobs must not end the timers that feed it.
-      if (!engine.data.isJob(timerIndex) && ids === undefined && action !== "retry" && action !== "dismiss") {
-        throw stateError(engine.data, timerIndex, action, "it's a recurring timer", "Select it by ID");
-      }
-      return plan(planning, timerIndex);
+      if (input.action === "remove" && isEvicted(data, id)) return [[Kind.TIMER_REMOVED, id]];
+
+      const timerIndex = findTimer(data, id);
+      const status = matcher.match(timerIndex, planning.nowMs);
+      if (status !== undefined && this.#isBeforeCutoff(timerIndex, status)) return plan(planning, timerIndex);
+      throw new KronError("KRON_TIMER_STATE", "It has changed since it was selected");
     };
   }
 
   #record(id: string, outcome: Outcome | undefined): void {
     const { input } = this.#options;
-    const timerId = input.tenant === undefined ? id : splitScopedId(id).name;
-    const item = toResponseItem(input, { timerId, changed: true }, outcome);
+    const item = toBulkItem(input, input.tenant === undefined ? id : splitScopedId(id).name, outcome);
     this.#matchedCount += 1;
     if (item.changed) this.#changedCount += 1;
-    if (input.ids !== undefined || this.#items.length < maxUnchanged) this.#items.push(item);
+    if (input.ids !== undefined || this.#items.size < maxItems) this.#items.set(item.id, item);
+  }
+
+  /** IDs usually come from an earlier list, so one that no longer matches or exists doesn't fail the whole change. */
+  #explainMismatch(name: string): BulkItem {
+    const { data } = this.#context.engine;
+    const { input, scope } = this.#options;
+    const id = input.tenant === undefined ? name : (lookupId(input.tenant || null, name) ?? "");
+    const timerIndex = data.timers.indexOf(id);
+    const exists = timerIndex === undefined ? isEvicted(data, id) : scope === "timers" || data.isJob(timerIndex);
+    return toBulkItem(
+      input,
+      name,
+      exists ? rejected("KRON_TIMER_STATE", "It doesn't match the filter") : notFound[scope],
+    );
   }
 }
 
-const noLongerSelected: Rejection = {
-  kind: "rejected",
-  code: "KRON_TIMER_STATE",
-  reason: "The job has changed since it was selected",
+const notFound = {
+  jobs: rejected("KRON_JOB_NOT_FOUND", "No job has this ID"),
+  timers: rejected("KRON_TIMER_NOT_FOUND", "No timer has this ID"),
 };
 
 /** Returns when a job entered its state. Reschedules and pauses aren't timestamped, so they use the time of the previous event. */
-function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: JobStatus): number {
+function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: TimerStatus): number {
   const { timers } = data;
   const run = currentRunOf(data, timerIndex);
   // A finished job that's enqueued again keeps its creation time, but its delay counts from the new request.

@@ -1,44 +1,45 @@
 /**
- * Decides which jobs a queue screen covers. `job.list`, `selection.change` and `queue.details` all use this, so a count, its list, and a
- * bulk change agree on the jobs. States follow the same rules as `counts()`.
+ * The one filter behind every list, count, and bulk change of jobs, so that they all agree.
  *
  * A job is either in memory or, once it has been evicted, only in the history. So that eviction doesn't change the results, text is
  * matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
-import { type FinishedRun, newestRun } from "../../core/model/history.ts";
-import { type Tenant, tenantOf } from "../../core/model/ids.ts";
-import {
-  type FinishedState,
-  finishedStateOf,
-  finishedStates,
-  isFinishedStatus,
-  statusAfter,
-} from "../../core/model/outcome.ts";
-import type { LoggedError } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import { isOneTimeSchedule } from "../../core/model/definition.ts";
+import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
+import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/outcome.ts";
 import { hasTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import type { State } from "../../core/state/state.ts";
 import { stateOfTombstone, type Tombstone } from "../../core/state/tombstones.ts";
 import type { SearchFilter } from "../../core/views/search-syntax.ts";
+import { currentRunOf, isFinishedState, lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
+import { type TimerState, timerStates } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { liveStatusOf, timerStateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { type JobState, jobStates } from "../contract/job-views.ts";
-import type { InputOf } from "../contract/operations.ts";
+import type { JobState } from "../contract/job-views.ts";
+import type { filterFields, InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/reads.ts";
+import { type ScanOptions, scanTimers } from "../handlers/scan-timers.ts";
 import { Matcher, parseSearchFilter } from "../handlers/search.ts";
-import { phaseOf, waitingSinceMs } from "../queues/job-counts.ts";
 
-/** The conditions that select jobs. Without `tenant`, jobs of all tenants match. */
-export type JobQuery = Pick<
-  InputOf<"selection.change">,
-  "queue" | "tenant" | "query" | "timezone" | "prefix" | "task" | "tags" | "error"
->;
+/** The conditions that select jobs. Without `tenant`, all tenants match. */
+export type Conditions = Pick<InputOf<"timer.change">, keyof typeof filterFields | "tenant">;
 
-/** A job's state, and its `atMs` as in `JobRow`. */
-export type JobStatus = readonly [state: JobState, atMs: number];
+/**
+ * What a filter chooses from: tasks' `jobs`, the other `timers`, or everything that's `queued`, which adds the tasks' recurring timers to
+ * their jobs. With `ids`, `jobs` covers anything that runs once, and `timers` covers everything.
+ */
+export type Scope = "jobs" | "timers" | "queued";
+
+/** Applies the tenant rule of the public operations: other tenants' items only match if the request says so. */
+export function withExplicitTenant<Input extends Pick<InputOf<"job.count">, "tenant" | "allTenants">>(
+  input: Input,
+): Input {
+  return { ...input, tenant: input.tenant ?? (input.allTenants === true ? undefined : "") };
+}
 
 /** An evicted job, with its last history row. */
 export interface EvictedJob {
@@ -47,153 +48,233 @@ export interface EvictedJob {
   readonly state: FinishedState;
 }
 
-/** Reading the clock costs about as much as checking a job. */
-const timersPerCheck = 64;
+/** History sequence numbers, as in `HistoryFilter`. */
+type RowRange = Pick<HistoryFilter, "above" | "below">;
 
-/** Matches jobs against a query. */
-export class JobFilter {
-  /** Whether it has any conditions besides the queue and tenant. */
+/** Matches jobs or timers against a filter. */
+export class JobMatcher {
+  /** The states that can match. */
+  readonly states: readonly TimerState[];
+  /** The tenant-scoped IDs that can match, or undefined if any can. */
+  readonly ids: readonly string[] | undefined;
+  /** Whether it has any conditions besides the IDs, `state`, queue, and tenant. */
   readonly hasTerms: boolean;
   readonly #context: QueryContext;
+  readonly #scope: Scope;
   readonly #queue: string | undefined;
-  readonly #matcher: Matcher;
-  readonly #states: readonly JobState[];
-  /** The only job that can match, or "" if none can. */
-  readonly #timerId: string | undefined;
+  readonly #terms: Matcher;
 
-  /** Rejects with `KRON_OPTION_INVALID`. */
-  static async create(context: QueryContext, input: JobQuery): Promise<JobFilter> {
-    const { engine, history } = context;
-    const { queue, tenant, query, timezone, prefix, task, tags, error } = input;
-    const filter = parseSearchFilter({ query, timezone, prefix, task, tags, error }, engine.clock.nowMs());
+  /** `defaultStates` applies unless the filter names a state or an ID, however it's spelled. Rejects with `KRON_OPTION_INVALID`. */
+  static async create(
+    context: QueryContext,
+    scope: Scope,
+    input: Conditions,
+    defaultStates = timerStates,
+  ): Promise<JobMatcher> {
+    const { queue, tenant, state, query, timezone, prefix, task, group, tags, error, text, since, until } = input;
+    for (const [name, list] of Object.entries({ state, tags, text })) {
+      if (list?.length === 0) throw optionError(name, `Expected ${name} to have at least one item, got an empty array`);
+    }
+
+    const filter = parseSearchFilter(
+      { query, timezone, prefix, task, group, tags, error, text, since, until },
+      context.engine.clock.nowMs(),
+    );
     if (filter.late !== undefined) {
       throw optionError("query", "Jobs can't be filtered by `late`", "Use Search to find runs that started late");
     }
-    const matcher = new Matcher(filter, tenant === "" ? null : tenant);
-    const { run, timerId } = matcher;
-    if (run === undefined) return new JobFilter(context, queue, matcher, timerId);
-    const live = engine.data.runs.get(run);
-    const owner = live ? engine.data.timers.idOf(live.timerIndex) : (await newestRun(history, { run }))?.timerId;
-    return new JobFilter(context, queue, matcher, owner !== undefined && owner === (timerId ?? owner) ? owner : "");
+
+    const terms = new Matcher(filter, tenant === "" ? null : tenant);
+    const ids = await resolveIds(context, terms, input.ids);
+    const named = intersect(
+      state?.map((each) => (each === "failed" ? "dead" : each)),
+      statesIn(filter),
+    );
+    return new JobMatcher(context, scope, terms, { queue, ids, states: named ?? (ids ? timerStates : defaultStates) });
   }
 
-  private constructor(context: QueryContext, queue: string | undefined, matcher: Matcher, timerId: string | undefined) {
-    this.hasTerms = Object.keys(matcher.filter).length > 0;
+  private constructor(
+    context: QueryContext,
+    scope: Scope,
+    terms: Matcher,
+    { queue, ids, states }: Pick<JobMatcher, "ids" | "states"> & Pick<Conditions, "queue">,
+  ) {
+    this.states = states;
+    this.ids = ids;
+    this.hasTerms = Object.keys(terms.filter).length > 0;
     this.#context = context;
+    this.#scope = scope;
     this.#queue = queue;
-    this.#matcher = matcher;
-    this.#states = statesIn(matcher.filter);
-    this.#timerId = timerId;
+    this.#terms = terms;
   }
 
-  /** Returns a job's status if it's in memory and matches. */
-  match(timerIndex: number, nowMs: number): JobStatus | undefined {
+  /** Returns the status of a job that's in memory, if it meets every condition besides `ids`. */
+  match(timerIndex: number, nowMs: number): TimerStatus | undefined {
     const { engine } = this.#context;
-    const { timers } = engine.data;
-    if (!timers.has(timerIndex)) return undefined;
-    const { target } = engine.data.definitionOf(timerIndex);
-    if (target.kind !== "task" || !this.#covers(target.task, timers.tenantOf(timerIndex))) return undefined;
-    const status = jobStatusOf(engine, timerIndex, nowMs);
-    return status !== undefined && (!this.hasTerms || this.#matchesTerms(timerIndex, target.task, status))
-      ? status
-      : undefined;
+    const { schedule, target } = engine.data.definitionOf(timerIndex);
+    const task = target.kind === "task" ? target.task : undefined;
+    const isJob = isOneTimeSchedule(schedule);
+    if (!this.#covers(task, isJob, engine.data.timers.tenantOf(timerIndex))) return undefined;
+
+    const status = liveStatusOf(engine, timerIndex, nowMs);
+    const state = this.#scope === "timers" ? timerStateOf(engine, timerIndex) : status[0];
+    if (!this.states.includes(state)) return undefined;
+    // A recurring timer is only in its queue while it has something to run.
+    if (this.#scope === "queued" && !isJob && (isFinishedState(state) || status[1] === 0)) return undefined;
+    return !this.hasTerms || this.#matchesTerms(timerIndex, task, status[1]) ? status : undefined;
   }
 
-  /**
-   * Calls `visit` for each matching job in memory, in time slices. If it returns a promise, the scan waits for that. Rejects with
-   * `signal.reason`.
-   */
+  /** Visits each match in memory, like `scanTimers`. */
   async scan(
-    visit: (timerIndex: number, status: JobStatus) => Promise<void> | void,
-    signal?: AbortSignal,
+    visit: (timerIndex: number, status: TimerStatus) => Promise<void> | void,
+    options: ScanOptions = {},
   ): Promise<void> {
     const { data, clock } = this.#context.engine;
-    const timeSlice = new TimeSlice(systemClock());
-    // Checking text may decode a large payload.
-    const checkEvery = this.hasTerms ? 1 : timersPerCheck;
-    let nowMs = clock.nowMs();
-    for (let timerIndex = 0; timerIndex < data.timers.indexCount; timerIndex++) {
+    const nowMs = clock.nowMs();
+    const check = (timerIndex: number) => {
       const status = this.match(timerIndex, nowMs);
-      const pending = status && visit(timerIndex, status);
-      if (pending) await pending;
-      else if (timerIndex % checkEvery === 0 && timeSlice.isOver) await timeSlice.next();
-      else continue;
-      signal?.throwIfAborted();
-      nowMs = clock.nowMs();
+      return status && visit(timerIndex, status);
+    };
+
+    // Checking text may decode a large payload.
+    if (this.ids === undefined)
+      await scanTimers(data, check, { ...options, isCheap: this.#terms.filter.text === undefined });
+
+    const timeSlice = new TimeSlice(systemClock());
+    for (const id of this.ids ?? []) {
+      const timerIndex = data.timers.indexOf(id);
+      if (timerIndex !== undefined) await check(timerIndex);
+      if (timeSlice.isOver) await timeSlice.next();
     }
   }
 
-  /**
-   * Yields the matching evicted jobs in any of `states`, newest first, in batches that may be empty. `range` and the yielded `below` are
-   * history sequence numbers, as in `HistoryFilter` and `HistoryBatch`.
-   */
+  /** Visits each match once: first those in memory, and then the evicted ones that had finished when it was called. */
+  async scanAll(
+    visit: (timerIndex: number, status: TimerStatus) => Promise<void> | void,
+    visitEvicted: (job: EvictedJob) => Promise<void> | void,
+    signal?: AbortSignal,
+  ): Promise<void> {
+    const { timers, historyCount } = this.#context.engine.data;
+    // A finished job may be evicted after we've seen it, and then turn up in the history too.
+    const seenRows = new Set<number>();
+    const visitOnce: typeof visit = (timerIndex, status) => {
+      if (isFinishedState(status[0])) seenRows.add(timers.lastRow.get(timerIndex));
+      return visit(timerIndex, status);
+    };
+    await this.scan(visitOnce, { signal });
+
+    for await (const { jobs } of this.readEvicted(this.states, { below: historyCount + 1 })) {
+      for (const job of jobs) if (!seenRows.has(job.row.seq)) await visitEvicted(job);
+      signal?.throwIfAborted();
+    }
+  }
+
+  /** Yields the matching evicted jobs in any of `states`, newest first, in batches that may be empty. `below` is as in `HistoryBatch`. */
   async *readEvicted(
-    states: readonly JobState[],
-    range: { readonly above?: number | undefined; readonly below?: number | undefined } = {},
+    states: readonly TimerState[],
+    range: RowRange = {},
   ): AsyncGenerator<{ readonly jobs: readonly EvictedJob[]; readonly below: number }, void> {
     const { engine, history } = this.#context;
     const wanted = finishedStates.filter(
-      (state) => states.includes(state) && this.#states.includes(state) && engine.data.tombstones.counts[state] > 0,
+      (state) => states.includes(state) && this.states.includes(state) && engine.data.tombstones.counts[state] > 0,
     );
-    if (wanted.length === 0 || this.#timerId === "") return;
-    const outcomes = wanted.flatMap((state) => lastOutcomes[state]);
-    const filter = { ...this.#matcher.historyFilter(), ...range, run: undefined, timerId: this.#timerId, outcomes };
-    for await (const { rows, below } of history.read(filter)) {
-      yield { jobs: rows.flatMap((row) => this.#matchEvicted(row, wanted) ?? []), below };
+    if (wanted.length === 0) return;
+
+    const filter = {
+      ...this.#terms.historyFilter(),
+      run: undefined,
+      outcomes: wanted.flatMap((state) => lastOutcomes[state]),
+    };
+    for (const part of this.#narrow(range)) {
+      for await (const { rows, below } of history.read({ ...filter, ...part })) {
+        const jobs = rows.flatMap((row) => this.#matchEvicted(row, wanted) ?? []);
+        yield { jobs, below: Math.max(below, (part.above ?? 0) + 1) };
+      }
     }
   }
 
-  /** Returns an evicted job if it matches, and is in one of `states`. */
-  async findEvicted(id: string, states: readonly JobState[]): Promise<EvictedJob | undefined> {
-    const lastRow = this.#context.engine.data.tombstones.get(id)?.lastRow ?? 0;
-    for await (const { jobs } of this.readEvicted(states, { above: lastRow - 1, below: lastRow + 1 })) {
-      if (jobs[0]?.row.timerId === id) return jobs[0];
-    }
-    return undefined;
+  /** With `ids`, only those jobs' last rows need to be read. */
+  #narrow(range: RowRange): RowRange[] {
+    if (this.ids === undefined) return [range];
+    const { above = 0, below = Number.POSITIVE_INFINITY } = range;
+    return this.ids
+      .map((id) => this.#context.engine.data.tombstones.get(id)?.lastRow ?? 0)
+      .filter((seq) => seq > above && seq < below)
+      .sort((a, b) => b - a)
+      .map((seq) => ({ above: seq - 1, below: seq + 1 }));
   }
 
   #matchEvicted(row: FinishedRun, states: readonly FinishedState[]): EvictedJob | undefined {
     const { timers, tombstones } = this.#context.engine.data;
     const { timerId, task } = row;
-    if (!row.isOneShot || task === undefined || !this.#covers(task, tenantOf(timerId))) return undefined;
+    if (!row.isOneShot || !this.#covers(task, true, tenantOf(timerId))) return undefined;
+
     const tombstone = tombstones.get(timerId);
     if (tombstone?.lastRow !== row.seq || timers.indexOf(timerId) !== undefined) return undefined;
-    const state = stateOfTombstone(tombstone);
-    if (!states.includes(state)) return undefined;
-    const isMatch =
-      !this.hasTerms ||
-      this.#matcher.matchesText(
-        {
-          ...{ timerId, task, group: row.group, tags: row.tags },
-          detail: { failures: row.detail?.failures?.slice(-1) ?? [] },
-        },
-        () => row.payload,
-      );
-    return isMatch ? { row, tombstone, state } : undefined;
+    const job = { row, tombstone, state: stateOfTombstone(tombstone) };
+    if (!states.includes(job.state)) return undefined;
+    if (!this.hasTerms) return job;
+
+    const detail = { failures: row.detail?.failures?.slice(-1) ?? [] };
+    const searchable = { timerId, task, group: row.group, tags: row.tags, detail };
+    return this.#terms.matchesText(searchable, () => row.payload) ? job : undefined;
   }
 
-  #covers(task: string, tenant: Tenant): boolean {
-    if (this.#matcher.tenant !== undefined && tenant !== this.#matcher.tenant) return false;
-    return this.#queue === undefined || this.#context.engine.queues.of(task, tenant).name === this.#queue;
-  }
-
-  #matchesTerms(timerIndex: number, task: string, [state, atMs]: JobStatus): boolean {
-    const { data } = this.#context.engine;
-    const { filter } = this.#matcher;
-    const group = data.timers.groups.get(timerIndex);
-    if (!this.#states.includes(state) || task !== (filter.task ?? task) || group !== (filter.group ?? group))
+  #covers(task: string | undefined, isJob: boolean, tenant: Tenant): boolean {
+    if (this.#terms.tenant !== undefined && tenant !== this.#terms.tenant) return false;
+    if (this.#queue !== undefined && (task && this.#context.engine.queues.of(task, tenant).name) !== this.#queue)
       return false;
+
+    if (this.#scope === "queued") return task !== undefined;
+    if (this.ids !== undefined) return isJob || this.#scope === "timers";
+    return this.#scope === (isJob && task !== undefined ? "jobs" : "timers");
+  }
+
+  #matchesTerms(timerIndex: number, task: string | undefined, atMs: number): boolean {
+    const { data } = this.#context.engine;
+    const { filter } = this.#terms;
+    const group = data.timers.groups.get(timerIndex);
+    if (task !== (filter.task ?? task) || group !== (filter.group ?? group)) return false;
     if (atMs < (filter.since ?? atMs) || atMs >= (filter.until ?? Number.POSITIVE_INFINITY)) return false;
     if (filter.tags !== undefined && !hasTags(data.tagsOf(timerIndex), filter.tags)) return false;
+
     // The rest needs the ID and maybe the payload, which are slow to decode.
-    if ((this.#timerId ?? filter.prefix ?? filter.text ?? filter.error) === undefined) return true;
+    if ((filter.prefix ?? filter.text ?? filter.error) === undefined) return true;
     const timerId = data.timers.idOf(timerIndex) as string;
-    if (timerId !== (this.#timerId ?? timerId)) return false;
     const error = lastErrorOf(data, timerIndex);
-    const detail = error && { failures: [{ error }] };
-    const searchable = { timerId, task, group, tags: data.tagsOf(timerIndex), detail };
-    return this.#matcher.matchesText(searchable, () => data.timers.payloads.get(timerIndex));
+    const searchable = {
+      timerId,
+      task,
+      group,
+      tags: data.tagsOf(timerIndex),
+      detail: error && { failures: [{ error }] },
+    };
+    return this.#terms.matchesText(searchable, () => data.timers.payloads.get(timerIndex));
   }
+}
+
+/** Combines a filter's `ids` with its query's `id:` and `run:` terms. */
+async function resolveIds(
+  { engine: { data }, history }: QueryContext,
+  { tenant, timerId, run }: Matcher,
+  names: readonly string[] | undefined,
+): Promise<readonly string[] | undefined> {
+  const listed =
+    names && [...new Set(names)].flatMap((name) => (tenant === undefined ? name : (lookupId(tenant, name) ?? [])));
+  const ids = intersect(listed, timerId === undefined ? undefined : [timerId]);
+  if (run === undefined) return ids;
+
+  const live = data.runs.get(run);
+  const owner = live ? data.timers.idOf(live.timerIndex) : (await newestRun(history, { run }))?.timerId;
+  return intersect(ids, owner === undefined ? [] : [owner]);
+}
+
+/** Undefined stands for every value. */
+function intersect<Value>(
+  a: readonly Value[] | undefined,
+  b: readonly Value[] | undefined,
+): readonly Value[] | undefined {
+  return a && b ? a.filter((value) => b.includes(value)) : (a ?? b);
 }
 
 /** The outcomes that the last run of a job in each state can have. */
@@ -206,54 +287,19 @@ const lastOutcomes = {
 } as const;
 
 /** Returns the states that terms such as `dead` or `waiting` allow. */
-function statesIn({ state = [], outcome = [] }: SearchFilter): readonly JobState[] {
-  if (state.length + outcome.length === 0) return jobStates;
+function statesIn({ state = [], outcome = [] }: SearchFilter): readonly TimerState[] | undefined {
+  if (state.length + outcome.length === 0) return undefined;
   return [
     ...state.flatMap((each): readonly JobState[] => (each === "finished" ? finishedStates : [each])),
     ...outcome.map((each) => finishedStateOf(statusAfter(each))),
   ];
 }
 
-/** Whether jobs in this state have finished. */
-export function isFinishedState(state: JobState): state is FinishedState {
-  return (finishedStates as readonly JobState[]).includes(state);
-}
-
-/** Returns a timer's status as a job, or undefined for a recurring timer that has ended. */
-export function jobStatusOf({ data, dispatcher }: Engine, timerIndex: number, nowMs: number): JobStatus | undefined {
-  const { timers } = data;
-  const status = timers.status.get(timerIndex);
-  if (isFinishedStatus(status) && timers.liveRuns.get(timerIndex) === 0) {
-    if (!data.isJob(timerIndex)) return undefined;
-    // Only the history knows when a job that never ran was cancelled or missed.
-    const atMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
-    return [finishedStateOf(status), atMs];
-  }
-  const [phase, dueMs] = phaseOf(data, timerIndex, nowMs);
-  if (phase === "none") return undefined;
-  if (phase === "paused") return [phase, timers.nextAtMs.get(timerIndex) || timers.createdAtMs.get(timerIndex)];
-  if (phase !== "running") return [phase, dueMs];
-  const run = currentRunOf(data, timerIndex) as Run;
-  // A prefetched job is running in the log, but is still waiting for a slot.
-  return dispatcher.prefetch.has(run) ? ["waiting", waitingSinceMs(run)] : ["running", run.startedAtMs];
-}
-
-/** Returns a timer's running run, or else its oldest unfinished one. */
-export function currentRunOf({ runs }: State, timerIndex: number): Run | undefined {
-  const live = runs.ofTimer(timerIndex);
-  return live.find(({ state }) => state === "running") ?? live[0];
-}
-
-/** Returns the error from a timer's latest failed attempt. */
-export function lastErrorOf(state: State, timerIndex: number): LoggedError | undefined {
-  return currentRunOf(state, timerIndex)?.failures?.latest().error ?? state.timers.lastErrors.get(timerIndex);
-}
-
 /** A job's place in its list. Lower sorts first. */
 export type Position = readonly [first: number, second: number, rank: number, timerIndex: number];
 
 /** Returns the position of a job that's in memory. Waiting jobs are in the order in which their group starts them. */
-export function positionOf({ data, scheduler }: Engine, timerIndex: number, [state, atMs]: JobStatus): Position {
+export function positionOf({ data, scheduler }: Engine, timerIndex: number, [state, atMs]: TimerStatus): Position {
   if (isFinishedState(state)) return finishedPosition(data.timers.lastRow.get(timerIndex));
   const rank = data.timers.rank.get(timerIndex);
   if (state !== "waiting") return [0, atMs, rank, timerIndex];

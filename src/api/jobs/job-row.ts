@@ -1,32 +1,96 @@
-/** Builds the rows that `job.list` and `job.get` return. */
+/** Reads one job, from memory or the history, into the shapes that operations return. */
 
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
+import { wellFormed } from "../../core/model/logged-error.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { isNonRetriable } from "../../core/model/retry.ts";
 import { attemptLimitOf } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
-import type { ErrorInfo } from "../../core/views/views.ts";
+import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
+import { stringifyJson } from "../../core/values/json.ts";
+import { currentRunOf, isFinishedState, lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
+import type { ErrorInfo, RunView } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { errorInfo } from "../../engine/events/events.ts";
-import { viewRun } from "../../engine/views.ts";
+import { viewRow, viewRun } from "../../engine/views.ts";
+import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { processName } from "../../system/process/process-name.ts";
-import type { JobRow, JobState } from "../contract/job-views.ts";
+import type { JobRow, JobState, JobView } from "../contract/job-views.ts";
 import type { QueryContext } from "../handlers/reads.ts";
-import { currentRunOf, isFinishedState, type JobStatus, lastErrorOf } from "./job-filter.ts";
 
-/** Returns the row for a job in memory. Reads the state synchronously, then looks up a finished job's last run in the history. */
-export async function viewJob(
+/** A job as it was at one moment: its row in a table, and what else `toJobView` needs. */
+export interface JobSnapshot {
+  readonly row: JobRow;
+  readonly payload: EncodedValue | undefined;
+  readonly tags: readonly string[];
+  readonly isPaused?: boolean;
+  readonly isCancelling?: boolean;
+  /** Its unfinished run or, once it has finished, its last one. */
+  readonly run?: RunView | undefined;
+  readonly last?: FinishedRun;
+}
+
+const maxPreviewChars = 120;
+/** Larger payloads get no preview, because they may have to be read from disk. */
+const maxPreviewBytes = 4 * 1024;
+
+/** Returns a job's public view. */
+export function toJobView({
+  row,
+  payload,
+  tags,
+  isPaused = false,
+  isCancelling = false,
+  run,
+  last,
+}: JobSnapshot): JobView {
+  const {
+    id,
+    tenant,
+    task,
+    queue,
+    state,
+    atMs,
+    attempt: attempts,
+    maxAttempts,
+    delayedBy,
+    priority,
+    group,
+    createdAtMs,
+  } = row;
+  const entry = last && viewRow(last.timerId, last);
+  const { runId, failures = [], progress, startedAtMs, scheduledAtMs } = run ?? entry ?? {};
+  const isPending = state !== "running" && !isFinishedState(state);
+
+  return omitUndefined({
+    ...{ id, tenant, task, queue, state, payload: decodeValue(payload) },
+    result: entry?.result,
+    resultOmittedReason: entry?.resultOmittedReason,
+    error: state === "completed" ? undefined : failures.at(-1)?.error,
+    ...{ attempts, maxAttempts, failures, progress, delayedBy, priority, group, tags: [...tags] },
+    ...{ isPaused, isCancelling, runId, createdAtMs },
+    dueAtMs: isPending ? (run?.retryAtMs ?? atMs) : scheduledAtMs,
+    startedAtMs: attempts === 0 ? undefined : startedAtMs,
+    finishedAtMs: isFinishedState(state) ? atMs : undefined,
+  }) as unknown as JobView;
+}
+
+/** Reads a job from the state synchronously, then looks up its last run if it has finished. Skips a payload over `maxPayloadBytes`. */
+export async function readJob(
   { engine, history }: QueryContext,
   timerIndex: number,
-  [state, atMs]: JobStatus,
-): Promise<JobRow> {
+  [state, atMs]: TimerStatus,
+  maxPayloadBytes = maxPreviewBytes,
+): Promise<JobSnapshot> {
   const { data, scheduler } = engine;
   const { timers } = data;
   const timerId = timers.idOf(timerIndex) as string;
   const { retry } = engine.taskDefaults.of(timerIndex).definition;
   const run = currentRunOf(data, timerIndex);
   const view = run && viewRun(engine, run);
+  const payload = timers.payloads.bytesOf(timerIndex) > maxPayloadBytes ? undefined : timers.payloads.get(timerIndex);
+
   const job: JobRow = {
     ...identityOf(engine, timerId, scheduler.tasks.taskOf(timerIndex)),
     state,
@@ -38,21 +102,27 @@ export async function viewJob(
     // A prefetched job's attempt is in the log, but hasn't started.
     attempt: (run?.attempt ?? 0) - Number(state === "waiting" && run?.state === "running"),
     maxAttempts: run === undefined ? retry.maxAttempts : attemptLimitOf(run, retry),
+    payloadPreview: previewOf(payload),
     isSnoozed: run?.isSnoozed ?? false,
     error: summarizeError(state, lastErrorOf(data, timerIndex)),
     delayedBy: state === "waiting" ? scheduler.delayedBy(timerIndex) : undefined,
     process: view?.workerId ?? view?.process?.name,
     progress: state === "running" ? view?.progress : undefined,
   };
-  if (!isFinishedState(state)) return job;
+  const isCancelling =
+    run?.cancellation !== undefined && timers.liveRuns.get(timerIndex) === 1 && timers.nextAtMs.get(timerIndex) === 0;
+  const snapshot = { row: job, payload, tags: data.tagsOf(timerIndex) };
+  if (!isFinishedState(state)) return { ...snapshot, run: view, isPaused: data.isJobPaused(timerIndex), isCancelling };
+
   const seq = timers.lastRow.get(timerIndex);
-  const row = await newestRun(history, { timerId, above: seq - 1, below: seq + 1 });
-  return row === undefined ? job : { ...job, ...lastRunOf(row) };
+  const last = await newestRun(history, { timerId, above: seq - 1, below: seq + 1 });
+  return last === undefined ? snapshot : { ...snapshot, row: { ...job, ...lastRunOf(last) }, last };
 }
 
-/** Returns the row for an evicted job, given its last history row. */
-export function viewEvictedJob(engine: Engine, row: FinishedRun, state: JobState): JobRow {
-  return {
+/** Reads an evicted job from its last history row. */
+export function readEvictedJob(engine: Engine, row: FinishedRun, state: JobState): JobSnapshot {
+  const { payload, tags } = row;
+  const job = {
     ...identityOf(engine, row.timerId, row.task),
     state,
     isRecurring: false,
@@ -60,10 +130,18 @@ export function viewEvictedJob(engine: Engine, row: FinishedRun, state: JobState
     priority: row.definition?.priority ?? 0,
     createdAtMs: row.createdAtMs,
     maxAttempts: row.definition?.retry.maxAttempts ?? row.attempts,
+    payloadPreview: previewOf(payload),
     isSnoozed: false,
     error: summarizeError(state, row.detail?.failures?.at(-1)?.error),
     ...lastRunOf(row),
   };
+  return { row: job, payload, tags, last: row };
+}
+
+function previewOf(payload: EncodedValue | undefined): string | undefined {
+  if (payload === undefined || payload.length > maxPreviewBytes) return undefined;
+  const json = stringifyJson(decodeValue(payload), "plain");
+  return json.length <= maxPreviewChars ? json : `${wellFormed(json.slice(0, maxPreviewChars - 1))}…`;
 }
 
 function identityOf({ queues }: Engine, timerId: string, task: string | undefined) {

@@ -1,167 +1,240 @@
 /**
- * Implements `job.list`. One time-sliced pass over the state finds the page and counts every state. The history adds the evicted jobs, but
- * it may hold millions, so those are only read and counted until the deadline.
+ * Gets, lists, and counts jobs. One time-sliced pass over the state finds a page. The history adds the evicted jobs, but it may hold
+ * millions, so a page only reads it until a deadline.
  */
 
 import { finishedStates } from "../../core/model/outcome.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { type JobPage, type JobRow, type JobState, jobStates } from "../contract/job-views.ts";
-import type { InputOf } from "../contract/operations.ts";
-import type { Deadline } from "../dashboard/aggregates.ts";
+import { stateOfTombstone } from "../../core/state/tombstones.ts";
+import { isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
+import type { TimerState } from "../../core/views/views.ts";
+import { lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
+import { liveStatusOf } from "../../engine/views.ts";
+import {
+  type JobList,
+  type JobPage,
+  type JobRow,
+  type JobState,
+  type JobView,
+  jobStates,
+} from "../contract/job-views.ts";
+import { defaultJobsPerPage, type InputOf, type OutputOf } from "../contract/operations.ts";
+import { roughBytes } from "../contract/rough-bytes.ts";
+import { Deadline } from "../dashboard/aggregates.ts";
+import { PageCollector } from "../handlers/page-collector.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
 import {
   comparePositions,
   type EvictedJob,
   finishedPosition,
-  isFinishedState,
-  JobFilter,
+  JobMatcher,
   type Position,
   positionOf,
+  withExplicitTenant,
 } from "./job-filter.ts";
-import { viewEvictedJob, viewJob } from "./job-row.ts";
+import { type JobSnapshot, readEvictedJob, readJob, toJobView } from "./job-row.ts";
 
 /** Counting evicted completed, cancelled, or missed jobs stops at this total, which is then reported as a lower bound. */
 const maxCountedJobs = 1_000;
 /** The history batches to read even after the deadline, which a long scan of the state may have used up. */
 const minBatchCount = 16;
+/** A `job.list` response ends early once it has taken this long, or reached this size. */
+const listBudgetMs = 2_000;
+const maxPageBytes = 1024 * 1024;
 
-/** A job on the page: either its reference in the state, or its last history row. */
+/** A job on the page: either its ID, or its last history row. */
 interface Candidate {
   readonly position: Position;
-  readonly job: number | EvictedJob;
+  readonly job: string | EvictedJob;
 }
 
-/** Rejects with `KRON_QUEUE_NOT_FOUND`, `KRON_OPTION_INVALID`, a history read error, or `signal.reason`. */
+/** Implements `job.get`. */
+export async function getJob(context: QueryContext, { id }: InputOf<"job.get">): Promise<JobView | null> {
+  const job = await findJob(context, id, Number.POSITIVE_INFINITY);
+  return job === undefined || job.row.isRecurring ? null : toJobView(job);
+}
+
+/** Implements `job.count`. */
+export async function countJobs(
+  context: QueryContext,
+  input: InputOf<"job.count">,
+  signal: AbortSignal,
+): Promise<OutputOf<"job.count">> {
+  const matcher = await matchJobs(context, input);
+  let count = 0;
+  const add = (): void => {
+    count += 1;
+  };
+  await matcher.scanAll(add, add, signal);
+  return { count };
+}
+
+/** Implements `job.list`. */
 export async function listJobs(
   context: QueryContext,
   input: InputOf<"job.list">,
+  signal: AbortSignal,
+): Promise<JobList> {
+  const matcher = await matchJobs(context, input);
+  const page = await findPage(context, {
+    ...input,
+    matcher,
+    states: matcher.states,
+    deadline: new Deadline(listBudgetMs),
+    signal,
+  });
+
+  const items: JobView[] = [];
+  let bytes = 0;
+  for await (const [job, position] of readPage(context, page, Number.POSITIVE_INFINITY)) {
+    items.push(toJobView(job));
+    bytes += roughBytes(items.at(-1));
+    if (bytes >= maxPageBytes) return { items, cursor: position.join("_") };
+  }
+  return page.end === undefined ? { items } : { items, cursor: page.end.join("_") };
+}
+
+/** Implements `job.table`, which counts every state in the same pass. */
+export async function getJobTable(
+  context: QueryContext,
+  input: InputOf<"job.table">,
   deadline: Deadline,
   signal: AbortSignal,
 ): Promise<JobPage> {
-  const { engine } = context;
-  const { timers } = engine.data;
-  const { queue, tenant, state, limit = 50 } = input;
-  const page = new Page(limit, parseCursor(input.cursor));
-  const filter = await JobFilter.create(context, input);
+  const { data, clock } = context.engine;
+  const { queue, tenant, state } = input;
+  const matcher = await JobMatcher.create(context, "queued", { ...input, state: undefined });
   const counts = queue === undefined ? undefined : await getQueue(context, { queue, tenant });
-  const asOfMs = engine.clock.nowMs();
+  const asOfMs = clock.nowMs();
+
   const totals = Object.fromEntries(jobStates.map((each) => [each, 0])) as Record<JobState, number>;
-  await filter.scan((timerIndex, status) => {
-    const [jobState] = status;
+  const onMatch = (timerIndex: number, each: JobState): void => {
     // As in `counts()`, each of a recurring timer's concurrent attempts counts.
-    totals[jobState] += jobState === "running" ? timers.runningRuns.get(timerIndex) : 1;
-    if (jobState === state) page.add(positionOf(engine, timerIndex, status), timers.reference(timerIndex));
-  }, signal);
-  if (isFinishedState(state)) await addEvicted(page, filter, state, deadline, signal);
-  const rows = await viewRows(context, filter, state, page.candidates());
+    totals[each] += each === "running" ? data.timers.runningRuns.get(timerIndex) : 1;
+  };
+  const page = await findPage(context, { ...input, matcher, states: [state], deadline, signal, onMatch });
+  const rows: JobRow[] = [];
+  for await (const [{ row }] of readPage(context, page)) rows.push(row);
+
   const partialStates: JobState[] = [];
   for (const each of ["dead", ...finishedStates.filter((other) => other !== "dead")] as const) {
-    if (each === "dead" && counts !== undefined && !filter.hasTerms) totals.dead = counts.dead;
-    else if (!(await countEvicted(filter, each, totals, deadline))) partialStates.push(each);
+    if (each === "dead" && counts !== undefined && !matcher.hasTerms) totals.dead = counts.dead;
+    else if (!(await countEvicted(matcher, each, totals, deadline))) partialStates.push(each);
   }
   // The deadline may have passed before the page's own jobs were counted.
   totals[state] = Math.max(totals[state], rows.length);
-  return { asOfMs, rows, next: page.next()?.join("_"), totals, partialStates };
+  return { asOfMs, rows, next: page.end?.join("_"), totals, partialStates };
+}
+
+async function matchJobs(context: QueryContext, input: InputOf<"job.count">): Promise<JobMatcher> {
+  const conditions = withExplicitTenant(input);
+  if (input.queue !== undefined) await getQueue(context, { ...conditions, queue: input.queue });
+  return JobMatcher.create(context, "jobs", conditions);
+}
+
+async function findJob(context: QueryContext, id: string, maxPayloadBytes?: number): Promise<JobSnapshot | undefined> {
+  const { engine, history } = context;
+  const timerIndex = engine.data.timers.indexOf(id);
+  if (timerIndex !== undefined)
+    return readJob(context, timerIndex, liveStatusOf(engine, timerIndex, engine.clock.nowMs()), maxPayloadBytes);
+
+  const tombstone = engine.data.tombstones.get(id);
+  const last = await lastRowOf(engine.data, history, id);
+  return tombstone && last && readEvictedJob(engine, last, stateOfTombstone(tombstone));
+}
+
+interface PageRequest extends Pick<InputOf<"job.list">, "limit" | "cursor"> {
+  readonly matcher: JobMatcher;
+  readonly states: readonly TimerState[];
+  readonly deadline: Deadline;
+  readonly signal: AbortSignal;
+  /** Called for every match in memory, whatever its state. */
+  readonly onMatch?: (timerIndex: number, state: JobState) => void;
+}
+
+interface Page {
+  readonly states: readonly TimerState[];
+  readonly candidates: readonly Candidate[];
+  /** Where the next page starts, if there may be one. */
+  readonly end: Position | undefined;
+}
+
+async function findPage({ engine }: QueryContext, request: PageRequest): Promise<Page> {
+  const { matcher, states, deadline, signal, onMatch, limit = defaultJobsPerPage } = request;
+  const { timers } = engine.data;
+  const after = parseCursor(request.cursor);
+  const collector = new PageCollector<Candidate>(limit, (a, b) => comparePositions(a.position, b.position));
+  const pageSoFar = (): Page => ({ states, candidates: collector.page(), end: collector.cutoff?.position });
+
+  const isMixed = states.length > 1;
+  const visit = (timerIndex: number, status: TimerStatus): void => {
+    onMatch?.(timerIndex, status[0]);
+    if (!states.includes(status[0])) return;
+
+    // In a mixed list, a job keeps its place for as long as it's unfinished.
+    const position: Position =
+      isMixed && !isFinishedState(status[0])
+        ? [Number.MIN_SAFE_INTEGER, 0, -timers.rank.get(timerIndex), timerIndex]
+        : positionOf(engine, timerIndex, status);
+    if (after !== undefined && comparePositions(position, after) <= 0) return;
+    // Decoding the ID is the slow part.
+    if (comparePositions(position, collector.cutoff?.position ?? position) <= 0)
+      collector.add({ position, job: timers.idOf(timerIndex) as string });
+  };
+  await matcher.scan(visit, { signal, isDescending: isMixed || states.some(isFinishedState) });
+
+  const seqOf = (position: Position | undefined): number | undefined => position && -position[0];
+  const from = seqOf(after);
+  let batchCount = 0;
+  for await (const { jobs, below } of matcher.readEvicted(states, { below: from, above: seqOf(pageSoFar().end) })) {
+    for (const job of jobs) collector.add({ position: finishedPosition(job.row.seq), job });
+    signal.throwIfAborted();
+    if (below <= (seqOf(pageSoFar().end) ?? 1)) break;
+
+    if (++batchCount >= minBatchCount && below < (from ?? below + 1) && deadline.isExpired) {
+      const end = finishedPosition(below);
+      return {
+        states,
+        candidates: collector.page().filter(({ position }) => comparePositions(position, end) <= 0),
+        end,
+      };
+    }
+  }
+  return pageSoFar();
 }
 
 function parseCursor(cursor: string | undefined): Position | undefined {
   if (cursor === undefined) return undefined;
   if (/^-?\d{1,16}(?:_-?\d{1,16}){3}$/.test(cursor)) return cursor.split("_").map(Number) as unknown as Position;
-  throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier page");
+  throw optionError("cursor", "Invalid cursor: pass the one from an earlier page");
 }
 
-/** Collects the first jobs after a cursor, holding at most two pages' worth. */
-class Page {
-  readonly after: Position | undefined;
-  readonly #limit: number;
-  #candidates: Candidate[] = [];
-  /** Where the page ends, once it's known that there's more. */
-  #end: Position | undefined;
-
-  constructor(limit: number, after: Position | undefined) {
-    this.#limit = limit;
-    this.after = after;
-  }
-
-  add(position: Position, job: Candidate["job"]): void {
-    if (this.after !== undefined && comparePositions(position, this.after) <= 0) return;
-    if (this.#end !== undefined && comparePositions(position, this.#end) > 0) return;
-    if (this.#candidates.push({ position, job }) > 2 * this.#limit) this.candidates();
-  }
-
-  /** Ends the page early, because there may be jobs after `position` that haven't been added. */
-  endAt(position: Position): void {
-    this.#candidates = this.#candidates.filter((candidate) => comparePositions(candidate.position, position) <= 0);
-    this.#end = position;
-  }
-
-  /** Returns the page so far, in order. */
-  candidates(): readonly Candidate[] {
-    const sorted = this.#candidates.sort((a, b) => comparePositions(a.position, b.position));
-    // A job that was evicted during the scan is found twice.
-    this.#candidates = sorted.filter(
-      ({ position }, at) => at === 0 || comparePositions(position, (sorted[at - 1] as Candidate).position) !== 0,
-    );
-    if (this.#candidates.splice(this.#limit).length > 0) this.#end = this.#candidates.at(-1)?.position;
-    return this.#candidates;
-  }
-
-  /** Returns the cursor for the next page, if there may be one. */
-  next(): Position | undefined {
-    this.candidates();
-    return this.#end;
-  }
-}
-
-async function addEvicted(
-  page: Page,
-  filter: JobFilter,
-  state: JobState,
-  deadline: Deadline,
-  signal: AbortSignal,
-): Promise<void> {
-  const seqOf = (position: Position | undefined): number | undefined => position && -position[0];
-  const from = seqOf(page.after);
-  let batchCount = 0;
-  for await (const { jobs, below } of filter.readEvicted([state], { below: from, above: seqOf(page.next()) })) {
-    for (const job of jobs) page.add(finishedPosition(job.row.seq), job);
-    signal.throwIfAborted();
-    if (below <= (seqOf(page.next()) ?? 1)) return;
-    if (++batchCount >= minBatchCount && below < (from ?? below + 1) && deadline.isExpired)
-      return page.endAt(finishedPosition(below));
-  }
-}
-
-/** Jobs that have left `state` since the scan are left out. */
-async function viewRows(
+/** Yields a page's jobs, except for those that have left its states since the scan. */
+async function* readPage(
   context: QueryContext,
-  filter: JobFilter,
-  state: JobState,
-  candidates: readonly Candidate[],
-): Promise<JobRow[]> {
-  const { engine } = context;
-  const nowMs = engine.clock.nowMs();
-  return Promise.all(
-    candidates.flatMap(({ job }): (JobRow | Promise<JobRow>)[] => {
-      if (typeof job !== "number") return [viewEvictedJob(engine, job.row, job.state)];
-      const timerIndex = engine.data.timers.resolve(job);
-      const status = timerIndex === undefined ? undefined : filter.match(timerIndex, nowMs);
-      return status?.[0] === state ? [viewJob(context, timerIndex as number, status)] : [];
-    }),
-  );
+  { candidates, states }: Page,
+  maxPayloadBytes?: number,
+): AsyncGenerator<readonly [JobSnapshot, Position]> {
+  for (const { job, position } of candidates) {
+    const found =
+      typeof job === "string"
+        ? await findJob(context, job, maxPayloadBytes)
+        : readEvictedJob(context.engine, job.row, job.state);
+    if (found !== undefined && states.includes(found.row.state)) yield [found, position];
+  }
 }
 
 /** Adds a state's evicted jobs to its total. Resolves to false if it stopped early. */
 async function countEvicted(
-  filter: JobFilter,
+  matcher: JobMatcher,
   state: JobState,
   totals: Record<JobState, number>,
   deadline: Deadline,
 ): Promise<boolean> {
   const maxCount = state === "dead" || state === "dismissed" ? Number.POSITIVE_INFINITY : maxCountedJobs;
   let batchCount = 0;
-  for await (const { jobs, below } of filter.readEvicted([state])) {
+  for await (const { jobs, below } of matcher.readEvicted([state])) {
     totals[state] += jobs.length;
     if (below > 1 && (totals[state] >= maxCount || (++batchCount >= minBatchCount && deadline.isExpired))) return false;
   }

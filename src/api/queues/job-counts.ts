@@ -8,22 +8,17 @@
 
 import type { HistorySource } from "../../core/model/history.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
-import { isBackingOff, type Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
-import { jitterOf } from "../../core/plan/recurrence.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { byteColumn, wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
+import { isFinishedState, statusOf } from "../../core/views/timer-status.ts";
 import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
-import { systemClock } from "../../system/system.ts";
-import { TimeSlice } from "../../system/time-slice.ts";
+import { yieldToEventLoop } from "../../system/system.ts";
+import { scanTimers } from "../handlers/scan-timers.ts";
 
-/** The states that a timer is counted in. `none` is for finished timers that aren't dead. */
-const phases = ["none", "waiting", "scheduled", "retrying", "running", "paused", "dead"] as const;
-
-/** One of `phases`. */
-export type Phase = (typeof phases)[number];
+/** The states that are counted. */
+const phases = ["waiting", "scheduled", "retrying", "running", "paused", "dead"] as const;
 
 /** The counters for one tenant's jobs of one task. */
 export class TaskCounts {
@@ -113,13 +108,9 @@ export class JobCounts {
 
   async #countAll(): Promise<void> {
     if (!this.#state.definitions.hasTasks) return;
-    const timeSlice = new TimeSlice(systemClock());
     // Let the runtime finish starting first.
-    if (this.#state.timers.indexCount > batchSize) await timeSlice.next();
-    for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) {
-      this.#recount(timerIndex);
-      if (timerIndex % batchSize === 0 && timeSlice.isOver) await timeSlice.next();
-    }
+    if (this.#state.timers.indexCount > batchSize) await yieldToEventLoop();
+    await scanTimers(this.#state, (timerIndex) => this.#recount(timerIndex), { isCheap: true });
   }
 
   #recount(timerIndex: number): void {
@@ -129,8 +120,8 @@ export class JobCounts {
     if (!timers.has(timerIndex)) return;
     const { target } = state.definitionOf(timerIndex);
     if (target.kind !== "task") return;
-    const [phase, dueMs] = phaseOf(state, timerIndex, state.atMs);
-    if (phase === "none") return;
+    const [phase, dueMs] = statusOf(state, timerIndex, state.atMs);
+    if ((phase !== "dead" && isFinishedState(phase)) || (phase === "scheduled" && dueMs === 0)) return;
     const counts = this.#countsOf(target.task, timers.tenantOf(timerIndex));
     // Fill the gaps, because V8 stores a sparse array as a hash table.
     while (this.#counters.length < timerIndex) this.#counters.push(undefined);
@@ -147,7 +138,7 @@ export class JobCounts {
   #remove(timerIndex: number): void {
     const counts = this.#counters[timerIndex];
     if (counts === undefined) return;
-    const phase = phases[this.#phases.get(timerIndex)] as Exclude<Phase, "none">;
+    const phase = phases[this.#phases.get(timerIndex)] as (typeof phases)[number];
     this.#counters[timerIndex] = undefined;
     counts.timerCount -= 1;
     if (phase === "dead") counts.dead -= 1;
@@ -197,32 +188,4 @@ export class JobCounts {
     }
     return counts;
   }
-}
-
-/** Returns the state that a timer is counted in at `nowMs`, and when its next attempt is due if it's pending. */
-export function phaseOf(state: State, timerIndex: number, nowMs: number): readonly [phase: Phase, dueMs: number] {
-  const { timers } = state;
-  if (timers.runningRuns.get(timerIndex) > 0) return ["running", 0];
-  const status = timers.status.get(timerIndex);
-  if (status === Status.PAUSED) return ["paused", 0];
-  if (timers.liveRuns.get(timerIndex) > 0) {
-    let dueMs = Number.POSITIVE_INFINITY;
-    const runs = state.runs.ofTimer(timerIndex);
-    for (const run of runs) {
-      dueMs = Math.min(dueMs, run.state === "retrying" ? run.retryAtMs : waitingSinceMs(run));
-    }
-    return [dueMs <= nowMs ? "waiting" : runs.some(isBackingOff) ? "retrying" : "scheduled", dueMs];
-  }
-  const nextAtMs = timers.nextAtMs.get(timerIndex);
-  if (nextAtMs !== 0) {
-    const dueMs = nextAtMs + jitterOf(state, timerIndex, nextAtMs);
-    return [dueMs <= nowMs ? "waiting" : "scheduled", dueMs];
-  }
-  const isDead = isFinishedStatus(status) && finishedStateOf(status) === "dead";
-  return [isDead ? "dead" : "none", 0];
-}
-
-/** Returns when a run's first attempt came due. A reopened run keeps its original scheduled time, but has only waited since the retry. */
-export function waitingSinceMs({ isManual, scheduledAtMs, dueAtMs }: Run): number {
-  return isManual ? dueAtMs : Math.min(scheduledAtMs, dueAtMs);
 }

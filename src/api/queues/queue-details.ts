@@ -1,6 +1,7 @@
 /** Implements `queue.details`: what a queue's counts are made of. Unlike `queue.get`, this scans its jobs. */
 
 import type { LoggedError } from "../../core/model/record.ts";
+import { lastErrorOf } from "../../core/views/timer-status.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueueDetails, QueueError, QueueGroup, QueueProcess } from "../contract/job-views.ts";
@@ -10,7 +11,7 @@ import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/
 import { errorFragment } from "../dashboard/job-text.ts";
 import { median } from "../dashboard/median.ts";
 import type { QueryContext } from "../handlers/reads.ts";
-import { JobFilter, lastErrorOf } from "../jobs/job-filter.ts";
+import { JobMatcher } from "../jobs/job-filter.ts";
 import { nameProcesses } from "../jobs/job-row.ts";
 import { getQueue } from "./queue-handlers.ts";
 
@@ -46,7 +47,7 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
       `${state}Count`
     ] += 1;
   };
-  const filter = await JobFilter.create(context, { queue, tenant });
+  const filter = await JobMatcher.create(context, "queued", { queue, tenant });
   await filter.scan((timerIndex, [state]) => {
     if (state === "retrying" || state === "dead") countError(lastErrorOf(data, timerIndex), state);
     const running = state === "running" ? data.runs.ofTimer(timerIndex).filter((run) => run.state === "running") : [];

@@ -10,8 +10,9 @@ import { isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { takeRoundRobin } from "../../core/policy/fair-share.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
+import { runStatusOf } from "../../core/views/timer-status.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { nextDueMs, runStateOf } from "../../engine/views.ts";
+import { nextDueMs } from "../../engine/views.ts";
 import { readRssBytes } from "../../system/process/resident-memory.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
@@ -19,7 +20,8 @@ import { packageVersion } from "../../system/version.ts";
 import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts";
 import type { Metric, Sample } from "../contract/results.ts";
 import { queryLeader, readFromLeader } from "../handlers/leader-reads.ts";
-import { type QueryContext, scanTimers } from "../handlers/reads.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import { scanTimers } from "../handlers/scan-timers.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { checkHealth } from "../health/health-monitor.ts";
 import { queueMetrics } from "./queue-metrics.ts";
@@ -242,7 +244,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
   }
   const maybeFailing: number[] = [];
   let recurringCount = 0;
-  await scanTimers({ engine, realClock: systemClock() }, (timerIndex) => {
+  await scanTimers(engine.data, (timerIndex) => {
     const timerTenant = timers.tenantOf(timerIndex);
     if (tenant !== undefined && (timerTenant ?? "") !== tenant) return;
     const task = scheduler.tasks.taskOf(timerIndex);
@@ -314,7 +316,7 @@ function addLoad(load: TaskLoad, { data }: Engine, timerIndex: number, nowMs: nu
     load.waitedMs = Math.max(load.waitedMs, nowMs - sinceMs);
   };
   for (const run of runs.ofTimer(timerIndex)) {
-    const state = runStateOf(run, nowMs);
+    const state = runStatusOf(run, nowMs)[0];
     if (state === "waiting") addWaiting(run.state === "retrying" ? run.retryAtMs : run.dueAtMs);
     else if (state !== "scheduled") load[state] += 1;
   }

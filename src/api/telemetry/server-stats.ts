@@ -9,7 +9,7 @@ import { TenantQuota } from "../../core/policy/fair-share.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { WorkerInfo } from "../contract/work-api.ts";
-import { scanTimers } from "../handlers/reads.ts";
+import { scanTimers } from "../handlers/scan-timers.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { RunCounters } from "./run-counters.ts";
 
@@ -224,7 +224,7 @@ export async function tenantStats(
   const { timers } = data;
   const nowMs = clock.nowMs();
   const counts = { timers: 0, running: 0, waiting: 0 };
-  await scanTimers(runtime, (timerIndex) => {
+  await scanTimers(runtime.engine.data, (timerIndex) => {
     if (timers.tenantOf(timerIndex) !== tenant) return;
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const isDue = timers.status.get(timerIndex) === Status.ACTIVE && nextAtMs !== 0 && nextAtMs <= nowMs;

@@ -8,7 +8,7 @@
 
 import { finishedStates } from "../../core/model/outcome.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
-import { stateOf } from "../../engine/views.ts";
+import { timerStateOf } from "../../engine/views.ts";
 import type { IpcStream } from "../../ipc/methods.ts";
 import type { CancelWait } from "../../ports.ts";
 import { diskSpace } from "../../system/disk-space.ts";
@@ -177,12 +177,12 @@ class StatsPublisher {
 
   /** Returns false once the scan is complete. */
   #countUpTo(to: number): boolean {
-    const { data, scheduler } = this.#runtime.engine;
+    const { data } = this.#runtime.engine;
     const { timers } = data;
     const { states } = this.#scan;
     for (; this.#scan.timerIndex < to; this.#scan.timerIndex++) {
       const { timerIndex } = this.#scan;
-      if (timers.has(timerIndex)) states[stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex))] += 1;
+      if (timers.has(timerIndex)) states[timerStateOf(this.#runtime.engine, timerIndex)] += 1;
     }
     if (to < timers.indexCount) return true;
     for (const state of finishedStates) states[state] += data.tombstones.counts[state];

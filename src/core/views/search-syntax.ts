@@ -41,6 +41,7 @@ const maxSearchTerms = 20;
 /** The terms that also work without `is:`. */
 const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["succeeded", { outcome: ["SUCCEEDED"] }],
+  ["completed", { outcome: ["SUCCEEDED"] }],
   ["dead", { outcome: ["DEAD"] }],
   ["failed", { outcome: ["DEAD"] }],
   ["cancelled", { outcome: ["CANCELLED"] }],

@@ -540,7 +540,8 @@ export class Commands {
     const { logWriter, scheduler } = this.#engine;
     this.#engine.requireWritable();
     const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
-    for (const timerIndex of timerIndexes) scheduler.timeline.beginChange(timerIndex);
+    for (const timerIndex of timerIndexes)
+      scheduler.timeline.beginChange(timerIndex, this.#engine.data.isJob(timerIndex));
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
       await Promise.all([this.#shiftProvisional(), logWriter.caughtUp()]);

@@ -101,7 +101,7 @@ export function createEvictedViewer(maxPayloadBytes?: number): (evicted: Evicted
     }
 
     const timerIndex = restoreTimer(state, evicted.record, evicted.tombstone);
-    const row = createTimerViewer(state, maxPayloadBytes)(timerIndex, undefined);
+    const row = createTimerViewer(state, maxPayloadBytes)(timerIndex, stateOfTombstone(evicted.tombstone));
     state.timers.payloads.set(timerIndex, null);
     sources.set(row, evicted);
     return row;

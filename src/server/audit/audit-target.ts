@@ -21,8 +21,10 @@ const labels = {
   task: "task",
   tasks: "task",
   tags: "tag",
+  group: "group",
   state: "state",
   error: "error",
+  text: "text",
   query: "query",
 } as const;
 

@@ -99,8 +99,6 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const limits = { ...input.limits, ...Object.fromEntries(removed) };
       return api.call("queue.update", { ...input, ...startedBy(identity, input), limits, tenant: tenant ?? undefined });
     },
-    "selection.change": ({ identity, tenant, input }) =>
-      api.call("selection.change", { ...input, ...startedBy(identity, input), tenant: tenant ?? "" }),
     async "timer.get"({ tenant, input, isPython }) {
       const row = await find(tenant, input.id);
       return row && toTimerResponse(row, isPython);

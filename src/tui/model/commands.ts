@@ -1,6 +1,6 @@
 /** Key handling and the command palette. Destructive actions require confirmation. */
 
-import { selectionActions, timerChanges } from "../../api/contract/operations.ts";
+import { bulkActions, timerChanges } from "../../api/contract/operations.ts";
 import { defaultJobState } from "../../api/dashboard/queue-text.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
@@ -445,7 +445,7 @@ const palette: readonly PaletteEntry[] = [
       description: description.replace(/;.*/, ""),
       run: (model: Model) => actOnTimer(model, name),
     })),
-  ...selectionActions.map((action) => ({
+  ...bulkActions.map((action) => ({
     name: `${action} many`,
     description: "by ID, prefix, tag, task, state, error",
     run: (model: Model) => {
@@ -495,7 +495,7 @@ const palette: readonly PaletteEntry[] = [
 
 /** Parses a bulk command such as `retry many task:mail error:"no route"`. Returns undefined for any other text. */
 function selectionEntry(text: string): PaletteEntry | undefined {
-  const action = selectionActions.find((candidate) => text.startsWith(`${candidate} many `));
+  const action = bulkActions.find((candidate) => text.startsWith(`${candidate} many `));
   if (action === undefined) return undefined;
   return entryWithArgs(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (model, valuesOf) => {
     const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
@@ -503,7 +503,7 @@ function selectionEntry(text: string): PaletteEntry | undefined {
     const state = valuesOf("state") as TimerState[] | undefined;
     const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
     return runAction(model, {
-      kind: "selection.change",
+      kind: "timer.change",
       input: valuesOf("all")?.at(-1) === "true" ? { ...input, all: true } : input,
     });
   });

@@ -265,10 +265,10 @@ test("scans read only the payloads that they match or return", async () => {
   assert.is(await countReads("search", {}), 2, "two fill a page");
   assert.is(await countReads("search", { query: "mail", limit: 1 }), 1);
   assert.is(await countReads("search", { query: "error:nothing" }), 0);
-  assert.is(await countReads("job.list", { queue: "mail", state: "scheduled", query: "mail" }), 0);
+  assert.is(await countReads("job.table", { queue: "mail", state: "scheduled", query: "mail" }), 0);
   assert.is(await countReads("timer.table", {}), 0);
   assert.is(await countReads("timer.list", { maxPayloadSize: 1_000 }), 0);
-  assert.is(await countReads("selection.change", { action: "pause", prefix: "j", dryRun: true }), 0);
+  assert.is(await countReads("job.change", { action: "pause", prefix: "j", dryRun: true }), 0);
   for (const name of ["health", "overview", "queue.list", "runtime.metrics"] as const)
     assert.is(await countReads(name, {}), 0, name);
 });

@@ -1,6 +1,5 @@
 import { equal, instance, is, match, ok } from "uvu/assert";
 import type { InputOf, OutputOf } from "../../../src/api/contract/operations.ts";
-import { Kind } from "../../../src/core/model/record.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { until } from "../../support/deadline.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
@@ -9,21 +8,21 @@ import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("bulk changes");
 
-type Input = InputOf<"selection.change">;
+type Input = InputOf<"timer.change"> & { readonly of?: "job" | "timer" };
 
 /** Drives both clocks, because the search yields in real time while the log commits in virtual time. */
-async function change(service: ServiceRig, input: Input): Promise<OutputOf<"selection.change">> {
+async function change(service: ServiceRig, { of = "timer", ...input }: Input): Promise<OutputOf<"timer.change">> {
   let isDone = false;
-  const response = service.call("selection.change", input).finally(() => {
+  const response = service.call(`${of}.change`, input).finally(() => {
     isDone = true;
   });
   response.catch(() => undefined);
   await until(() => service.rig.clock.settle().then(() => isDone), "the change completes");
-  return (await response) as OutputOf<"selection.change">;
+  return (await response) as OutputOf<"timer.change">;
 }
 
 async function changedIds(service: ServiceRig, input: Input): Promise<string[]> {
-  return (await change(service, input)).timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
+  return (await change(service, input)).items.filter(({ changed }) => changed).map(({ id }) => id);
 }
 
 async function rejectionOf(service: ServiceRig, input: Input): Promise<KronError> {
@@ -54,13 +53,13 @@ async function shop() {
 test("a timer must match every selection field, and finished timers match only by ID or state", async () => {
   const { service } = await shop();
   const matching = (input: Omit<Input, "action">) => changedIds(service, { action: "trigger", dryRun: true, ...input });
-  equal(await matching({ all: true }), ["mail:later", "report:a", "report:b"]);
+  equal(await matching({ all: true }), ["report:a", "report:b"]);
   equal(await matching({ prefix: "report:" }), ["report:a", "report:b"]);
   equal(await matching({ tags: ["night", "report:b"] }), ["report:b"]);
   equal(await matching({ ids: ["mail:fine", "report:a"], tags: ["night"] }), ["report:a"]);
-  equal(await matching({ task: "mail" }), ["mail:later"]);
-  equal(await matching({ state: ["dead", "completed"] }), ["mail:dns", "mail:fine", "mail:smtp"]);
-  equal(await matching({ state: ["dead"], error: "ROUTE to smtp" }), ["mail:smtp"]);
+  equal(await matching({ of: "job", task: "mail" }), ["mail:later"]);
+  equal(await matching({ of: "job", state: ["dead", "completed"] }), ["mail:dns", "mail:fine", "mail:smtp"]);
+  equal(await matching({ of: "job", state: ["dead"], error: "ROUTE to smtp" }), ["mail:smtp"]);
   equal(await matching({ ids: ["report:b", "mail:fine", "report:b"] }), ["report:b", "mail:fine"]);
   equal(await matching({ ids: ["report:b", "mail:fine", "mail:dns"], task: "mail", error: "dns" }), ["mail:dns"]);
   equal(await matching({ all: true, tenant: "acme" }), []);
@@ -72,7 +71,7 @@ test("a tenant-qualified prefix selects that tenant's timers", async () => {
     await service.call("job.enqueue", { jobs: [{ id: "mail:own", task: "nobody" }], tenant });
   }
   const matching = async (input: Omit<Input, "action">) =>
-    (await changedIds(service, { action: "cancel", dryRun: true, ...input })).length;
+    (await changedIds(service, { of: "job", allTenants: true, action: "cancel", dryRun: true, ...input })).length;
   equal(await matching({ prefix: "mail:o" }), 2);
   equal(await matching({ prefix: "acme␟mail:" }), 1);
   equal(await matching({ prefix: "acme␟", tenant: "globex" }), 0);
@@ -80,17 +79,22 @@ test("a tenant-qualified prefix selects that tenant's timers", async () => {
 
 test("a dry run writes nothing and lists the same timers as the real change", async () => {
   const { service, rig } = await shop();
-  for (const action of ["pause", "resume", "trigger", "retry", "cancel"] as const) {
+  for (const action of ["pause", "resume", "retry", "trigger", "cancel"] as const) {
     const before = rig.engine.data.appliedIndex;
-    const planned = await changedIds(service, { action, all: true, dryRun: true });
+    const planned = await changedIds(service, {
+      of: action === "retry" ? "job" : "timer",
+      action,
+      all: true,
+      dryRun: true,
+    });
     is(rig.engine.data.appliedIndex, before, action);
     ok(planned.length > 0, action);
-    equal(await changedIds(service, { action, all: true }), planned, action);
+    equal(await changedIds(service, { of: action === "retry" ? "job" : "timer", action, all: true }), planned, action);
   }
   assertLogVerifies(rig.store.entries());
 });
 
-test("changes thousands of timers in one log entry, even while one keeps coming due", async () => {
+test("changes thousands of timers even while one keeps coming due", async () => {
   const service = new ServiceRig({ concurrency: 4 });
   const { rig } = service;
   const count = 3_000;
@@ -101,8 +105,8 @@ test("changes thousands of timers in one log entry, even while one keeps coming 
   rig.log.isHeld = true;
   await rig.clock.advance(100);
   let changedCount = 0;
-  const changing = service.call("selection.change", { action: "cancel", prefix: "t" }).then((response) => {
-    ({ changedCount } = response as OutputOf<"selection.change">);
+  const changing = service.call("timer.change", { action: "cancel", prefix: "t" }).then((response) => {
+    ({ changedCount } = response as OutputOf<"timer.change">);
   });
   await until(async () => {
     await rig.clock.advance(30);
@@ -111,26 +115,18 @@ test("changes thousands of timers in one log entry, even while one keeps coming 
   }, "the change completes");
   await changing;
   is(changedCount, count + 1);
-  const cancels = rig.store
-    .entries()
-    .map(([, ...records]) => records.filter(([kind]) => kind === Kind.TIMER_CANCELLED).length);
-  equal(
-    cancels.filter((cancelCount) => cancelCount > 0),
-    [count + 1],
-  );
   assertLogVerifies(rig.store.entries());
 });
 
 test("retry reruns dead jobs with their payloads and starts pending retries early", async () => {
   const world = await shop();
   world.isDown = false;
-  const { matchedCount, changedCount, timers } = await change(world.service, { action: "retry", all: true });
+  const { matchedCount, changedCount, items } = await change(world.service, { of: "job", action: "retry", all: true });
   await world.rig.clock.advance("1s");
-  equal([matchedCount, changedCount], [5, 3]);
+  equal([matchedCount, changedCount], [3, 3]);
   equal(world.sent.sort(), ["dns", "fine", "later", "smtp"]);
-  match(timers[0]?.runId ?? "", /^run_/);
-  equal([timers[3]?.timerId, timers[3]?.code], ["report:a", "KRON_TIMER_STATE"]);
-  equal(await changedIds(world.service, { action: "retry", all: true }), []);
+  match(items[0]?.runId ?? "", /^run_/);
+  equal(await changedIds(world.service, { of: "job", action: "retry", all: true }), []);
   assertLogVerifies(world.rig.store.entries());
 });
 
@@ -139,7 +135,7 @@ test("retry reuses the payload that a run was triggered with", async () => {
   await world.service.call("timer.trigger", { id: "mail:dns", payload: "other" });
   await world.rig.clock.advance("1s");
   world.isDown = false;
-  await change(world.service, { action: "retry", state: ["dead"] });
+  await change(world.service, { of: "job", action: "retry", state: ["dead"] });
   await world.rig.clock.advance("1s");
   equal(world.sent.sort(), ["fine", "other", "smtp"]);
 });
@@ -190,9 +186,9 @@ test("resume records paused occurrences as missed unless catchUp is set, and run
   await change(service, { action: "pause", all: true });
   await rig.clock.advance("150s");
   await change(service, { action: "resume", ids: ["catches"], catchUp: true });
-  const { timers } = await change(service, { action: "resume", ids: ["plain", "once", "catches"] });
+  const { items } = await change(service, { action: "resume", ids: ["plain", "once", "catches"] });
   await rig.clock.advance("1s");
-  equal(timers[2], { timerId: "catches", changed: false, reason: "Not paused" });
+  equal(items[2], { id: "catches", changed: false, reason: "Not paused" });
   equal(
     ["plain", "catches", "once"].map((id) => rig.historySummary(id)),
     [["MISSED(paused) 2x@60"], ["SUCCEEDED @60", "SUCCEEDED @120"], ["SUCCEEDED @60"]],
@@ -205,7 +201,7 @@ test("prioritize works on a job that inherits no other options", async () => {
   await rig.add("callback", { after: "1h" });
   const options = { retry: false, timeout: "1m", grace: "1s", expect: { within: "2h" }, onDead: "cleanup" } as const;
   await rig.add("task", { task: "mail", after: "1h", ...options });
-  const input = { action: "prioritize", all: true, priority: -3 } as const;
+  const input = { action: "prioritize", ids: ["callback", "task"], priority: -3 } as const;
   equal(await changedIds(service, input), ["callback", "task"]);
   equal([rig.view("callback").options.priority, rig.view("task").options.priority], [-3, -3]);
   equal(await changedIds(service, input), []);
@@ -227,37 +223,8 @@ test("repeating a request ID creates no extra runs", async () => {
   equal([rig.history("report:a").length, rig.history("report:b").length], [1, 1]);
 });
 
-test("limit changes the first eligible timers and counts the rest", async () => {
-  const { service } = await shop();
-  const { changedCount, remainingCount } = await change(service, { action: "pause", all: true, limit: 2 });
-  equal([changedCount, remainingCount], [2, 1]);
-  equal(await changedIds(service, { action: "pause", all: true, limit: 2 }), ["report:b"]);
-});
-
-test("passing next as the cursor resumes after the timers already changed", async () => {
-  const { service } = await shop();
-  const pagesOf = async (input: Input): Promise<string[]> => {
-    const pages: string[] = [];
-    let cursor: string | undefined;
-    do {
-      const { timers, next } = await change(service, { ...input, cursor });
-      pages.push(timers.map(({ timerId }) => timerId).join());
-      cursor = next;
-    } while (cursor !== undefined);
-    return pages;
-  };
-  // These jobs fail again, and triggering doesn't change a timer's state, so each selection stays the same between pages.
-  equal(await pagesOf({ action: "retry", state: ["dead"], limit: 1 }), ["mail:dns", "mail:smtp"]);
-  equal(await pagesOf({ action: "trigger", prefix: "report:", limit: 1 }), ["report:a", "report:b"]);
-  const ids = ["report:b", "mail:fine", "report:a"];
-  equal(await pagesOf({ action: "trigger", ids, limit: 2, dryRun: true }), ["report:b,mail:fine", "report:a"]);
-  match((await rejectionOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Invalid cursor");
-});
-
-test("an invalid, unknown or oversized selection changes nothing", async () => {
+test("an invalid or unknown selection changes nothing", async () => {
   const { service, rig } = await shop();
-  const ids = Array.from({ length: 10_001 }, (_, at) => `many:${at}`);
-  await rig.settle(Promise.all(ids.map((id) => rig.schedule(id, { every: "1h" }, () => undefined))));
   const before = rig.engine.data.appliedIndex;
   is((await rejectionOf(service, { action: "cancel", tags: [] })).code, "KRON_OPTION_INVALID");
   match(
@@ -268,11 +235,7 @@ test("an invalid, unknown or oversized selection changes nothing", async () => {
     (await rejectionOf(service, { action: "pause", prefix: "r", catchUp: true })).message,
     "catchUp only applies to resume",
   );
-  is((await rejectionOf(service, { action: "cancel", ids: ["report:a", "reprot:b"] })).code, "KRON_TIMER_NOT_FOUND");
-  is(
-    (await rejectionOf(service, { action: "cancel", prefix: "many:" })).message,
-    "The selection is too large for one change: 10001 timers (limit: 10000)",
-  );
+  is((await change(service, { action: "cancel", ids: ["reprot:b"] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
   is(rig.engine.data.appliedIndex, before);
 });
 

@@ -58,8 +58,8 @@ test("a task's dead run can't be retried as a command, even during the change", 
   await rig.settle(trigger("injected"));
   const code = await settle(Promise.all([schedule(command), api.call("timer.retry", { id })]));
   assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
-  const { timers } = await rig.settle(api.call("selection.change", { action: "retry", ids: [id] }));
-  assert.equal([timers[0]?.code, commandPayloads()], ["KRON_TIMER_STATE", []]);
+  const { items } = await rig.settle(api.call("timer.change", { action: "retry", ids: [id] }));
+  assert.equal([items[0]?.code, commandPayloads()], ["KRON_TIMER_STATE", []]);
 });
 
 test.run();

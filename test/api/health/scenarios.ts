@@ -70,7 +70,7 @@ export const scenarios: readonly Scenario[] = [
       await kron.enqueue("backup");
       await clock.settle();
       await expect("critical dead-jobs backup");
-      await kron.changeSelection("dismiss", { task: "backup", state: ["dead"] });
+      await kron.jobs.dismiss({ task: "backup", state: ["dead"] });
       await expect();
     },
   },
@@ -88,7 +88,7 @@ export const scenarios: readonly Scenario[] = [
       await clock.settle();
       const issue = await expect("critical dead-jobs invoice");
       assertHas(issue, { count: 20, error: "No template", errorCount: 20, sinceMs: fridayMs });
-      await kron.changeSelection("retry", { task: "invoice", state: ["dead"] });
+      await kron.jobs.retry({ task: "invoice", state: ["dead"] });
       await clock.settle();
       await expect();
     },

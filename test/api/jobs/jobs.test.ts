@@ -54,12 +54,12 @@ class Shop {
     await this.rig.clock.advance(1);
   }
 
-  list(state: JobState, input: Partial<InputOf<"job.list">> = {}) {
-    return this.call("job.list", { queue: "mail", tenant: "", state, ...input });
+  list(state: JobState, input: Partial<InputOf<"job.table">> = {}) {
+    return this.call("job.table", { queue: "mail", tenant: "", state, ...input });
   }
 
   /** Follows the cursor to the end of the list. */
-  async ids(state: JobState, input: Partial<InputOf<"job.list">> = {}): Promise<string[]> {
+  async ids(state: JobState, input: Partial<InputOf<"job.table">> = {}): Promise<string[]> {
     const rows: JobRow[] = [];
     let cursor: string | undefined;
     do {
@@ -70,8 +70,8 @@ class Shop {
     return rows.map(({ id }) => id);
   }
 
-  change(action: InputOf<"selection.change">["action"], input: Partial<InputOf<"selection.change">>) {
-    return this.call("selection.change", { action, queue: "mail", tenant: "", ...input });
+  change(action: InputOf<"job.change">["action"], input: Partial<InputOf<"job.change">>) {
+    return this.call("job.change", { action, queue: "mail", tenant: "", ...input });
   }
 
   /** Evicts every finished job. */
@@ -153,10 +153,10 @@ test("lists each state in order, with totals that agree with counts(), whether o
   is(await codeOf(() => shop.list("dead", { queue: "nope" })), "KRON_QUEUE_NOT_FOUND");
 });
 
-test("job.get returns the conditions that block a job, and the handler's idempotency key", async () => {
+test("job.explain returns the conditions that block a job, and the handler's idempotency key", async () => {
   const shop = await busyShop();
   await shop.call("queue.pause", { queue: "mail" });
-  const { conditions, idempotencyKey } = await shop.call("job.get", { id: "second" });
+  const { conditions, idempotencyKey } = await shop.call("job.explain", { id: "second" });
   const blocking = conditions.filter(({ isBlocking }) => isBlocking);
   equal(
     blocking.map(({ kind }) => kind),
@@ -166,18 +166,18 @@ test("job.get returns the conditions that block a job, and the handler's idempot
     { kind: "groupConcurrency", isBlocking: true, runningCount: 1, limit: 1 },
     { kind: "position", isBlocking: true, aheadCount: 2 },
   ]);
-  const retrying = await shop.call("job.get", { id: "retrying" });
+  const retrying = await shop.call("job.explain", { id: "retrying" });
   equal([retrying.job.attempt, retrying.run?.failures.length, retrying.conditions[0]?.isBlocking], [1, 1, true]);
   await shop.call("queue.resume", { queue: "mail" });
   await shop.rig.clock.advance(hour + 10);
   await shop.evict();
-  const { job, history, ...finished } = await shop.call("job.get", { id: "second" });
+  const { job, history, ...finished } = await shop.call("job.explain", { id: "second" });
   equal(
     [job.state, history.length, finished.conditions, finished.idempotencyKey],
     ["completed", 1, [], idempotencyKey],
   );
   is(shop.started.find(({ id }) => id === "second")?.key, idempotencyKey);
-  is(await codeOf(() => shop.call("job.get", { id: "nope" })), "KRON_TIMER_NOT_FOUND");
+  is(await codeOf(() => shop.call("job.explain", { id: "nope" })), "KRON_TIMER_NOT_FOUND");
 });
 
 test("queue.details returns groups, processes, and errors, with a query that finds each error's jobs", async () => {
@@ -215,7 +215,7 @@ test("a bulk retry covers evicted jobs and several batches, preserves idempotenc
   const selection = { state: ["dead"], asOf, requestId: "one" } as const;
   equal([totals.dead, (await shop.change("retry", { ...selection, dryRun: true })).changedCount], [603, 603]);
   is(shop.started.length, 0);
-  const concurrent = shop.start("selection.change", { action: "retry", queue: "mail", tenant: "", ...selection });
+  const concurrent = shop.start("job.change", { action: "retry", queue: "mail", tenant: "", ...selection });
   const result = await shop.change("retry", selection);
   equal([result.changedCount, result.skippedCount, await concurrent], [603, 0, result]);
   await shop.rig.clock.advance(1);
@@ -246,7 +246,7 @@ test("bulk changes recheck each job, and leave recurring timers alone", async ()
     ["second", "urgent"],
   );
   equal(await shop.ids("scheduled"), ["digest"]);
-  is(await codeOf(() => shop.change("cancel", { limit: 1 })), "KRON_OPTION_INVALID");
+  is(await codeOf(() => shop.change("cancel", { tags: [] })), "KRON_OPTION_INVALID");
   is(await codeOf(() => shop.change("cancel", { queue: undefined, query: " " })), "KRON_OPTION_INVALID");
   assertLogVerifies(shop.rig.store.entries());
 });
@@ -277,7 +277,7 @@ test("a dismissed job stays dismissed through eviction and restarts, and can be 
   is((await shop.call("timer.get", { id: "a" }))?.timer.state, "dismissed");
   is((await shop.call("queue.get", { queue: "mail" })).dead, 1);
   // Without a state, a bulk retry only covers the dead jobs.
-  is((await shop.call("selection.change", { action: "retry", task: "mail", dryRun: true })).changedCount, 1);
+  is((await shop.call("job.change", { action: "retry", task: "mail", dryRun: true })).changedCount, 1);
   await shop.call("timer.retry", { id: "a" });
   await shop.rig.clock.advance(1);
   is(shop.started.at(-1)?.key, shop.started[0]?.key);
@@ -322,7 +322,7 @@ test("job.copy enqueues one copy of an evicted job, in its tenant and with its o
   const id = lookupId("acme", "a") as string;
   for (const action of ["created", "unchanged"]) is((await shop.call("job.copy", { id, copyId: "b" })).action, action);
   await shop.rig.clock.advance(1);
-  const { job, timer } = await shop.call("job.get", { id: lookupId("acme", "b") as string });
+  const { job, timer } = await shop.call("job.explain", { id: lookupId("acme", "b") as string });
   equal([job.state, job.group, job.priority, job.maxAttempts], ["dead", "ada", 3, 1]);
   equal([timer.payload, timer.tags], ["bounced", ["vip"]]);
   equal([shop.started.length, new Set(shop.started.map(({ key }) => key)).size], [2, 2]);
@@ -387,7 +387,7 @@ test("a tenant doesn't see who paused or updated a shared queue", async () => {
   for (const tenant of ["", "acme"]) {
     const responses = [
       await shop.call("queue.details", { queue: "mail", tenant }),
-      await shop.call("job.get", { id: lookupId(tenant || null, "a") as string }),
+      await shop.call("job.explain", { id: lookupId(tenant || null, "a") as string }),
       await shop.call("health", { tenant }),
     ];
     equal(
@@ -431,13 +431,13 @@ test("a missed job stays a health issue, no matter how many other jobs complete"
   equal(await kinds(), before);
 });
 
-test("job.get explains that a dead job's error isn't retried, even after eviction", async () => {
+test("job.explain explains that a dead job's error isn't retried, even after eviction", async () => {
   const shop = new Shop();
   shop.rig.task("charge", () => Promise.reject(new NonRetriableError("Card declined")));
   await shop.enqueue("declined", { task: "charge", retry: undefined });
   await shop.enqueue("exhausted", { payload: "Mailbox full" });
   const times = { nowMs: 0, when: () => "02:00", at: () => "at 02:00" };
-  const explain = async (id: string) => explainJob(await shop.call("job.get", { id }), times);
+  const explain = async (id: string) => explainJob(await shop.call("job.explain", { id }), times);
   for (const stage of ["in memory", "evicted"]) {
     ok((await explain("declined")).includes("isn't retried"), stage);
     not((await explain("exhausted")).includes("isn't retried"), stage);

@@ -95,7 +95,7 @@ test("retry() skips a dead job that has been rescheduled, so only the new payloa
   await shop.call("timer.schedule", { id: "job", options: { task: "refund", after: "1h", payload: "new" } });
   shop.isBankDown = false;
   is(await codeOf(() => shop.call("timer.retry", { id: "job" })), "KRON_TIMER_STATE");
-  is((await shop.call("selection.change", { action: "retry", task: "refund" })).changedCount, 0);
+  is((await shop.call("job.change", { action: "retry", task: "refund" })).changedCount, 0);
   await shop.rig.clock.advance("2h");
   equal(shop.refunded, ["new"]);
 });
@@ -268,10 +268,10 @@ test("a selection retries evicted dead jobs, and its dry run writes nothing", as
   shop.isBankDown = false;
   const selection = { action: "retry", error: "bank", tenant: "" } as const;
   const entries = shop.rig.store.length;
-  is((await shop.call("selection.change", { ...selection, dryRun: true })).changedCount, 8);
+  is((await shop.call("job.change", { ...selection, dryRun: true })).changedCount, 8);
   is(shop.rig.store.length, entries);
-  is((await shop.call("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
-  is((await shop.call("selection.change", selection)).changedCount, 7);
+  is((await shop.call("job.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
+  is((await shop.call("job.change", selection)).changedCount, 7);
   // A selection yields on the real clock, so its runs may start after `call` resolves.
   await shop.rig.clock.settle();
   equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);

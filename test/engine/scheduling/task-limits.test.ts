@@ -1,5 +1,4 @@
 import * as assert from "uvu/assert";
-import { delayedBy } from "../../../src/api/handlers/reads.ts";
 import { listWorkers } from "../../../src/api/workers/engine-work-api.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
 import { digest } from "../../../src/core/state/digest.ts";
@@ -171,7 +170,7 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
   assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);
   const { engine } = rig;
-  const reasons = ["c", scopedId("acme", "b")].map((id) => delayedBy(engine, findTimer(engine.data, id)));
+  const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delayedBy(findTimer(engine.data, id)));
   assert.equal(reasons, ['no process handles task "mail"', "rate 1/1h"]);
   await rig.clock.advance("12s");
   rig.engine.wakeSoon();

@@ -20,7 +20,7 @@ test("a request's record names its target, whether or not it succeeds, but never
     ["POST /v1/timers/x%20timer%3Dy/pause", "admin", undefined, 'timer="x timer=y"'],
     ["POST /v1/runs/r1/fail", "worker", { worker_id: "w", fencing_token: 1, error: "secret" }, "run=r1 worker=w"],
     [
-      "POST /v1/selection",
+      "POST /v1/timer-changes",
       "admin",
       { action: "pause", prefix: "a", dry_run: true },
       "action=pause dry_run=true prefix=a",

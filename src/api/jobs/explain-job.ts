@@ -1,36 +1,29 @@
-/** Implements `job.get`: one job, its runs, and the conditions that must hold for its next attempt to start. */
+/** Implements `job.explain`: one job, its runs, and the conditions that must hold for its next attempt to start. */
 
 import type { FinishedRun } from "../../core/model/history.ts";
 import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
 import { pauseSeenBy } from "../../core/policy/queue.ts";
+import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { isEvicted } from "../../engine/commands/find-timer.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { viewRow, viewRun } from "../../engine/views.ts";
+import { liveStatusOf, viewRow, viewRun } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { JobDetails, JobState, StartCondition } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { getTimer, type QueryContext } from "../handlers/reads.ts";
-import {
-  comparePositions,
-  currentRunOf,
-  isFinishedState,
-  JobFilter,
-  type JobStatus,
-  jobStatusOf,
-  positionOf,
-} from "./job-filter.ts";
-import { nameProcesses, viewEvictedJob, viewJob } from "./job-row.ts";
+import { comparePositions, JobMatcher, positionOf } from "./job-filter.ts";
+import { nameProcesses, readEvictedJob, readJob } from "./job-row.ts";
 
 const maxHistoryEntries = 20;
 const maxTries = 3;
 
 /** Rejects with `KRON_TIMER_NOT_FOUND`, a history read error, or `signal.reason`. */
-export async function getJob(
+export async function getJobDetails(
   context: QueryContext,
-  { id }: InputOf<"job.get">,
+  { id }: InputOf<"job.explain">,
   signal: AbortSignal,
 ): Promise<JobDetails> {
   const { engine } = context;
@@ -53,15 +46,12 @@ export async function getJob(
     };
     const timerIndex = data.timers.indexOf(id);
     if (timerIndex === undefined) {
-      if (last !== undefined) return { ...finished, job: viewEvictedJob(engine, last, timer.state as JobState) };
+      if (last !== undefined) return { ...finished, job: readEvictedJob(engine, last, timer.state as JobState).row };
       throw new KronError("KRON_TIMER_NOT_FOUND", `Job ${quote(timer.id)} has aged out of the history`);
     }
-    const status = jobStatusOf(engine, timerIndex, asOfMs) ?? [
-      timer.state as JobState,
-      timer.lastFinishedAtMs ?? asOfMs,
-    ];
+    const status = liveStatusOf(engine, timerIndex, asOfMs);
     const [state] = status;
-    if (isFinishedState(state)) return { ...finished, job: await viewJob(context, timerIndex, status) };
+    if (isFinishedState(state)) return { ...finished, job: (await readJob(context, timerIndex, status)).row };
     const run = currentRunOf(data, timerIndex);
     const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
     return {
@@ -70,7 +60,7 @@ export async function getJob(
       run: run && viewRun(engine, run),
       snoozeCount: run?.metadata?.snoozeCount ?? 0,
       conditions: state === "running" ? [] : conditionsOf(engine, timerIndex, status, peers),
-      job: await viewJob(context, timerIndex, status),
+      job: (await readJob(context, timerIndex, status)).row,
     };
   }
 }
@@ -126,28 +116,31 @@ async function countPeers(context: QueryContext, id: string, signal: AbortSignal
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined) return peers;
   const task = scheduler.tasks.taskOf(timerIndex);
-  const status = jobStatusOf(engine, timerIndex, clock.nowMs());
-  if (task === undefined || status === undefined || status[0] === "running" || isFinishedState(status[0])) return peers;
+  const status = liveStatusOf(engine, timerIndex, clock.nowMs());
+  if (task === undefined || status[0] === "running" || isFinishedState(status[0])) return peers;
   const [tenant, group] = [timers.tenantOf(timerIndex), timers.groups.get(timerIndex)];
   const { name, key } = queues.of(task, tenant);
   const position = positionOf(engine, timerIndex, status);
   // A shared queue's limits count every tenant's attempts.
-  const filter = await JobFilter.create(context, { queue: name });
-  await filter.scan((other, otherStatus) => {
-    const isInGroup = timers.groups.get(other) === group && timers.tenantOf(other) === tenant;
-    if (otherStatus[0] === "running") {
-      const count = timers.runningRuns.get(other);
-      if (queues.of(scheduler.tasks.taskOf(other) as string, timers.tenantOf(other)).key === key)
-        peers.queueRunningCount += count;
-      if (isInGroup) peers.groupRunningCount += count;
-    } else if (isInGroup && otherStatus[0] === "waiting" && other !== timerIndex) {
-      if (comparePositions(positionOf(engine, other, otherStatus), position) < 0) peers.aheadCount += 1;
-    }
-  }, signal);
+  const filter = await JobMatcher.create(context, "queued", { queue: name });
+  await filter.scan(
+    (other, otherStatus) => {
+      const isInGroup = timers.groups.get(other) === group && timers.tenantOf(other) === tenant;
+      if (otherStatus[0] === "running") {
+        const count = timers.runningRuns.get(other);
+        if (queues.of(scheduler.tasks.taskOf(other) as string, timers.tenantOf(other)).key === key)
+          peers.queueRunningCount += count;
+        if (isInGroup) peers.groupRunningCount += count;
+      } else if (isInGroup && otherStatus[0] === "waiting" && other !== timerIndex) {
+        if (comparePositions(positionOf(engine, other, otherStatus), position) < 0) peers.aheadCount += 1;
+      }
+    },
+    { signal },
+  );
   return peers;
 }
 
-function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: JobStatus, peers: Peers): StartCondition[] {
+function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerStatus, peers: Peers): StartCondition[] {
   const { data, scheduler, clock } = engine;
   const task = scheduler.tasks.taskOf(timerIndex);
   const dueAtMs = (state === "paused" ? currentRunOf(data, timerIndex)?.retryAtMs : 0) || atMs;

@@ -1,0 +1,129 @@
+/** What each bulk action does to one job or timer. */
+
+import { type Outcome, rejected } from "../../core/apply/applied.ts";
+import { formatRunId } from "../../core/model/run.ts";
+import { optionError } from "../../core/options/option-parser.ts";
+import {
+  type ChangePlan,
+  planCancel,
+  planDismiss,
+  planPause,
+  planPrioritize,
+  planPromote,
+  planRemove,
+  planResume,
+} from "../../core/plan/change-plans.ts";
+import { isFinishedState } from "../../core/views/timer-status.ts";
+import type { TimerState } from "../../core/views/views.ts";
+import { findTimer } from "../../engine/commands/find-timer.ts";
+import { RunCommands } from "../../engine/commands/run-commands.ts";
+import { unreachable } from "../../primitives/assert.ts";
+import type { BulkItem } from "../contract/job-handle.ts";
+import type { InputOf } from "../contract/operations.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import { scanTimers } from "../handlers/scan-timers.ts";
+
+type Input = InputOf<"timer.change">;
+
+const noOpReasons = {
+  pause: "Already paused",
+  resume: "Not paused",
+  cancel: "Already finished or cancelled",
+  promote: "Already due or running",
+  prioritize: "Already has that priority",
+  dismiss: "Nothing to dismiss",
+  remove: "",
+  trigger: "Already running or due",
+  retry: "The next attempt has already started",
+};
+
+/** Throws `KRON_OPTION_INVALID` for an option that belongs to another action. */
+export function validateAction({ action, abort, catchUp, priority }: Input): void {
+  if (abort === true && action !== "cancel") throw optionError("abort", `abort only applies to cancel, not ${action}`);
+  if (priority !== undefined && action !== "prioritize") {
+    throw optionError("priority", `priority only applies to prioritize, not ${action}`);
+  }
+  if (catchUp === true && action !== "resume") {
+    throw optionError("catchUp", `catchUp only applies to resume, not ${action}`);
+  }
+}
+
+/** Whether the timer is finished and the action would change it. */
+export function changesFinishedTimer(state: TimerState, { action }: Input): boolean {
+  if (!isFinishedState(state)) return false;
+  if (action === "dismiss") return state === "dead" || state === "missed";
+  return action === "retry" ? state !== "completed" : action === "trigger" || action === "remove";
+}
+
+/** Returns a function that plans the action for one timer. If that fails, the error is thrown by the plan. */
+export async function createPlanner(context: QueryContext, input: Input): Promise<(id: string) => Promise<ChangePlan>> {
+  const { engine, commands, history } = context;
+  const { action, by } = input;
+  if (action !== "retry") {
+    const plan = await sharedPlan(context, action, input);
+    return async () => plan;
+  }
+  const runs = new RunCommands(engine, commands, history);
+  return async (id) => {
+    try {
+      return await runs.planRetry(findTimer(engine.data, id), by);
+    } catch (error) {
+      return () => {
+        throw error;
+      };
+    }
+  };
+}
+
+async function sharedPlan(
+  context: QueryContext,
+  action: Exclude<Input["action"], "retry">,
+  { abort = false, catchUp = false, priority, tenant, by }: Input,
+): Promise<ChangePlan> {
+  switch (action) {
+    case "pause":
+      return planPause;
+    case "resume":
+      return planResume(catchUp);
+    case "cancel":
+      return planCancel(abort);
+    case "promote":
+      return planPromote;
+    case "remove":
+      return planRemove;
+    case "trigger":
+      return context.commands.planTrigger(undefined, by);
+    case "dismiss":
+      return planDismiss(by);
+    case "prioritize":
+      return planPrioritize(priority ?? (await frontPriority(context, tenant)));
+    default:
+      return unreachable(action);
+  }
+}
+
+/** Returns a priority that runs before each of the tenant's unfinished timers, and before new jobs that have the default. */
+async function frontPriority({ engine }: QueryContext, tenant: string | undefined): Promise<number> {
+  const { evictable, timers } = engine.data;
+  let lowest = 0;
+  await scanTimers(engine.data, (timerIndex) => {
+    const priority = evictable.has(timerIndex) ? 0 : engine.scheduler.tasks.priorityOf(timerIndex);
+    if (priority < lowest && (tenant === undefined || (timers.tenantOf(timerIndex) ?? "") === tenant))
+      lowest = priority;
+  });
+  return Math.max(lowest - 1, -(2 ** 31));
+}
+
+/** Describes what happened to one job or timer. `outcome` is undefined for a no-op. */
+export function toBulkItem({ action }: Input, id: string, outcome: Outcome | undefined): BulkItem {
+  if (outcome === undefined) return { id, changed: false, reason: noOpReasons[action] };
+  if (outcome.kind === "rejected") return { id, changed: false, reason: outcome.reason, code: outcome.code };
+  return outcome.kind === "run" ? { id, changed: true, runId: formatRunId(outcome.id) } : { id, changed: true };
+}
+
+/** Returns the outcome for an evicted job without restoring it, for a dry run or an action that won't change it. */
+export function predictOutcome(state: TimerState, input: Input): Outcome | undefined {
+  if (changesFinishedTimer(state, input)) return { kind: "accepted" };
+  const isNoOp = input.action === "cancel" || (input.action === "dismiss" && state === "dismissed");
+  return isNoOp ? undefined : rejected("KRON_TIMER_STATE", `The job is ${state}`);
+}

@@ -1,0 +1,94 @@
+/** Decides which state a job or timer is in. Every view, count, filter, and health check starts from `statusOf`. */
+
+import {
+  type FinishedState,
+  finishedStateOf,
+  finishedStates,
+  isFinishedStatus,
+  outcomeOf,
+  Status,
+} from "../model/outcome.ts";
+import type { LoggedError } from "../model/record.ts";
+import { isBackingOff, type Run } from "../model/run.ts";
+import { jitterOf } from "../plan/recurrence.ts";
+import { isReboot } from "../state/definition-table.ts";
+import type { State } from "../state/state.ts";
+import type { RunView, TimerState } from "./views.ts";
+
+/**
+ * A state, and its time: when the next attempt is due, when the running one started, or when the last one finished. The time is 0 for a
+ * `@reboot` timer that's waiting for the next start.
+ */
+export type TimerStatus = readonly [state: Exclude<TimerState, "orphaned">, atMs: number];
+
+/** Returns a job's or timer's status at `nowMs`, according to the log. */
+export function statusOf(state: State, timerIndex: number, nowMs: number): TimerStatus {
+  const { timers } = state;
+  if (timers.runningRuns.get(timerIndex) > 0) return runStatusOf(currentRunOf(state, timerIndex) as Run, nowMs);
+
+  const status = timers.status.get(timerIndex);
+  const nextAtMs = timers.nextAtMs.get(timerIndex);
+  if (status === Status.PAUSED) return ["paused", nextAtMs || timers.createdAtMs.get(timerIndex)];
+
+  if (timers.liveRuns.get(timerIndex) > 0) {
+    // Waiting runs are in line behind any that's retrying, snoozed, or moved.
+    const runs = state.runs.ofTimer(timerIndex);
+    const delayed = runs.filter((run) => run.state === "retrying");
+    const statuses = (delayed.length > 0 ? delayed : runs).map((run) => runStatusOf(run, nowMs));
+    return statuses.reduce((first, other) => (other[1] < first[1] ? other : first));
+  }
+
+  if (isFinishedStatus(status)) return [finishedStateOf(status), finishedAtMsOf(state, timerIndex)];
+  if (nextAtMs !== 0) return occurrenceStatusOf(state, timerIndex, nowMs);
+  if (isReboot(state.definitionOf(timerIndex)) && state.runsLeftOf(timerIndex) > 0) return ["scheduled", 0];
+
+  // A cron schedule with no occurrences left, or a timer that has run its `times`.
+  const wasMissed = outcomeOf(timers.lastOutcome.get(timerIndex)) === "MISSED";
+  return [wasMissed ? "missed" : "completed", finishedAtMsOf(state, timerIndex)];
+}
+
+/** Returns the status of one unfinished run. Once its backoff has elapsed, it's `waiting`. */
+export function runStatusOf(run: Run, nowMs: number): readonly [state: RunView["state"], atMs: number] {
+  if (run.state === "waiting") return ["waiting", waitingSinceMs(run)];
+  if (run.state !== "retrying") return ["running", run.startedAtMs];
+  if (run.retryAtMs <= nowMs) return ["waiting", run.retryAtMs];
+  return [isBackingOff(run) ? "retrying" : "scheduled", run.retryAtMs];
+}
+
+/** Returns the status of a timer's next occurrence, which isn't a run yet. */
+export function occurrenceStatusOf(
+  state: State,
+  timerIndex: number,
+  nowMs: number,
+): readonly [state: "paused" | "waiting" | "scheduled", atMs: number] {
+  const nextAtMs = state.timers.nextAtMs.get(timerIndex);
+  const dueMs = nextAtMs + jitterOf(state, timerIndex, nextAtMs);
+  if (state.timers.status.get(timerIndex) === Status.PAUSED) return ["paused", dueMs];
+  return [dueMs <= nowMs ? "waiting" : "scheduled", dueMs];
+}
+
+/** Only the history knows when a job that never ran was cancelled or missed. */
+function finishedAtMsOf({ timers }: State, timerIndex: number): number {
+  return Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
+}
+
+/** Whether jobs and timers in this state have finished. */
+export function isFinishedState(state: TimerState): state is FinishedState {
+  return (finishedStates as readonly TimerState[]).includes(state);
+}
+
+/** Returns when a run's first attempt came due. A reopened run keeps its original scheduled time, but has only waited since the retry. */
+export function waitingSinceMs({ isManual, scheduledAtMs, dueAtMs }: Run): number {
+  return isManual ? dueAtMs : Math.min(scheduledAtMs, dueAtMs);
+}
+
+/** Returns a timer's running run, or else its oldest unfinished one. */
+export function currentRunOf({ runs }: State, timerIndex: number): Run | undefined {
+  const live = runs.ofTimer(timerIndex);
+  return live.find(({ state }) => state === "running") ?? live[0];
+}
+
+/** Returns the error from a timer's latest failed attempt. */
+export function lastErrorOf(state: State, timerIndex: number): LoggedError | undefined {
+  return currentRunOf(state, timerIndex)?.failures?.latest().error ?? state.timers.lastErrors.get(timerIndex);
+}
