@@ -25,6 +25,7 @@ import type { ProcessName } from "../core/views/views.ts";
 import type { AttemptHandle, AttemptResult, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import { randomId } from "../system/system.ts";
 import { Conditions, resolvesWithin, sleep } from "../system/waiting.ts";
 import { Backoff } from "./http-errors.ts";
@@ -483,7 +484,7 @@ export class TaskWorker {
   /** Queues a report. Reports from the same tick are batched, as are those that arrive while requests are in flight. */
   #report(report: Report, bytes: number): void {
     this.#unacknowledgedCount += 1;
-    if (this.#reports.push([report, bytes]) === 1) queueMicrotask(() => this.#sendReports());
+    if (this.#reports.push([report, bytes]) === 1) inMicrotask(() => this.#sendReports());
   }
 
   #sendReports(): void {

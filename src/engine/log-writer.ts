@@ -15,6 +15,7 @@ import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import { fallbackResult } from "./execution/fallback-result.ts";
 
 /**
@@ -147,7 +148,7 @@ export class LogWriter implements LogSink {
     this.#batchBytes += estimatedBytes;
     if (this.#isFlushQueued) return;
     this.#isFlushQueued = true;
-    queueMicrotask(() => {
+    inMicrotask(() => {
       this.whileReadable(() => this.#listener?.beforeFlush());
       this.#isFlushQueued = false;
       this.#flush();
@@ -235,7 +236,7 @@ export class LogWriter implements LogSink {
     const error = this.#write([atMs, ...records], settles);
     if (error === undefined) return;
     const isRejected = this.#write([atMs, ...records.map(fallbackResult)], settles) !== undefined;
-    queueMicrotask(() => {
+    inMicrotask(() => {
       if (isRejected) {
         for (const settle of settles) settle?.(undefined, error);
         this.#listener?.rejected([atMs, ...records]);
@@ -268,7 +269,7 @@ export class LogWriter implements LogSink {
     if (unavailableError !== undefined) {
       const error = unavailableError;
       // Defer, because the callback may propose again and reenter this method.
-      queueMicrotask(() => this.#reject(entry, settles, error));
+      inMicrotask(() => this.#reject(entry, settles, error));
       return undefined;
     }
     this.#inFlight.set(entry, settles);

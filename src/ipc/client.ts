@@ -5,6 +5,7 @@ import { realpathSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import type { Clock, Link } from "../ports.ts";
 import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
 import {
   type CallExchange,
@@ -495,7 +496,7 @@ async function openedWithin(
 }
 
 function throwLater(error: unknown): void {
-  queueMicrotask(() => {
+  inMicrotask(() => {
     throw error;
   });
 }

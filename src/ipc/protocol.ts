@@ -23,6 +23,7 @@ import { FRAME_KIND } from "../journal/format/frame.ts";
 import { AssertionError } from "../primitives/assert.ts";
 import { truncateText } from "../primitives/describe.ts";
 import { isKronError, isKronErrorCode, KronError, messageOf } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 
 /** The range of supported protocol versions. */
 export const minProtocol = 1;
@@ -275,7 +276,7 @@ export function parseErrorFrame(body: readonly unknown[]): KronError {
 export function toKronError(thrown: unknown): KronError {
   if (isKronError(thrown)) return thrown;
   // A failed assertion must crash the process, not just fail this request.
-  if (thrown instanceof AssertionError) queueMicrotask(() => rethrow(thrown));
+  if (thrown instanceof AssertionError) inMicrotask(() => rethrow(thrown));
   return new KronError("KRON_INTERNAL", messageOf(thrown), { cause: thrown });
 }
 

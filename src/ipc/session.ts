@@ -6,6 +6,7 @@
 import { FRAME_KIND } from "../journal/format/frame.ts";
 import type { Link } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import { FrameReader, FrameWriter, type IncomingFrame } from "./frames.ts";
 import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
 
@@ -128,7 +129,7 @@ export abstract class Session {
 
   /** Calls `listener` once, when the session has ended. */
   onClose(listener: EndListener): void {
-    if (this.#isEnded) queueMicrotask(() => listener(this.#endError));
+    if (this.#isEnded) inMicrotask(() => listener(this.#endError));
     else this.#endListeners.push(listener);
   }
 
@@ -249,7 +250,7 @@ export class SessionLink implements Link {
   }
 
   onClose(listener: (error: KronError | undefined) => void): void {
-    if (this.#isClosed) queueMicrotask(() => listener(this.#closeError));
+    if (this.#isClosed) inMicrotask(() => listener(this.#closeError));
     else this.#closeListeners.push(listener);
   }
 

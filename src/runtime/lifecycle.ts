@@ -20,6 +20,7 @@ import type { EventHub } from "../engine/events/event-hub.ts";
 import type { KronEvents } from "../engine/events/events.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { joinSupervision } from "../supervisor/supervision.ts";
 import { trackHttpActivity } from "../system/net/http-activity.ts";
@@ -412,7 +413,7 @@ export class Lifecycle {
   #forwardListenerChanges(): void {
     if (this.#isForwardingListeners) return;
     this.#isForwardingListeners = true;
-    const notify = (): void => queueMicrotask(() => this.#runtime?.onListenersChanged());
+    const notify = (): void => inMicrotask(() => this.#runtime?.onListenersChanged());
     for (const name of ["newListener", "removeListener"]) EventEmitter.prototype.on.call(this.#deps.kron, name, notify);
   }
 

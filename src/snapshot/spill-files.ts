@@ -15,6 +15,7 @@ import { ignoreErrors, readFully, writeFully } from "../journal/fs/files.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { KronError, messageOf } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import { isInMemory, scratchDirectory } from "../system/disk-space.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
@@ -241,7 +242,7 @@ export class SpillFiles implements Spill {
     const failure = new KronError("KRON_JOURNAL_FAILED", message, { cause, hint });
 
     this.failure = failure;
-    queueMicrotask(() => this.onFailed(failure));
+    inMicrotask(() => this.onFailed(failure));
     return failure;
   }
 }

@@ -7,6 +7,7 @@ import { existsSync } from "node:fs";
 import { isAbsolute } from "node:path";
 import type { CancelWait, Clock } from "../ports.ts";
 import { isKronError, messageOf } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import type { ChildPolicy, ChildReport, ChildState } from "./child/child.ts";
 import { ChildDriver, type ChildProcesses } from "./child/child-driver.ts";
 import { MemoryGuard, residentBytes } from "./memory-guard.ts";
@@ -176,8 +177,8 @@ export class AppInstances {
     this.#options.report(instance, report, pid);
     const driver = this.#drivers[instance];
     // Deferred, because the driver is in the middle of a step.
-    if (driver !== undefined && this.#isStopping) queueMicrotask(() => this.#stopUnlessReady(driver));
-    queueMicrotask(() => this.#updateAwaited());
+    if (driver !== undefined && this.#isStopping) inMicrotask(() => this.#stopUnlessReady(driver));
+    inMicrotask(() => this.#updateAwaited());
   }
 
   #stopUnlessReady(driver: ChildDriver): void {

@@ -14,6 +14,7 @@ import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { Clock, Random } from "../ports.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import {
   liveGroups,
   ownProcessGroup,
@@ -104,7 +105,7 @@ export class AppProcesses implements ChildProcesses {
     } catch (error) {
       // Some failures, such as ENOMEM, are thrown rather than emitted.
       pending.drop();
-      queueMicrotask(() =>
+      inMicrotask(() =>
         listener.exited({ code: undefined, signal: undefined, error: error as Error, isFailure: true }),
       );
       return { pid: undefined, signal: () => undefined };

@@ -4,6 +4,8 @@
  */
 
 import { randomBytes } from "node:crypto";
+import { performance } from "node:perf_hooks";
+import timers from "node:timers";
 import type { CancelWait, Clock, Random } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 
@@ -11,8 +13,9 @@ import { assert } from "../primitives/assert.ts";
 // (seen in Node.js 20.19.2). The interpreter and the optimizing compiler stay on.
 if (process.arch === "riscv64") process.getBuiltinModule("node:v8").setFlagsFromString("--no-sparkplug");
 
-// Captured at load time, so that a test's fake timers can't stall disk I/O or event loop yields.
-const { clearImmediate, clearTimeout, setImmediate, setTimeout } = globalThis;
+// Captured at load time, so that a test's fake timers can't stall disk I/O or event loop yields. Jest may have replaced the
+// globals even earlier, but it leaves Node's modules alone.
+const { clearImmediate, clearTimeout, setImmediate, setTimeout } = timers;
 const sinceStartMs = performance.now.bind(performance);
 
 /** The longest delay `wakeAfter` accepts. Node fires longer timeouts immediately. */

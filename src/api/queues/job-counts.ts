@@ -14,6 +14,7 @@ import { byteColumn, wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import { isFinishedState, statusOf } from "../../core/views/timer-status.ts";
 import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import { yieldToEventLoop } from "../../system/system.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 
@@ -95,7 +96,7 @@ export class JobCounts {
     if (this.#isStale.get(timerIndex) === 1) return;
     this.#isStale.set(timerIndex, 1);
     // Deferred, because the entry is still being applied.
-    if (this.#stale.push(timerIndex) === batchSize) queueMicrotask(() => this.#recountStale());
+    if (this.#stale.push(timerIndex) === batchSize) inMicrotask(() => this.#recountStale());
   }
 
   #recountStale(): void {

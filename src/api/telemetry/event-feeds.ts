@@ -17,6 +17,7 @@ import {
 import { eventTypes } from "../../engine/events/event-types.ts";
 import type { KronEvents } from "../../engine/events/events.ts";
 import type { CancelWait } from "../../ports.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import type { ApiEvent, EventBatch, EventFeed, EventsQuery } from "../contract/results.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { type EventCursor, maxRingEvents, openCursor, positionedNames, type RingEvent } from "./event-ring.ts";
@@ -153,7 +154,7 @@ export class EventFeeds {
     if (feed.isNotified || feed.backfill?.isComplete === false) return;
     feed.isNotified = true;
     // The engine may be in the middle of an entry.
-    queueMicrotask(feed.notify);
+    inMicrotask(feed.notify);
   }
 
   #take(feed: Feed): EventBatch {

@@ -16,6 +16,7 @@ import type { Executor, TenantScope } from "../../engine/scheduling/task-router.
 import type { CancelWait } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { KronError } from "../../primitives/errors.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import type { Claim } from "../contract/work-api.ts";
 
 /** A response stops taking runs once its payloads reach this size. Clients accept 32 MiB of JSON, which can be six times as large. */
@@ -60,7 +61,7 @@ export class Pollers {
     this.#releasing = releasing;
     engine.signals.onJobsWaiting = (task) => this.#onJobsWaiting(task);
     engine.signals.onStepDown = () => this.#rejectAll();
-    engine.signals.onUnresponsive = (worker) => queueMicrotask(() => this.#endPollsOf(worker));
+    engine.signals.onUnresponsive = (worker) => inMicrotask(() => this.#endPollsOf(worker));
   }
 
   /**
@@ -133,7 +134,7 @@ export class Pollers {
   #onJobsWaiting(task: string): void {
     if (!this.#waiters.has(task)) return;
     // Defer, because the engine is in the middle of an operation.
-    if (this.#signaledTasks.size === 0) queueMicrotask(() => this.#engine.logWriter.whileReadable(() => this.#serve()));
+    if (this.#signaledTasks.size === 0) inMicrotask(() => this.#engine.logWriter.whileReadable(() => this.#serve()));
     this.#signaledTasks.add(task);
   }
 

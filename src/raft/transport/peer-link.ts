@@ -7,6 +7,7 @@ import { doubledMs } from "../../core/model/retry.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Logger } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import type { Message } from "../core/message.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { maxAuthenticatedBodyBytes } from "./frame-socket.ts";
@@ -143,7 +144,7 @@ export class PeerLink {
   #reportUnreachable(): void {
     if (this.#isUnreachableReported) return;
     this.#isUnreachableReported = true;
-    queueMicrotask(() => this.#context.onUnreachable());
+    inMicrotask(() => this.#context.onUnreachable());
   }
 
   async #connect(): Promise<void> {

@@ -19,6 +19,7 @@ import type {
   TargetRunner,
 } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import type { ContextSpec, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
 import type { ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";
@@ -275,7 +276,7 @@ export class ModuleRunner implements TargetRunner {
 
   /** Defers `sendWaiting`, so that it never re-enters the pool or the engine. */
   #sendSoon(): void {
-    if (this.#waiting.size > 0) queueMicrotask(() => this.sendWaiting());
+    if (this.#waiting.size > 0) inMicrotask(() => this.sendWaiting());
   }
 
   #interrupt(attempt: Attempt, error: Error, termination: Termination): void {

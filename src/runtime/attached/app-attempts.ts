@@ -24,6 +24,7 @@ import { type Attempt, AttemptTimeouts, nameOf, type StoppableSpec } from "../..
 import type { AbortReason, ResultReport } from "../../engine/execution/result-recorder.ts";
 import type { CancelWait, Clock, Link, Logger, Runner } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import { executeCallback } from "../../runners/callback.ts";
 import {
   type Callback,
@@ -387,13 +388,13 @@ function linkPair(): [Link, Link] {
   const closeListeners: ((error: undefined) => void)[] = [];
   const createEnd = (side: 0 | 1): Link => ({
     queuedBytes: 0,
-    send: (message) => queueMicrotask(() => readers[1 - side]?.([message])),
+    send: (message) => inMicrotask(() => readers[1 - side]?.([message])),
     onMessages: (listener) => {
       readers[side] = listener;
     },
     onClose: (listener) => void closeListeners.push(listener),
     close: () =>
-      queueMicrotask(() => {
+      inMicrotask(() => {
         readers.length = 0;
         for (const listener of closeListeners.splice(0)) listener(undefined);
       }),

@@ -24,6 +24,7 @@ import type { JournalNotice } from "../../journal/format/errors.ts";
 import type { Replay } from "../../journal/journal.ts";
 import { toOpenError } from "../../journal/opening.ts";
 import type { Clock, Logger } from "../../ports.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import { CallbackRunner } from "../../runners/callback.ts";
 import type { Callback, OutputSink } from "../../runners/callback-context.ts";
 import { missingVariables } from "../../runners/environment.ts";
@@ -445,7 +446,7 @@ function createDirectorySettings(
     // No timer depends on temporary files, and a failed snapshot is reported separately.
     if (deps.isTemporary !== true) logDirectoryEvent(logger, directory, event);
     // Defer this, because we may be inside a journal call.
-    if (event.kind === "recreated") queueMicrotask(() => listeners.onRecreated?.());
+    if (event.kind === "recreated") inMicrotask(() => listeners.onRecreated?.());
   };
   return {
     ...deps.settings,

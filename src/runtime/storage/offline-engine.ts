@@ -18,6 +18,7 @@ import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Clock, Log } from "../../ports.ts";
 import type { StoreNode } from "../../postgres/store-node.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import { createState } from "../../snapshot/spill-files.ts";
 import { systemClock } from "../../system/system.ts";
 import type { TimerCalls } from "../runtime.ts";
@@ -121,7 +122,7 @@ function memoryLog({ logWriter }: Engine): Log {
     pendingCount: 0,
     pendingBytes: 0,
     propose: (entry: Entry) =>
-      queueMicrotask(() => {
+      inMicrotask(() => {
         logWriter.committed(logWriter.state.appliedIndex + 1, logWriter.state.appliedTerm, entry);
         logWriter.settled();
       }),

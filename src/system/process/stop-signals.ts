@@ -2,6 +2,7 @@
 
 import { constants } from "node:os";
 import type { Logger } from "../../ports.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import { systemClock, yieldToEventLoop } from "../system.ts";
 
 /** Callbacks for `listenForSignals`. */
@@ -119,7 +120,7 @@ export function shutDownOnSignals(
   let stopWatchingRemovals = (): void => undefined;
   const stop = async (signal: StopSignal): Promise<void> => {
     appControlsExit = countAppListeners(signal) > 0;
-    queueMicrotask(() => {
+    inMicrotask(() => {
       remaining = { signal, count: countAppListeners(signal) };
     });
     // A listener that has finished re-sends the signal right away. Any later signal must be from the user.
