@@ -93,6 +93,8 @@ export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/comma
 export type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
 export type {
   ClockEvent,
+  JobEvent,
+  JobFailureEvent,
   KronEvents,
   MissedEvent,
   NodeEvent,
@@ -139,4 +141,5 @@ export type {
   Timers,
 } from "./api/contract/job-handle.ts";
 export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
+export type { AttemptInfo, RunSubject } from "./core/model/attempt-info.ts";
 export { kron as default };

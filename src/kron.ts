@@ -44,7 +44,7 @@ import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/sea
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
 import { extractCallback, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
 import type { Health } from "./core/health/health.ts";
-import { lookupId, parseName, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
+import { lookupId, parseName, scopeToTenant, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import { encodePayload } from "./core/model/payload.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload-schema.ts";
 import {
@@ -85,11 +85,11 @@ import {
   stoppedError,
 } from "./runtime/call-arguments.ts";
 import { Lifecycle } from "./runtime/lifecycle.ts";
+import { createListenerSink } from "./runtime/listener-sink.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./runtime/modes/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
 import { FailureLog, ScheduleWarnings } from "./runtime/warnings.ts";
-import { runInRootContext } from "./system/async-context.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { withLinkedSignal } from "./system/link-signals.ts";
 import { lazily } from "./system/process/package-files.ts";
@@ -184,6 +184,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     });
     startPaused = async (kron, drainMs) => {
       kron.#lifecycle.configureAsService(drainMs);
+      // A service logs every event itself.
+      kron.#stopLoggingFailures();
       await kron.start();
       return {
         ready: () => kron.#lifecycle.requireRuntime().ready(),
@@ -194,13 +196,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   readonly #lifecycle: Lifecycle;
   readonly #recurrences = new Recurrences(systemZones());
-  readonly #events = new EventHub({
-    has: (name, isRoutine) => this.listenerCount(name) > 0 || (name === "run" && isRoutine === false),
-    emit: (name, event) => this.#emit(name, event),
-  });
+  readonly #events = new EventHub(createListenerSink(this, () => this.#settings.logger));
   readonly #tasks: Tasks;
   readonly #outbox: Outbox | undefined;
-  readonly #failures: FailureLog;
+  readonly #stopLoggingFailures: () => void;
   readonly #warnings: ScheduleWarnings;
 
   constructor(options: KronOptions = {}) {
@@ -214,7 +213,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     }
     this.#tasks = new Tasks(settings, this.#recurrences);
     this.#outbox = this.#createOutbox(settings);
-    this.#failures = new FailureLog(settings.logger);
+    this.#stopLoggingFailures = new FailureLog(settings.logger).follow(this.#events);
     this.#warnings = new ScheduleWarnings(settings);
     this.#lifecycle = new Lifecycle(settings, {
       kron: this,
@@ -978,17 +977,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const input = parseTimerChange(name, parseId(id), options);
     return this.#lifecycle.change((runtime) => runtime.execute(name, input), { kind: "one", id: parseId(id) });
   }
-
-  /** Emits an event. If there's no listener, errors and failures are logged, and other events are dropped. */
-  #emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
-    try {
-      if (this.listenerCount(name) === 0) this.#failures.onUnhandledEvent(name, event);
-      else runInRootContext(emitFrom, this, name, withTenant(event));
-    } catch (error) {
-      // A listener's exception must not propagate into the journal's commit callback, which the runtime depends on.
-      this.#settings.logger.error({ err: error, event: name }, "An event listener threw an error");
-    }
-  }
 }
 
 /** Strips the tenant prefix from the timer IDs in a call's result. */
@@ -998,16 +986,4 @@ function withUnscopedIds(result: unknown): unknown {
   // A copy of a triggered run would lose its methods.
   const run = result as TriggeredRun | undefined;
   return run?.finished === undefined ? withoutTenant(result) : Object.assign(run, withoutTenant(run));
-}
-
-/** Splits a tenant-scoped `timerId` in an event into `tenant` and `timerId`. */
-function withTenant(event: unknown): unknown {
-  const { timerId } = event as { readonly timerId?: string };
-  const { tenant, name } = splitScopedId(timerId ?? "");
-  return tenant === null ? event : { ...(event as object), timerId: name, tenant };
-}
-
-/** Calls `EventEmitter`'s own `emit`, even if the application has overridden it. */
-function emitFrom(emitter: EventEmitter, name: string, event: unknown): void {
-  EventEmitter.prototype.emit.call(emitter, name, event);
 }

@@ -274,6 +274,11 @@ export interface AttemptSpec {
   /** The timer's index, which is used to look up its callback. */
   readonly timerIndex: number;
   readonly timerId: string;
+  /** Equals `timerId` for a job, and is undefined for a recurring timer. */
+  readonly jobId?: string | undefined;
+  /** Set, along with `queue`, if the target is a task. */
+  readonly task?: string | undefined;
+  readonly queue?: string | undefined;
   readonly target: TargetSpec;
   /** The run ID, `run_…`. */
   readonly runId: string;

@@ -165,7 +165,7 @@ test("cancel() during start() cancels a timer that was scheduled earlier", async
   await kron.shutdown();
 });
 
-test("logs failed attempts only if there's no run listener", async () => {
+test("logs failed attempts whether or not there's a run listener", async () => {
   const logged: { fields: Record<string, unknown>; message: string }[] = [];
   let onWarning = noop;
   const warn = (fields: object, message: string): void => {
@@ -183,12 +183,12 @@ test("logs failed attempts only if there's no run listener", async () => {
   await kron.start();
   await warningLogged;
   const [{ fields, message } = { fields: {}, message: "" }] = logged;
-  assert.equal([fields.timerId, fields.attempt, message], ["charge", 1, "charge: attempt 1 of 1 failed, giving up"]);
+  assert.equal([fields.jobId, fields.attempt, message], ["charge", 1, "charge: attempt 1 of 1 failed, giving up"]);
   assert.match(String(fields.error), /^TypeError: no such card\n +at fail /);
   const dead = nextRun(kron, "RUN_DEAD");
   await kron.schedule("again", { after: 0, retry: false }, fail);
   await dead;
-  assert.is(logged.length, 1);
+  assert.is(logged.length, 2);
   await kron.shutdown();
 });
 

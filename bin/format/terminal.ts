@@ -6,6 +6,7 @@
 import type { EventEmitter } from "node:events";
 import { closeSync, fstatSync } from "node:fs";
 import { isatty } from "node:tty";
+import { logFieldsOf } from "../../src/core/model/attempt-info.ts";
 import type { LogLevel } from "../../src/core/model/run-details.ts";
 import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
 import type { KronEvents, RunEventType } from "../../src/engine/events/events.ts";
@@ -266,8 +267,9 @@ function formatTextLine({ fields, message }: LogLine, zone: DisplayZone): string
 
 /** Logs the runtime's events. */
 export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void {
-  kron.on("run", ({ type, timerId, runId, attempt, durationMs, error, reason }) => {
-    const fields = { timerId, runId, attempt, durationMs, error: error?.message, code: error?.code, reason };
+  kron.on("run", (event) => {
+    const { type, durationMs, error, reason } = event;
+    const fields = { ...logFieldsOf(event), durationMs, error: error?.message, code: error?.code, reason };
     logger[runLevels[type]](omitUndefined(fields), type);
   });
   kron.on("missed", ({ type, timerId, count, reason, firstAtMs, lastAtMs }) => {

@@ -153,7 +153,9 @@ function eventFields(event: unknown): Readonly<Record<string, unknown>> {
 /** Summarizes an event on one line, without its type, time or timer. */
 export function formatEventDetail(fields: Readonly<Record<string, unknown>>): string {
   const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = fields;
-  const parts = [fields.node, fields.queue].filter((name) => typeof name === "string").map(printable);
+  const parts = [fields.node, runId === undefined && fields.queue]
+    .filter((name) => typeof name === "string")
+    .map(printable);
   if (isPlainObject(fields.limits)) parts.push(formatJson(fields.limits));
   const run = typeof runId === "string" ? [runId] : [];
   if (typeof attempt === "number" && attempt > 0) run.push(`attempt ${attempt}`);
@@ -163,6 +165,7 @@ export function formatEventDetail(fields: Readonly<Record<string, unknown>>): st
   if (typeof reason === "string") parts.push(`(${formatReason(reason)})`);
   if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
   if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)}%`);
+  if (fields.data !== undefined) parts.push(truncateText(formatJson(fields.data), maxEventDetailLength));
   for (const text of [message, note])
     if (typeof text === "string") parts.push(truncateText(text, maxEventDetailLength));
   if (isPlainObject(error)) {

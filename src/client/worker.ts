@@ -2,10 +2,11 @@
 
 import { hostname } from "node:os";
 import type { Claim } from "../api/contract/work-api.ts";
+import { logFieldsOf } from "../core/model/attempt-info.ts";
 import { lookupId } from "../core/model/ids.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
 import type { SchemaOutput, StandardSchema } from "../core/model/payload-schema.ts";
-import { toStoredLine, toStoredProgress } from "../core/model/run-details.ts";
+import { toStoredLine } from "../core/model/run-details.ts";
 import { parseTags, type TaskTags } from "../core/model/tags.ts";
 import { parseTaskArguments, parseTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
 import {
@@ -158,7 +159,7 @@ export class Worker implements AsyncDisposable {
     }
     if (this.#tasks.size === maxTasks) throw optionError("task", `Too many tasks (limit: ${maxTasks})`);
     const { schema, placement, attempts } = parseTaskOptions(options, true);
-    const handler = withMiddleware(this.#middleware, task, callback as Callback);
+    const handler = withMiddleware(this.#middleware, callback as Callback);
     const { options: remainingOptions, callback: handlerWithRetryWhen } = extractRetryWhen(attempts, handler);
     if (
       remainingOptions.retry !== undefined &&
@@ -290,8 +291,12 @@ export class Worker implements AsyncDisposable {
   }
 
   #execute(claim: Claim, done: (result: AttemptResult) => void): AttemptHandle {
+    const timerId = lookupId(claim.tenantId ?? null, claim.timerId) ?? claim.timerId;
     const spec: ContextSpec = {
-      timerId: lookupId(claim.tenantId ?? null, claim.timerId) ?? claim.timerId,
+      timerId,
+      jobId: claim.jobId === undefined ? undefined : timerId,
+      task: claim.task,
+      queue: claim.queue,
       runId: claim.runId,
       attempt: claim.attempt,
       maxAttempts: claim.maxAttempts,
@@ -324,13 +329,13 @@ export class Worker implements AsyncDisposable {
 
   readonly #output: OutputSink = {
     toDate,
-    line: ({ timerId, runId, attempt, fencingToken }, level, message, fields, atMs) => {
+    line: (spec, level, message, fields, atMs) => {
+      const { attempt, fencingToken } = spec;
       if (level !== "debug")
         this.#worker?.recordLogLine(fencingToken, toStoredLine({ atMs, attempt, level, message, fields }));
-      this.#logger[level]({ timerId, runId, attempt, ...fields }, message);
+      this.#logger[level]({ ...logFieldsOf(spec), ...fields }, message);
     },
-    progress: ({ fencingToken }, fraction, note) =>
-      this.#worker?.recordProgress(fencingToken, toStoredProgress(fraction, note)),
+    progress: ({ fencingToken }, progress) => this.#worker?.recordProgress(fencingToken, progress),
   };
 }
 

@@ -39,7 +39,7 @@ export function extractCallback(
   const alias = fnAliases.find((name) => name in options);
   if (alias !== undefined) throw optionError(alias, `Unknown option: "${alias}"`, "Did you mean fn?");
   const wrap = (rest: object, handler: Callback | undefined) =>
-    extractRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, null, handler) : handler);
+    extractRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, handler) : handler);
   if (!("fn" in options)) return wrap(options, callback);
   const { fn, ...others } = options;
   if (fn === undefined) return wrap(others, callback);

@@ -113,6 +113,7 @@ export class Engine implements LogWriterListener {
   readonly results: ResultRecorder;
   readonly output: RunOutput;
   readonly orphanDeadlines: OrphanDeadlines;
+  readonly events: EventSink;
   readonly finishedTimers: FinishedTimers;
   readonly clockMonitor: ClockMonitor;
   readonly notificationContext: NotificationContext = {
@@ -145,6 +146,7 @@ export class Engine implements LogWriterListener {
     this.#maxWakeMs = this.#removeJumpListener === undefined ? maxWakeMs : maxJumpAwareWakeMs;
     this.logWriter = new LogWriter(options.state, options.clock);
     this.orphanDeadlines = new OrphanDeadlines(options.clock, options.orphanAfterMs);
+    this.events = options.events;
     this.finishedTimers = new FinishedTimers(this.logWriter, {
       history: options.history,
       requireWritable: () => this.requireWritable(),

@@ -1,8 +1,10 @@
 /** The context object that handlers receive. Rarely used properties, such as `signal` and `log`, are created on first access. */
 
 import { inspect } from "node:util";
+import type { AttemptInfo } from "../core/model/attempt-info.ts";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
 import { wellFormed } from "../core/model/logged-error.ts";
+import { toStoredProgress } from "../core/model/run-details.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import { copyValue, decodeValue } from "../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptSpec, Clock, ToDate } from "../ports.ts";
@@ -10,19 +12,7 @@ import { describe, truncateText } from "../primitives/describe.ts";
 import { runInRootContext } from "../system/async-context.ts";
 
 /** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
-export interface RunContext<Payload = unknown> {
-  readonly timerId: string;
-  /** The timer's tenant, or null if it has none. */
-  readonly tenant: string | null;
-  /** The run's ID (`run_…`), which is the same on every attempt. */
-  readonly runId: string;
-  /** The attempt number, starting at 1. */
-  readonly attempt: number;
-  readonly maxAttempts: number;
-  /** How many times this run has thrown a `SnoozeError`. */
-  readonly snoozeCount: number;
-  /** Whether the run was triggered manually, or reopened by `retry`. */
-  readonly isManual: boolean;
+export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
   /** The time this occurrence was scheduled for. */
   readonly scheduledAt: ReturnType<ToDate>;
   /** When Kron recorded the occurrence as due. */
@@ -37,14 +27,6 @@ export interface RunContext<Payload = unknown> {
   readonly startedAtMs: number;
   /** How many occurrences were missed immediately before this one. */
   readonly missedCount: number;
-  /** The job's or timer's priority. Jobs that the handler enqueues don't inherit it, so pass it on if they should. */
-  readonly priority: number;
-  /** The job's or timer's group, if it has one. Like `priority`, it isn't inherited. */
-  readonly group: string | undefined;
-  /** This attempt's own copy of the payload, or the schema's output if the task has a schema. */
-  readonly payload: Payload;
-  /** Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects. */
-  readonly idempotencyKey: string;
   /** Increases with every attempt. To guard against late writes from an abandoned attempt, have your database reject lower tokens. */
   readonly fencingToken: number;
   /**
@@ -55,10 +37,12 @@ export interface RunContext<Payload = unknown> {
   /** Writes log lines, which are emitted as `log` events. Lines at `info` level and above are also stored with the run. */
   readonly log: RunLog;
   /**
-   * Reports progress as a fraction from 0 to 1. It's recorded with the run and emitted as a `progress` event. Passing a percentage or an
-   * object adds a warning to the run's log.
+   * Reports progress, either as a fraction from 0 to 1 or as an object such as `{ sent: 40, total: 90 }`. It's recorded with the run and
+   * emitted as a `progress` event. An object is stored as JSON, up to 4 KiB and 8 levels deep.
+   *
+   * It never throws. A percentage, or an object that can't be stored, adds a warning to the run's log.
    */
-  readonly progress: (fraction: number, note?: string) => void;
+  readonly progress: (value: number | object, note?: string) => void;
 }
 
 /** A run's logger. Its lines are stored with the run, except for `debug` lines. */
@@ -84,7 +68,7 @@ export type ContextSpec = Omit<AttemptSpec, "timerIndex" | "timeoutMs" | "target
 export interface OutputSink {
   readonly toDate: ToDate;
   line(spec: ContextSpec, level: LogLevel, message: string, fields: object | undefined, atMs: number): void;
-  progress(spec: ContextSpec, fraction: number, note: string | undefined, atMs: number): void;
+  progress(spec: ContextSpec, progress: object, atMs: number): void;
   /** The handler has started waiting in `finished()` for this timer or run ID or, for undefined, is no longer waiting for any. */
   awaiting?(spec: ContextSpec, id: string | undefined): void;
 }
@@ -118,6 +102,18 @@ export class CallbackContext implements RunContext, AttemptHandle {
     this.#spec = spec;
     this.#clock = clock;
     this.#output = output;
+  }
+
+  get jobId(): string {
+    return this.timerId;
+  }
+
+  get task(): string | null {
+    return this.#spec.task ?? null;
+  }
+
+  get queue(): string | null {
+    return this.#spec.queue ?? null;
   }
 
   get tenant(): string | null {
@@ -207,14 +203,18 @@ export class CallbackContext implements RunContext, AttemptHandle {
   }
 
   get progress(): RunContext["progress"] {
-    this.#progress ??= (fraction, note) => {
-      // Other schedulers accept a percentage or an object here. Warn instead of throwing, which would fail an otherwise healthy run.
-      if (!this.#hasWarnedAboutProgress && (typeof fraction !== "number" || fraction > maxProgressFraction)) {
+    this.#progress ??= (value, note) => {
+      const progress = toStoredProgress(value, note);
+
+      // Warn instead of throwing, which would fail an otherwise healthy run.
+      const isPercentage = typeof value === "number" && value > maxProgressFraction;
+      if ((isPercentage || progress === undefined) && !this.#hasWarnedAboutProgress) {
         this.#hasWarnedAboutProgress = true;
-        this.#line("warn", `Expected a number from 0 to 1 in progress(), got ${describe(fraction)}`, undefined);
+        const expected = isPercentage ? "a number from 0 to 1" : "a number from 0 to 1 or a JSON object of up to 4 KiB";
+        this.#line("warn", `Expected ${expected} in progress(), got ${describe(value)}`, undefined);
       }
-      const bounded = Number.isFinite(fraction) ? Math.min(1, Math.max(0, fraction)) : 0;
-      this.#output.progress(this.#spec, bounded, note, this.#clock.nowMs());
+
+      if (progress !== undefined) this.#output.progress(this.#spec, progress, this.#clock.nowMs());
     };
     return this.#progress;
   }

@@ -14,10 +14,7 @@ import type { Callback, RunContext } from "./callback-context.ts";
  * new Kron({ middleware: [(_context, next) => Sentry.withIsolationScope(() => next())] });
  * ```
  */
-export type Middleware = (
-  context: RunContext & { readonly task: string | null },
-  next: () => Promise<unknown>,
-) => unknown;
+export type Middleware = (context: RunContext, next: () => Promise<unknown>) => unknown;
 
 /** Validates a `middleware` option. Throws `KRON_OPTION_INVALID`. */
 export function parseMiddleware(option: unknown = []): readonly Middleware[] {
@@ -27,9 +24,9 @@ export function parseMiddleware(option: unknown = []): readonly Middleware[] {
 }
 
 /** Wraps `handler` in `middleware`, with the first one outermost. Returns `handler` itself if there is no middleware. */
-export function withMiddleware(middleware: readonly Middleware[], task: string | null, handler: Callback): Callback {
+export function withMiddleware(middleware: readonly Middleware[], handler: Callback): Callback {
   return middleware.reduceRight<Callback>(
-    (inner, outer) => (context) => outer(Object.assign(context, { task }), async () => inner(context)),
+    (inner, outer) => (context) => outer(context, async () => inner(context)),
     handler,
   );
 }

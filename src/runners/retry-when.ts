@@ -43,7 +43,7 @@ async function applyRetryWhen(error: unknown, when: RetryWhen, context: RunConte
   if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return error;
   if (snoozeMsOf(toLoggedError(error)) !== undefined) return error;
   try {
-    const decision = (await when(error, attempt)) ?? true;
+    const decision = (await when(error, attempt, context)) ?? true;
     if (decision === true) return error;
     const instruction =
       decision === false ? { noRetry: true } : { retryAfterMs: parseDuration(decision, "the result of retry.when") };

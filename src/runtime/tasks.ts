@@ -112,7 +112,7 @@ export class Tasks {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     const settings = parseTaskOptions(options);
     const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
-    const handler = withMiddleware(this.#settings.middleware, task, callback as Callback);
+    const handler = withMiddleware(this.#settings.middleware, callback as Callback);
     const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);
     // Validate them as timer options now, so that errors point at this call.
     parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);

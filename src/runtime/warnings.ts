@@ -2,13 +2,14 @@
 
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
+import { logFieldsOf } from "../core/model/attempt-info.ts";
 import type { TargetSpec } from "../core/model/definition.ts";
 import type { RawOptions } from "../core/options/option-parser.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { Registration } from "../engine/commands/registration.ts";
-import type { KronEvents, RunEvent } from "../engine/events/events.ts";
+import type { EventHub } from "../engine/events/event-hub.ts";
+import type { RunEvent } from "../engine/events/events.ts";
 import type { Logger } from "../ports.ts";
-import type { KronError } from "../primitives/errors.ts";
 import { lazily } from "../system/process/package-files.ts";
 import { dependsOnZone, localZoneName } from "../system/zone-source.ts";
 
@@ -27,17 +28,19 @@ export class FailureLog {
     this.#logger = logger;
   }
 
-  /** Logs a failure or error event that has no listener. */
-  onUnhandledEvent<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
-    if (name === "run") this.onRunEvent(event as RunEvent);
-    if (name !== "error") return;
-    const { code, hint, message } = event as KronError;
-    this.#logger.error({ code, hint }, message);
+  /**
+   * Logs the failures that this process's engine records, until the returned function is called. Events from another process bypass a
+   * hub's subscribers, so each failure is logged once, however many apps listen for it.
+   */
+  follow(events: EventHub): () => void {
+    return events.subscribe(new Set(["run"]), (_, event) => this.onRunEvent(event as RunEvent), {
+      wantsRoutine: false,
+    });
   }
 
   /** Logs a failed or timed-out attempt, and ignores other events. */
   onRunEvent(event: RunEvent): void {
-    const { type, timerId, runId, attempt, atMs, error } = event;
+    const { type, atMs, error } = event;
     if (type !== "RUN_FAILED" && type !== "RUN_TIMED_OUT") return;
     const second = Math.floor(atMs / 1_000);
     if (second !== this.#second) this.#count = 0;
@@ -45,7 +48,7 @@ export class FailureLog {
     this.#count += 1;
     if (this.#count <= maxLinesPerSecond) {
       const text = (error?.stack ?? error?.message)?.slice(0, maxErrorChars);
-      this.#logger.warn({ type, timerId, runId, attempt, error: text }, formatFailure(event));
+      this.#logger.warn({ type, ...logFieldsOf(event), error: text }, formatFailure(event));
     } else if (this.#count === maxLinesPerSecond + 1) {
       this.#logger.warn({}, "Too many failed attempts to log them all. See the run history for the rest");
     }

@@ -182,7 +182,16 @@ interface LogDirectories {
 }
 
 /** Fields that the message or error already covers, or that only machines need. */
-const omittedFields: ReadonlySet<string> = new Set(["error", "err", "type", "timerId", "runId", "attempt", "hint"]);
+const omittedFields: ReadonlySet<string> = new Set([
+  "error",
+  "err",
+  "type",
+  "timerId",
+  "jobId",
+  "runId",
+  "attempt",
+  "hint",
+]);
 /** Error codes that may indicate a bug in Kron: misuse of a Node.js API, or an internal error. */
 const bugCodePattern = /^(ERR_|KRON_INTERNAL$)/;
 const framePattern = /^\s+at /;
@@ -193,14 +202,15 @@ const frameLocation = /([^/\\():\s]+:\d+):\d+\)?$/;
  * retrying in 30s: Error: payment gateway down (app.mjs:12)`. Stack frames follow, then any hint.
  */
 export function formatLogLine({ fields, message }: LogLine, directories: LogDirectories): string[] {
-  const { error, err = error, hint, timerId } = fields as Readonly<Record<string, unknown>>;
+  const { error, err = error, hint, jobId, timerId = jobId } = fields as Readonly<Record<string, unknown>>;
   const { code, hint: errorHint = hint } = Object(err) as Readonly<Record<string, unknown>>;
   const [reason = "", ...stack] = formatError(err).split("\n");
   const frames = appFrames(stack, directories.kron, code === undefined || bugCodePattern.test(String(code))).map(
     (frame) => frame.replace("file://", "").replace(`${directories.directory}/`, ""),
   );
   const location = frameLocation.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
-  const extraFields = formatFields(fields);
+  // People can tell a run's task and queue from its ID.
+  const extraFields = formatFields("attempt" in fields ? { ...fields, task: undefined, queue: undefined } : fields);
   const namesTimer = message.startsWith(`${timerId}: `) || message.includes(`"${timerId}"`);
   const first = [
     namesTimer ? message : `${timerId ?? "kron"}: ${message}`,

@@ -127,6 +127,7 @@ export function claimOf(task: string, fencingToken: number, overrides: Partial<C
     tenantId: null,
     runId: `run_${String(fencingToken).padStart(10, "0")}`,
     task,
+    queue: task,
     payload: undefined,
     attempt: 1,
     maxAttempts: 3,

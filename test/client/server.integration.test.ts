@@ -261,6 +261,17 @@ test("a worker's middleware wraps its tasks", async () => {
   assert.is((await (await client.enqueue("wrapped")).finished()).result, "wrapped(result)");
 });
 
+test("a worker's handler knows its job and queue, and can report a progress object", async () => {
+  const worker = createWorker();
+  worker.queue("exports", { concurrency: 1 });
+  worker.task("export", { queue: "exports" }, ({ jobId, task, queue, progress }) => progress({ jobId, task, queue }));
+  void worker.run();
+
+  await (await client.enqueue("export", undefined, { id: "export:1" })).finished();
+  const [entry] = await client.history("export:1");
+  assert.equal(entry?.progress, { jobId: "export:1", task: "export", queue: "exports" });
+});
+
 test("cancelling a run aborts its signal on the worker", async () => {
   const id = "long";
   const worker = createWorker({ lease: "6s" });

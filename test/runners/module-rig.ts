@@ -91,7 +91,8 @@ export class ModuleFiles {
       output: {
         toDate,
         line: ({ runId }, level, message, fields) => this.record("line", runId, level, message, fields),
-        progress: ({ runId }, fraction, note) => this.record("progress", runId, fraction, note),
+        progress: ({ runId }, { fraction, note }: { fraction?: number; note?: string }) =>
+          this.record("progress", runId, fraction, note),
       },
       baseDir: this.directory,
       // A busy machine may take longer than the default to start a thread.

@@ -15,6 +15,7 @@ import { Commands, type ScheduleResult } from "../../src/engine/commands/command
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
 import { Engine } from "../../src/engine/engine.ts";
+import type { EventName } from "../../src/engine/events/event-hub.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/events.ts";
 import type { Message } from "../../src/engine/execution/app-protocol.ts";
 import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
@@ -37,7 +38,7 @@ import { RigCallbacks } from "./rig-callbacks.ts";
 import { RigTargets } from "./rig-targets.ts";
 
 export interface RecordedEvent {
-  readonly name: keyof KronEvents;
+  readonly name: EventName;
   readonly event: unknown;
 }
 
@@ -122,7 +123,8 @@ export class EngineRig {
   readonly output: OutputSink = {
     toDate,
     line: (_order, level, message) => this.emitted.push({ name: "log", event: { level, message } }),
-    progress: (_order, fraction) => this.emitted.push({ name: "progress", event: { fraction } }),
+    progress: (_order, { fraction }: { fraction?: number }) =>
+      this.emitted.push({ name: "progress", event: { fraction } }),
   };
   /** The attached apps that the test has created, by ID. */
   readonly apps = new Map<
@@ -218,7 +220,7 @@ export class EngineRig {
     });
   }
 
-  #emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
+  #emit<Name extends EventName>(name: Name, event: KronEvents[Name][0]): void {
     this.emitted.push({ name, event });
     this.#options.events?.emit(name, event);
   }
@@ -343,7 +345,7 @@ export class EngineRig {
       .map(({ type, attempt }: RunEvent) => `${type} ${attempt}`);
   }
 
-  eventsOf<Name extends keyof KronEvents>(name: Name): KronEvents[Name][0][] {
+  eventsOf<Name extends EventName>(name: Name): KronEvents[Name][0][] {
     return this.emitted
       .filter((recorded) => recorded.name === name)
       .map((recorded) => recorded.event as KronEvents[Name][0]);

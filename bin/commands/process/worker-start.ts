@@ -85,18 +85,18 @@ export async function workerStart(
 }
 
 /** Wraps a handler to log each attempt's outcome locally. The run history itself is on the server. */
-function withLogging(task: Callback, logger: Logger): Callback {
+function withLogging(handler: Callback, logger: Logger): Callback {
   return async (context) => {
-    const { timerId, runId, attempt } = context;
+    const { jobId, task, queue, runId, attempt } = context;
+    const fields = { jobId, task, queue, runId, attempt };
     try {
-      const result = await task(context);
-      logger.debug({ type: "RUN_SUCCEEDED", timerId, runId, attempt }, `${timerId}: attempt ${attempt} succeeded`);
+      const result = await handler(context);
+      logger.debug({ type: "RUN_SUCCEEDED", ...fields }, `${jobId}: attempt ${attempt} succeeded`);
       return result;
     } catch (error) {
-      const fields = { timerId, runId, attempt };
       if (snoozeMsOf(toLoggedError(error)) !== undefined)
-        logger.debug({ type: "RUN_SNOOZED", ...fields }, `${timerId}: snoozed`);
-      else logger.warn({ type: "RUN_FAILED", ...fields, err: error }, `${timerId}: attempt ${attempt} failed`);
+        logger.debug({ type: "RUN_SNOOZED", ...fields }, `${jobId}: snoozed`);
+      else logger.warn({ type: "RUN_FAILED", ...fields, err: error }, `${jobId}: attempt ${attempt} failed`);
       throw error;
     }
   };

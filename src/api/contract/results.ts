@@ -270,6 +270,10 @@ export interface ApiEvent {
   readonly tenant: Tenant;
   /** Absent from worker, pause, queue and node events. */
   readonly timerId?: string;
+  /** Set for the run events of a job. */
+  readonly jobId?: string;
+  /** Set, along with `queue`, for the run events of a task. */
+  readonly task?: string;
   readonly runId?: string;
   readonly attempt?: number;
   readonly scheduledAtMs?: number;

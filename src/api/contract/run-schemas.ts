@@ -100,9 +100,11 @@ const { tenant: _, ...searchFields } = operations.search.input.fields;
 /** An attempt claimed by a worker. */
 export const claim = object({
   timerId: string(),
+  jobId: optional(string("Omitted if the run belongs to a recurring timer")),
   tenantId: nullable(string()),
   runId: string(),
   task: string(),
+  queue: string(),
   payload: optional(anything("If there is no payload, this is omitted, or null if the request had no `max`")),
   attempt: integer("", 1),
   maxAttempts: integer("", 1),

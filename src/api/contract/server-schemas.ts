@@ -42,6 +42,8 @@ export const event = object({
   type: string(),
   atMs: optional(instant()),
   timerId: optional(string()),
+  jobId: optional(string()),
+  task: optional(string()),
   tenant: optional(nullable(string())),
   runId: optional(string()),
   attempt: optional(integer()),

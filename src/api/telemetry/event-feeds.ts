@@ -292,11 +292,12 @@ function viewEvent(id: string, event: LoggedEvent): ApiEvent {
     const value = timerEvent[property];
     if (value !== undefined) Object.assign(view, { [property]: value });
   }
+  if (timerEvent.jobId !== undefined) view.jobId = timer.name;
   if (timerEvent.workerId !== undefined) view.workerId = splitScopedId(timerEvent.workerId).name;
   return view;
 }
 
 const copiedProperties = [
   ...(["runId", "attempt", "scheduledAtMs", "missedCount", "durationMs", "result", "error", "retryAtMs"] as const),
-  ...(["reason", "termination", "fencingToken", "count", "firstAtMs", "lastAtMs"] as const),
+  ...(["task", "queue", "reason", "termination", "fencingToken", "count", "firstAtMs", "lastAtMs"] as const),
 ];

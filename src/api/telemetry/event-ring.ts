@@ -11,7 +11,7 @@ import { copyValue } from "../../core/values/encoded-value.ts";
 import { type EventName, typeOfEvent } from "../../engine/events/event-hub.ts";
 import { type EventPosition, endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
 import type { EventType } from "../../engine/events/event-types.ts";
-import type { KronEvents, OutputEvent, ProgressEvent } from "../../engine/events/events.ts";
+import type { KronEvents, OutputEvent } from "../../engine/events/events.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
@@ -215,15 +215,11 @@ function wants({ names, accepts }: Subscriber, event: RingEvent): boolean {
   return names.includes(event.name) && accepts?.(event) !== false;
 }
 
-/** Converts errors to plain objects, and sanitizes the arbitrary values that handlers can pass to `log` and `progress`. */
+/** Converts errors to plain objects, and sanitizes the arbitrary values that handlers can pass to `log`. */
 function toPlainData(name: EventName, event: KronEvents[EventName][0], atMs: number): unknown {
   switch (name) {
     case "log":
       return toPlainLine(event as OutputEvent);
-    case "progress": {
-      const { note, ...progress } = event as ProgressEvent;
-      return note === undefined ? progress : { ...progress, note: wellFormed(String(note)) };
-    }
     case "writable":
       return { atMs, isWritable: event };
     case "error":

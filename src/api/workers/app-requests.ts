@@ -14,7 +14,7 @@ import type { RuleSource } from "../../core/model/notification.ts";
 import { maxPayloadBytes } from "../../core/model/payload.ts";
 import type { NotifyRule } from "../../core/model/record.ts";
 import { isNotifyRule } from "../../core/model/record-shape.ts";
-import { lineLevels, maxNameChars } from "../../core/model/run-details.ts";
+import { lineLevels, maxNameChars, toStoredProgress } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
@@ -27,7 +27,6 @@ import {
   type Message,
   parseChoiceField,
   parseIntegerField,
-  parseOptionalStringField,
   parseStringField,
 } from "../../engine/execution/app-protocol.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
@@ -157,8 +156,9 @@ export function parseAppConcurrency(params: unknown): AppConcurrency {
 export function forwardOutput(output: OutputSink, spec: ContextSpec, message: Message): void {
   const [kind, , , atMs, first, text, fields] = message;
   if (kind === FromApp.PROGRESS) {
-    if (typeof first !== "number" || !(first >= 0 && first <= 1)) throw malformedRequest();
-    output.progress(spec, first, parseOptionalStringField(text), parseIntegerField(atMs));
+    if (!isPlainObject(first)) throw malformedRequest();
+    const progress = toStoredProgress(first);
+    if (progress !== undefined) output.progress(spec, progress, parseIntegerField(atMs));
     return;
   }
   if (fields !== null && !isPlainObject(fields)) throw malformedRequest();

@@ -6,13 +6,15 @@ import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts
 import { encodeResult } from "../../core/model/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/model/record.ts";
 import { SnoozeError } from "../../core/model/retry.ts";
-import { parseRunId, type Run } from "../../core/model/run.ts";
-import { toStoredLine } from "../../core/model/run-details.ts";
+import { parseRunId } from "../../core/model/run.ts";
+import { maxProgressBytes, toStoredLine } from "../../core/model/run-details.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
 import { copyValue } from "../../core/values/encoded-value.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { emitProgress } from "../../engine/events/events.ts";
+import type { RunAttemptSpec } from "../../engine/execution/attempt.ts";
 import { abortError } from "../../engine/execution/attempt.ts";
 import type { ResultRecorder } from "../../engine/execution/result-recorder.ts";
 import type { WorkerLease } from "../../engine/execution/worker-registry.ts";
@@ -36,7 +38,6 @@ import { Pollers } from "./pollers.ts";
 
 const maxBatchSize = 1_000;
 const maxWaitMs = 60_000;
-const maxProgressBytes = 4 * 1024;
 
 /** Serves worker registrations, heartbeats, claims and reports. */
 export class EngineWorkApi {
@@ -86,7 +87,7 @@ export class EngineWorkApi {
         lost.push({ runId, fencingToken, reason: "lost" });
         continue;
       }
-      recordOutput(this.#engine, lease.spec.run, report);
+      recordOutput(this.#engine, lease.spec, report);
     }
     const stopping = worker === undefined ? [] : this.#deliverStops(worker.number);
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
@@ -140,15 +141,20 @@ export class EngineWorkApi {
 
 /** Stores a report's log lines and progress. Throws `KRON_PAYLOAD_INVALID` if the progress is too large. */
 function recordOutput(
-  { output }: Engine,
-  run: Run,
+  { output, events, clock }: Engine,
+  spec: RunAttemptSpec,
   { log = [], droppedLineCount = 0, progress }: ProgressReport,
 ): void {
+  const { run } = spec;
   const lines = log
     .filter(({ level }) => level !== "debug")
     .map((line) => toStoredLine({ ...line, attempt: run.attempt }));
   if (lines.length > 0) output.addLines(run, { lines, droppedCount: droppedLineCount });
-  if (progress !== undefined) output.setProgress(run, copyValue(progress, "progress", maxProgressBytes));
+  if (progress === undefined) return;
+
+  const stored = copyValue(progress, "progress", maxProgressBytes);
+  output.setProgress(run, stored);
+  emitProgress(events, spec, stored, clock.nowMs());
 }
 
 type RejectionReason = NonNullable<ReportResult["reason"]>;
@@ -236,7 +242,7 @@ class ReportRecorder {
     const { run, fencingToken: token } = spec;
     const durationUs = this.#engine.workerRegistry.leases.elapsedUs(lease);
     try {
-      recordOutput(this.#engine, run, report);
+      recordOutput(this.#engine, lease.spec, report);
     } catch (error) {
       // Invalid progress is dropped. Rejecting the request would lose every result in it, and those jobs would run again.
       if (!isKronError(error, "KRON_PAYLOAD_INVALID")) throw error;

@@ -259,11 +259,14 @@ function createClaim({ data: state, notificationContext }: Engine, run: Run): Cl
   const { name, tenant } = splitScopedId(id);
   const { isManual, scheduledAtMs } = run;
   const runId = formatRunId(run.id);
+  const task = target.kind === "task" ? target.task : "";
   return {
     timerId: name,
+    jobId: state.isJob(run.timerIndex) ? name : undefined,
     tenantId: tenant,
     runId,
-    task: target.kind === "task" ? target.task : "",
+    task,
+    queue: notificationContext.queueOf(task, tenant),
     payload: decodeValue(payloadToSend({ definition, run }, payloadOfRun(state, run), notificationContext)),
     attempt: run.attempt,
     maxAttempts: attemptLimitOf(run, retry),

@@ -3,6 +3,7 @@
 import { truncateText } from "../../primitives/describe.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { maxInstantMs } from "../time/instant.ts";
+import { copyValue } from "../values/encoded-value.ts";
 import { toPlainData } from "../values/plain-data.ts";
 import { isSecretName, redactedPlaceholder, redactText } from "../views/redact-text.ts";
 import type { LogLine, ProcessName, WaitReason } from "../views/views.ts";
@@ -135,12 +136,27 @@ export function toStoredLine({
   }
 }
 
-/** Converts the arguments of `context.progress` to their stored form. */
-export function toStoredProgress(
-  fraction: number,
-  note: unknown,
-): { readonly fraction: number; readonly note?: string } {
-  return note === undefined ? { fraction } : { fraction, note: wellFormed(String(note).slice(0, maxLineChars)) };
+/** The size limit for a run's progress, once encoded. */
+export const maxProgressBytes = 4 * 1024;
+
+/**
+ * Converts the arguments of `context.progress` to their stored form: `{ fraction, note }`, or a copy of the handler's own object. Returns
+ * undefined if the value can't be stored.
+ */
+export function toStoredProgress(value: unknown, note?: unknown): object | undefined {
+  const noted = note === undefined ? undefined : { note: wellFormed(String(note).slice(0, maxLineChars)) };
+  if (typeof value === "number") {
+    return { fraction: Number.isFinite(value) ? Math.min(1, Math.max(0, value)) : 0, ...noted };
+  }
+
+  try {
+    // Workers report over HTTP, so JSON is what gives the same result in every process.
+    const fields = parseFields(JSON.stringify(value) ?? "", maxProgressBytes);
+    return fields && (copyValue({ ...fields, ...noted }, "progress", maxProgressBytes) as object);
+  } catch {
+    // It's too large or circular, or a getter threw.
+    return undefined;
+  }
 }
 
 function fieldsJson(fields: unknown): string {

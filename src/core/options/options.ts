@@ -2,6 +2,7 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import { describe } from "../../primitives/describe.ts";
+import type { AttemptInfo } from "../model/attempt-info.ts";
 import {
   type CronSpec,
   dayMatches,
@@ -54,7 +55,11 @@ export type InstantInput = string | number | { getTime(): number };
  * Decides what happens after a failed attempt. Return `false` to give up, a duration to set the delay, or `true` (or nothing) to follow the
  * retry policy. It may be async. If it throws, Kron writes a warning to the run's log and follows the policy.
  */
-export type RetryWhen = (error: unknown, attempt: number) => RetryDecision | PromiseLike<RetryDecision>;
+export type RetryWhen = (
+  error: unknown,
+  attempt: number,
+  context: AttemptInfo,
+) => RetryDecision | PromiseLike<RetryDecision>;
 
 type RetryDecision = boolean | DurationInput | undefined;
 

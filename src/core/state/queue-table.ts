@@ -1,7 +1,14 @@
 /** The durable part of queues: their pauses, their overrides, and a copy of the latest declarations. See `policy/queue.ts`. */
 
 import type { Tenant } from "../model/ids.ts";
-import type { QueueControls, QueueDeclaration, QueueOverride, QueuePause } from "../policy/queue.ts";
+import {
+  DeclaredQueues,
+  type QueueControls,
+  type QueueDeclaration,
+  type QueueOverride,
+  type QueuePause,
+  resolveQueue,
+} from "../policy/queue.ts";
 
 /** The table's contents, for snapshots and the digest. */
 export type QueueLists = readonly [
@@ -16,6 +23,20 @@ export class QueueTable implements QueueControls {
   readonly declarations = new Map<Tenant, readonly QueueDeclaration[]>();
   readonly pauses = new Map<string, QueuePause>();
   readonly overrides = new Map<string, QueueOverride>();
+  readonly #indexed = new WeakMap<readonly QueueDeclaration[], DeclaredQueues>();
+
+  /** Returns the name of a task's queue according to the log, which gives the same answer during a replay. */
+  nameOf(task: string, tenant: Tenant): string {
+    return resolveQueue(this, (owner) => this.#declaredBy(owner), task, tenant).name;
+  }
+
+  #declaredBy(tenant: Tenant): DeclaredQueues | undefined {
+    const declarations = this.declarations.get(tenant);
+    if (declarations === undefined) return undefined;
+
+    if (!this.#indexed.has(declarations)) this.#indexed.set(declarations, new DeclaredQueues(declarations));
+    return this.#indexed.get(declarations);
+  }
 
   pauseOf(key: string): QueuePause | undefined {
     return this.pauses.get(key);

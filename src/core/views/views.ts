@@ -195,7 +195,7 @@ export interface RunView extends RunDiagnostics {
   readonly fencingToken: number;
   /** When the worker's lease expires, unless it sends a heartbeat. */
   readonly leaseEndsAtMs: number | undefined;
-  /** The most recently reported progress: `{ fraction, note }`, or whatever a worker in another language sends. */
+  /** The most recently reported progress: `{ fraction, note }`, or the object that the handler passed. */
   readonly progress: unknown;
   /** The attempts that have failed so far. */
   readonly failures: readonly AttemptView[];

@@ -12,6 +12,7 @@ export type EventListener = <Name extends EventName>(name: Name, event: KronEven
 interface Subscription {
   readonly names: ReadonlySet<EventName>;
   readonly listener: EventListener;
+  readonly wantsRoutine: boolean;
 }
 
 /** An `EventSink` that forwards to a primary sink and to any subscribers. */
@@ -30,7 +31,9 @@ export class EventHub implements EventSink {
   has(name: EventName, isRoutine?: boolean): boolean {
     if (this.primary.has(name, isRoutine)) return true;
     if (this.#subscriptions.size === 0) return false;
-    for (const { names } of this.#subscriptions) if (names.has(name)) return true;
+    for (const { names, wantsRoutine } of this.#subscriptions) {
+      if (names.has(name) && (wantsRoutine || isRoutine === false)) return true;
+    }
     return false;
   }
 
@@ -41,9 +44,12 @@ export class EventHub implements EventSink {
     this.primary.emit(name, event);
   }
 
-  /** Subscribes `listener` to future events with these names. Returns a function that unsubscribes. */
-  subscribe(names: ReadonlySet<EventName>, listener: EventListener): () => void {
-    const subscription = { names, listener };
+  /**
+   * Subscribes `listener` to future events with these names. Without `wantsRoutine`, routine run events aren't built just for it. Returns
+   * a function that unsubscribes.
+   */
+  subscribe(names: ReadonlySet<EventName>, listener: EventListener, { wantsRoutine = true } = {}): () => void {
+    const subscription = { names, listener, wantsRoutine };
     this.#subscriptions.add(subscription);
     return () => {
       this.#subscriptions.delete(subscription);
@@ -71,7 +77,7 @@ export class EventHub implements EventSink {
 }
 
 /** Returns an event's `EventType`. */
-export function typeOfEvent(name: keyof KronEvents, event: KronEvents[EventName][0]): EventType {
+export function typeOfEvent(name: EventName, event: KronEvents[EventName][0]): EventType {
   switch (name) {
     case "run":
     case "missed":

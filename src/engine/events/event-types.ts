@@ -57,9 +57,19 @@ export type TypesOf<Name> = { [Type in EventType]: (typeof eventTypes)[Type] ext
 /** All event types. */
 export const eventTypeNames = Object.keys(eventTypes) as EventType[];
 
+/** The second name that `Kron` emits a job's run event under. */
+export const jobEventNames: { readonly [Type in TypesOf<"run">]?: `job:${"completed" | "failed" | "dead"}` } = {
+  RUN_SUCCEEDED: "job:completed",
+  RUN_FAILED: "job:failed",
+  RUN_TIMED_OUT: "job:failed",
+  RUN_LOST: "job:failed",
+  RUN_LEASE_EXPIRED: "job:failed",
+  RUN_DEAD: "job:dead",
+};
+
 // We validate `kron.on()` names because Node accepts any name, and a misspelled listener would silently never fire.
 
-const names: readonly string[] = [...new Set(Object.values(eventTypes))];
+const names: readonly string[] = [...new Set([...Object.values(eventTypes), ...Object.values(jobEventNames)])];
 /** Events that every Node emitter has. */
 const builtinNames: ReadonlySet<string> = new Set(["newListener", "removeListener"]);
 

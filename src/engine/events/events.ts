@@ -1,7 +1,8 @@
 /** Builds events from applied records, so an event never reports something that could still be lost. */
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
-import { splitScopedId } from "../../core/model/ids.ts";
+import { type RunSubject, subjectOf } from "../../core/model/attempt-info.ts";
+import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { copyDetails } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import {
@@ -16,11 +17,12 @@ import {
   startsAttempt,
 } from "../../core/model/record.ts";
 import { formatRunId, outcomeFrom, type Run } from "../../core/model/run.ts";
+import { isPlainObject } from "../../core/options/option-parser.ts";
 import { formatQueueLimits, type QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { noLimits } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
-import { decodeValue } from "../../core/values/encoded-value.ts";
+import { decodeValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import { fromStoredField } from "../../core/values/format-1.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
 import type { KronError } from "../../primitives/errors.ts";
@@ -48,12 +50,10 @@ import type { TypesOf } from "./event-types.ts";
 export type RunEventType = TypesOf<"run">;
 
 /** A run changed state. Times are in epoch milliseconds. */
-export interface RunEvent {
+export interface RunEvent extends RunSubject {
   readonly type: RunEventType;
-  readonly timerId: string;
-  /** The timer's tenant, if any. */
+  /** The job's or timer's tenant, if any. */
   readonly tenant?: string;
-  readonly runId: string;
   /** The attempt number: 0 for `RUN_DUE`, and the upcoming attempt for `RUN_RETRYING` and `RUN_SNOOZED`. */
   readonly attempt: number;
   /** When the event was recorded. */
@@ -79,6 +79,17 @@ export interface RunEvent {
   /** The remote worker that ran the attempt. Set, along with `fencingToken`, only for tasks that run on a worker. */
   readonly workerId?: string;
   readonly fencingToken?: number;
+}
+
+/** A run event that belongs to a job. */
+export interface JobEvent extends RunEvent {
+  /** The job's ID. */
+  readonly jobId: string;
+}
+
+/** A job's attempt failed, or the job is dead. */
+export interface JobFailureEvent extends JobEvent {
+  readonly error: ErrorInfo;
 }
 
 /** One or more occurrences didn't run. They were either missed, or skipped because the previous run hadn't finished. */
@@ -160,28 +171,25 @@ export interface ClockEvent {
 }
 
 /** A line that a handler wrote with `log`. */
-export interface OutputEvent {
-  readonly timerId: string;
-  /** The timer's tenant, if any. */
+export interface OutputEvent extends RunSubject {
+  /** The job's or timer's tenant, if any. */
   readonly tenant?: string;
-  readonly runId: string;
-  readonly attempt: number;
   readonly atMs: number;
   readonly level: "debug" | "info" | "warn" | "error";
   readonly message: string;
   readonly fields?: object;
 }
 
-/** Progress reported by a handler. `fraction` is from 0 to 1. */
-export interface ProgressEvent {
-  readonly timerId: string;
-  /** The timer's tenant, if any. */
+/** Progress reported by a handler. */
+export interface ProgressEvent extends RunSubject {
+  /** The job's or timer's tenant, if any. */
   readonly tenant?: string;
-  readonly runId: string;
-  readonly attempt: number;
   readonly atMs: number;
-  readonly fraction: number;
+  /** From 0 to 1. Absent if the handler reported an object without a `fraction`. */
+  readonly fraction?: number;
   readonly note?: string;
+  /** The object that the handler reported, if it's more than a fraction and a note. */
+  readonly data?: unknown;
 }
 
 /** A shutdown was requested. Running attempts have `drainMs` to finish. */
@@ -194,6 +202,12 @@ export interface ShutdownEvent {
 export interface KronEvents {
   /** A run changed state. */
   run: [event: RunEvent];
+  /** A job's run succeeded. Has `result` and `durationMs`. */
+  "job:completed": [event: JobEvent];
+  /** A job's attempt failed, timed out, or was interrupted. Has `retryAtMs` if there will be another. */
+  "job:failed": [event: JobFailureEvent];
+  /** A job's run failed for good. Follows its last `job:failed`. */
+  "job:dead": [event: JobFailureEvent];
   /** Occurrences were missed or skipped. */
   missed: [event: MissedEvent];
   /** A timer was created, updated, paused, resumed, cancelled, promoted, dismissed or removed. */
@@ -222,6 +236,9 @@ export interface KronEvents {
   shutdown: [event: ShutdownEvent];
 }
 
+/** The events that a runtime emits. `Kron` derives the `job:` events from `run`. */
+type EventName = Exclude<keyof KronEvents, `job:${string}`>;
+
 /** Receives each applied record and its outcome. Must be fast, and must not throw. */
 export type RecordTap = (atMs: number, record: LogRecord, outcome: Outcome) => void;
 
@@ -230,8 +247,8 @@ export interface EventSink {
   /** Receives the raw records, without the cost of building events. */
   readonly tap?: RecordTap | undefined;
   /** `isRoutine` is true for routine run events, of which there may be thousands per second. */
-  has(name: keyof KronEvents, isRoutine?: boolean): boolean;
-  emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void;
+  has(name: EventName, isRoutine?: boolean): boolean;
+  emit<Name extends EventName>(name: Name, event: KronEvents[Name][0]): void;
 }
 
 /** The records that a successful run produces. */
@@ -262,6 +279,23 @@ export function emitRecord(sink: EventSink, state: State, atMs: number, record: 
     for (const run of outcome.cancelledRuns ?? []) emitIfCancelled(sink, state, atMs, record, run);
   }
   emitOther(sink, state, atMs, record, outcome);
+}
+
+/** Emits an attempt's progress, given in its stored form. */
+export function emitProgress(sink: EventSink, subject: RunSubject, progress: unknown, atMs: number): void {
+  if (!sink.has("progress")) return;
+
+  const fields = isPlainObject(progress) ? progress : {};
+  const { fraction, note } = fields;
+  const standard = {
+    ...(typeof fraction === "number" && fraction >= 0 && fraction <= 1 && { fraction }),
+    ...(typeof note === "string" && { note }),
+  };
+  const isStandard = "fraction" in standard && Object.keys(fields).every((name) => Object.hasOwn(standard, name));
+
+  // Listeners get a copy, because the original is about to be logged.
+  const data = isStandard ? undefined : { data: decodeValue(encodeTrusted(progress)) };
+  sink.emit("progress", { ...subjectOf(subject), atMs, ...standard, ...data });
 }
 
 function emitIfCancelled(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
@@ -382,11 +416,27 @@ type WithoutEvent =
 
 type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
 
-/** Builds the fields common to all run events. It's a single literal because every run emits three events, and merging objects is slow. */
+/** Builds the fields common to all run events. They're assigned because every run emits three events, and merging objects is slow. */
 function runEvent(state: State, atMs: number, run: Run, type: RunEventType, attempt: number): Writable<RunEvent> {
   const timerId = state.timers.idOf(run.timerIndex) ?? "";
   const { scheduledAtMs, missedCount } = run;
-  const event = { type, timerId, runId: formatRunId(run.id), attempt, atMs, scheduledAtMs, missedCount };
+  const event: Writable<RunEvent> = {
+    type,
+    timerId,
+    runId: formatRunId(run.id),
+    attempt,
+    atMs,
+    scheduledAtMs,
+    missedCount,
+  };
+
+  const { target } = state.definitionOf(run.timerIndex);
+  if (state.isJob(run.timerIndex)) event.jobId = timerId;
+  if (target.kind === "task") {
+    event.task = target.task;
+    event.queue = state.queues.nameOf(target.task, tenantOf(timerId));
+  }
+
   const workerId = state.workers.displayIdOf(run.worker);
   return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
 }

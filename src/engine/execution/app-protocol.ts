@@ -16,7 +16,7 @@
  *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it no longer is
  *                [ABANDONED, token, isExecuting, timerId, task, group]     an abandoned handler is still running, or has returned
  *                [LINE, run, token, atMs, level, text, fields]
- *                [PROGRESS, run, token, atMs, fraction, note]
+ *                [PROGRESS, run, token, atMs, progress]
  *                [PONG]
  *                [CONFIRM]                                 checks that the lease is still valid after a long gap in messages
  *                [LEAVE]                                   every started attempt has been reported, and the app won't reconnect
@@ -95,6 +95,8 @@ export function startMessage(spec: StoppableSpec): Message {
     spec.group ?? null,
     spec.keyRun,
     spec.snoozeCount ?? 0,
+    spec.queue ?? null,
+    spec.jobId !== undefined,
   ];
 }
 
@@ -106,6 +108,9 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly keyRun: number;
   readonly fencingToken: number;
   readonly timerId: string;
+  readonly jobId: string | undefined;
+  readonly task: string | undefined;
+  readonly queue: string | undefined;
   readonly target: TargetSpec;
   readonly attempt: number;
   readonly maxAttempts: number;
@@ -129,7 +134,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.runNumber = parseIntegerField(message[1]);
     this.fencingToken = parseIntegerField(message[2]);
     this.timerId = parseStringField(message[3]);
-    this.target = message[4] === null ? callbackTarget : { kind: "task", task: parseStringField(message[4]) };
+    this.task = parseOptionalStringField(message[4]);
+    this.target = this.task === undefined ? callbackTarget : { kind: "task", task: this.task };
     this.attempt = parseIntegerField(message[5]);
     this.maxAttempts = parseIntegerField(message[6]);
     this.isManual = message[7] === true;
@@ -146,6 +152,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.group = parseOptionalStringField(message[18]);
     this.keyRun = parseIntegerField(message[19]);
     this.snoozeCount = parseIntegerField(message[20]);
+    this.queue = parseOptionalStringField(message[21]);
+    this.jobId = message[22] === true ? this.timerId : undefined;
   }
 
   get runId(): string {

@@ -11,6 +11,7 @@ import {
   type TargetSpec,
   type TimerDefinition,
 } from "../../core/model/definition.ts";
+import { tenantOf } from "../../core/model/ids.ts";
 import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
 import { type NotificationContext, payloadToSend } from "../../core/model/notification.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
@@ -397,6 +398,18 @@ export class RunAttemptSpec implements StoppableSpec {
 
   get target(): TargetSpec {
     return this.definition.target;
+  }
+
+  get jobId(): string | undefined {
+    return isOneShot(this.definition) ? this.timerId : undefined;
+  }
+
+  get task(): string | undefined {
+    return this.target.kind === "task" ? this.target.task : undefined;
+  }
+
+  get queue(): string | undefined {
+    return this.task && this.#notificationContext.queueOf(this.task, tenantOf(this.timerId));
   }
 
   get runNumber(): number {

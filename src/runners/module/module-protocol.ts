@@ -70,7 +70,7 @@ export type ExecutionResult =
  */
 export type Output =
   | { kind: "line"; id: number; atMs: number; level: LogLevel; text: string; fields: object | undefined }
-  | { kind: "progress"; id: number; atMs: number; fraction: number; note: string | undefined }
+  | { kind: "progress"; id: number; atMs: number; progress: object }
   | { kind: "stray-output"; runId: string | undefined; text: string }
   | { kind: "uncaught-error"; runId: string | undefined; error: LoggedError };
 

@@ -151,7 +151,7 @@ export class ModuleRunner implements TargetRunner {
     if (message.kind === "started") this.#onStarted(execution, message.atMs);
     else if (message.kind === "result") this.#onResult(execution, message.result);
     else if (message.kind === "line") output.line(spec, message.level, message.text, message.fields, message.atMs);
-    else output.progress(spec, message.fraction, message.note, message.atMs);
+    else output.progress(spec, message.progress, message.atMs);
   }
 
   #fileOf(target: ModuleTarget): ModuleFile {
@@ -300,11 +300,11 @@ export class ModuleRunner implements TargetRunner {
 /** A spec's fields may be getters, which don't survive structured cloning. */
 function toPlainSpec(spec: AttemptSpec): ContextSpec {
   const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = spec;
-  const { scheduledAtMs, dueAtMs, startedAtMs, priority, group, snoozeCount } = spec;
+  const { jobId, scheduledAtMs, dueAtMs, startedAtMs, priority, group, snoozeCount } = spec;
   // Cloning a view would copy the whole buffer behind it.
   const payload = spec.payload && (new Uint8Array(spec.payload) as EncodedValue);
   const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
-  return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group, snoozeCount };
+  return { ...identity, jobId, scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group, snoozeCount };
 }
 
 /** The error for attempts that are cut short by shutdown. */

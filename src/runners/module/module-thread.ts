@@ -161,9 +161,8 @@ class ThreadAttempt implements OutputSink {
     else postOutput({ kind: "stray-output", runId, text });
   }
 
-  progress(_: ContextSpec, fraction: number, rawNote: string | undefined, atMs: number): void {
-    const note = rawNote === undefined ? undefined : String(rawNote);
-    if (this === current) postOutput({ kind: "progress", id: this.#id, fraction, note, atMs });
+  progress(_: ContextSpec, progress: object, atMs: number): void {
+    if (this === current) postOutput({ kind: "progress", id: this.#id, progress, atMs });
   }
 
   /**

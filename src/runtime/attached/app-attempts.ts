@@ -369,8 +369,8 @@ export class AppAttempts {
       else this.#awaitedIds.set(spec, id);
       this.#reportAwaiting(spec, id);
     },
-    progress: (spec, fraction, note, atMs) => {
-      this.#sendOutput(FromApp.PROGRESS, spec, atMs, [fraction, note === undefined ? null : plainText(String(note))]);
+    progress: (spec, progress, atMs) => {
+      this.#sendOutput(FromApp.PROGRESS, spec, atMs, [progress]);
     },
   };
 

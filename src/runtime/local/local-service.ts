@@ -3,8 +3,9 @@
 import type { ProcessView } from "../../api/contract/results.ts";
 import type { AppListener, AttachOptions, RuntimePhase, ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { AppService } from "../../api/workers/app-service.ts";
+import { logFieldsOf, subjectOf } from "../../core/model/attempt-info.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
-import type { EventSink } from "../../engine/events/events.ts";
+import { type EventSink, emitProgress } from "../../engine/events/events.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Disk, Logger } from "../../ports.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
@@ -73,13 +74,11 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
 export function createOutputEmitter(events: EventSink, logger: Logger): OutputSink {
   return {
     toDate,
-    line: ({ timerId, runId, attempt }, level, message, fields, atMs) => {
+    line: (spec, level, message, fields, atMs) => {
       const extra = fields === undefined ? undefined : { fields };
-      events.emit("log", { timerId, runId, attempt, atMs, level, message, ...extra });
-      logger[level]({ timerId, runId, attempt, ...fields }, message);
+      events.emit("log", { ...subjectOf(spec), atMs, level, message, ...extra });
+      logger[level]({ ...logFieldsOf(spec), ...fields }, message);
     },
-    progress: ({ timerId, runId, attempt }, fraction, note, atMs) => {
-      events.emit("progress", { timerId, runId, attempt, atMs, fraction, ...(note !== undefined && { note }) });
-    },
+    progress: (spec, progress, atMs) => emitProgress(events, spec, progress, atMs),
   };
 }

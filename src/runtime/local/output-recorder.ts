@@ -1,7 +1,7 @@
 /** Passes attempts' log lines and progress to the engine, which stores them with their runs. */
 
 import { parseRunId, type Run } from "../../core/model/run.ts";
-import { toStoredLine, toStoredProgress } from "../../core/model/run-details.ts";
+import { toStoredLine } from "../../core/model/run-details.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { ContextSpec, OutputSink } from "../../runners/callback-context.ts";
 
@@ -25,10 +25,10 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine):
       const run = runOf(spec);
       if (run !== undefined) getEngine().onAwaiting(run, id);
     },
-    progress(spec, fraction, note, atMs) {
+    progress(spec, progress, atMs) {
       const run = runOf(spec);
-      if (run !== undefined) getEngine().output.setProgress(run, toStoredProgress(fraction, note));
-      next.progress(spec, fraction, note, atMs);
+      if (run !== undefined) getEngine().output.setProgress(run, progress);
+      next.progress(spec, progress, atMs);
     },
   };
 }

@@ -6,12 +6,14 @@ import type { InputOf } from "../../api/contract/operations.ts";
 import type { Metric } from "../../api/contract/results.ts";
 import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
+import type { RunEvent } from "../../engine/events/events.ts";
 import { errorBody, toKronError } from "../../ipc/protocol.ts";
 import { isKronError, type KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
 import { type LogLine, neverThrowing } from "../../system/logger.ts";
 import { systemClock, systemRandom } from "../../system/system.ts";
 import { watchTicks } from "../event-loop-ticks.ts";
+import { FailureLog } from "../warnings.ts";
 import { clusterKey } from "./cluster-key.ts";
 import { EngineNode } from "./engine-node.ts";
 import type { FromNode, NodeThreadData, ToNode } from "./node-messages.ts";
@@ -86,10 +88,13 @@ async function openUntilClosed(): Promise<void> {
   const failed = new Promise<KronError>((resolve) => {
     onError = resolve;
   });
+  const failures = new FailureLog(settings.logger);
   const events = new EventHub({
-    has: (name) => name === "error" || name === "warning",
+    has: (name, isRoutine) => name === "error" || name === "warning" || (name === "run" && isRoutine === false),
     emit: (name, event) => {
-      if (name === "error") onError(event as KronError);
+      // Every node applies a failure, but one line is enough.
+      if (name === "run" && node?.log?.isLeading === true) failures.onRunEvent(event as RunEvent);
+      else if (name === "error") onError(event as KronError);
       // The app already gets the leader's warnings, along with its other events.
       else if (name === "warning" && node?.log?.isLeading !== true)
         post({ kind: "warning", error: errorBody(event as KronError) });

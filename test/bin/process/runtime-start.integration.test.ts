@@ -155,7 +155,7 @@ test("logs compact lines with priorities for journald", async () => {
   const run = start(createFixture({ timers: { bad: { after: "1ms", command: ["false"], retry: false } } }), {
     KRON_LOG_FORMAT: "journal",
   });
-  await run.waitForStderr(/^<4>RUN_FAILED timerId=bad .*\n(.*\n)*<3>RUN_DEAD timerId=bad /m);
+  await run.waitForStderr(/^<4>RUN_FAILED jobId=bad .*\n(.*\n)*<3>RUN_DEAD jobId=bad /m);
   run.child.kill("SIGTERM");
   assert.is((await run.exited()).exitCode, 0);
 });
@@ -206,7 +206,7 @@ test("a second SIGINT exits immediately, and the next start marks the run as los
   run.child.kill("SIGINT");
   assert.equal(await run.exited(), { exitCode: 130, signal: null });
   const next = start(fixture, { KRON_LOG_LEVEL: "debug" });
-  await next.waitForStderr(/"timerId":"long".*"RUN_LOST"/);
+  await next.waitForStderr(/"jobId":"long".*"RUN_LOST"/);
   next.child.kill("SIGTERM");
   assert.is((await next.exited()).exitCode, 0);
 });

@@ -46,8 +46,8 @@ test("a handler in an app gets the same context as a local one, and its logs, pr
   const app = await RigApp.start(rig);
   const seen: Record<string, unknown>[] = [];
   const callback = (context: RunContext): object => {
-    const { signal, log, progress, runId, fencingToken, timerId, idempotencyKey, ...same } = context;
-    seen.push({ ...same, key: idempotencyKey.replace(timerId, "") });
+    const { signal, log, progress, runId, fencingToken, timerId, jobId, idempotencyKey, ...same } = context;
+    seen.push({ ...same, hasJobId: jobId === timerId, key: idempotencyKey.replace(timerId, "") });
     log.warn("hot", { degrees: 90 });
     progress(0.5, "half");
     return { sum: 3n };

@@ -1,0 +1,56 @@
+/** How an attempt is identified to handlers, listeners, and loggers. */
+
+/** The part of a handler's context that says what's running. `retry.when` gets it too. */
+export interface AttemptInfo<Payload = unknown> {
+  /** The job's ID. If a recurring timer started the run, it's the timer's ID, so use `idempotencyKey` to tell occurrences apart. */
+  readonly jobId: string;
+  /** The ID that was passed to `schedule`. For a job, it equals `jobId`. */
+  readonly timerId: string;
+  /** The task's name, or null in a scheduled callback or a module. */
+  readonly task: string | null;
+  /** The name of the task's queue, or null if there's no task. */
+  readonly queue: string | null;
+  /** The job's or timer's tenant, or null if it has none. */
+  readonly tenant: string | null;
+  /** The run's ID (`run_…`), which is the same on every attempt. */
+  readonly runId: string;
+  /** The attempt number, starting at 1. */
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  /** How many times this run has thrown a `SnoozeError`. */
+  readonly snoozeCount: number;
+  /** Whether the run was triggered manually, or reopened by `retry`. */
+  readonly isManual: boolean;
+  /** The job's or timer's priority. Jobs that the handler enqueues don't inherit it, so pass it on if they should. */
+  readonly priority: number;
+  /** The job's or timer's group, if it has one. Like `priority`, it isn't inherited. */
+  readonly group: string | undefined;
+  /** This attempt's own copy of the payload, or the schema's output if the task has a schema. */
+  readonly payload: Payload;
+  /** Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects. */
+  readonly idempotencyKey: string;
+}
+
+/** What an event or log line about a run refers to. */
+export interface RunSubject {
+  /** The ID of the timer or job. */
+  readonly timerId: string;
+  /** The job's ID. Absent if the run belongs to a recurring timer. */
+  readonly jobId?: string | undefined;
+  /** The task's name. Absent, like `queue`, for callbacks, modules, commands, and HTTP requests. */
+  readonly task?: string | undefined;
+  readonly queue?: string | undefined;
+  readonly runId: string;
+  readonly attempt: number;
+}
+
+/** Copies just the `RunSubject` properties, leaving out those that don't apply. */
+export function subjectOf({ timerId, jobId, task, queue, runId, attempt }: RunSubject): RunSubject {
+  return { timerId, ...(jobId !== undefined && { jobId }), ...(task !== undefined && { task, queue }), runId, attempt };
+}
+
+/** Returns the fields that identify an attempt in a log line. A job has `jobId` instead of `timerId`. */
+export function logFieldsOf(subject: RunSubject): object {
+  const { timerId, ...fields } = subjectOf(subject);
+  return subject.jobId === undefined ? { timerId, ...fields } : fields;
+}

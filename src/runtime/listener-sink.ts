@@ -1,0 +1,56 @@
+/** Delivers a runtime's events to the listeners that an app added with `kron.on()`. */
+
+import { EventEmitter } from "node:events";
+import { splitScopedId } from "../core/model/ids.ts";
+import { jobEventNames } from "../engine/events/event-types.ts";
+import type { EventSink, KronEvents, RunEvent } from "../engine/events/events.ts";
+import type { Logger } from "../ports.ts";
+import type { KronError } from "../primitives/errors.ts";
+import { runInRootContext } from "../system/async-context.ts";
+
+/** Creates a sink that emits on `emitter`, and derives the `job:` events from `run` events. An `error` without a listener is logged. */
+export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger: () => Logger): EventSink {
+  const hasListener = (name: keyof KronEvents): boolean => emitter.listenerCount(name) > 0;
+
+  const deliver = (name: keyof KronEvents, event: unknown): void => {
+    try {
+      if (hasListener(name)) runInRootContext(emitFrom, emitter, name, withTenant(event));
+      else if (name === "error") {
+        const { code, hint, message } = event as KronError;
+        getLogger().error({ code, hint }, message);
+      }
+    } catch (error) {
+      // A listener's exception must not propagate into the journal's commit callback, which the runtime depends on.
+      getLogger().error({ err: error, event: name }, "An event listener threw an error");
+    }
+  };
+
+  return {
+    has(name, isRoutine) {
+      if (hasListener(name)) return true;
+      if (name !== "run") return false;
+      return hasListener("job:completed") || (!isRoutine && (hasListener("job:failed") || hasListener("job:dead")));
+    },
+    emit(name, event) {
+      deliver(name, event);
+      if (name !== "run") return;
+
+      const { type, jobId } = event as RunEvent;
+      const jobEventName = jobEventNames[type];
+      if (jobId !== undefined && jobEventName !== undefined) deliver(jobEventName, event);
+    },
+  };
+}
+
+/** Moves the tenant out of an event's IDs, into `tenant`. */
+function withTenant(event: unknown): unknown {
+  const { timerId = "", jobId } = event as Partial<RunEvent>;
+  const { tenant, name } = splitScopedId(timerId);
+  if (tenant === null) return event;
+  return { ...(event as object), timerId: name, ...(jobId !== undefined && { jobId: name }), tenant };
+}
+
+/** Calls `EventEmitter`'s own `emit`, even if the application has overridden it. */
+function emitFrom(emitter: object, name: string, event: unknown): void {
+  EventEmitter.prototype.emit.call(emitter, name, event);
+}
