@@ -666,6 +666,7 @@ export class Engine implements LogWriterListener {
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     if (this.isInService) this.queues.pump(nowMs);
+    if (this.isInService) this.finishedTimers.expire(nowMs);
     this.scheduler.pump(nowMs);
     this.rearm();
   }
@@ -685,7 +686,8 @@ export class Engine implements LogWriterListener {
     if (!this.isInService && this.#state !== "draining") return;
     const alertMs = this.#activeAlerts?.nextWakeMs() ?? Number.POSITIVE_INFINITY;
     const resumeMs = this.isInService ? this.queues.nextWakeMs() : Number.POSITIVE_INFINITY;
-    const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs, resumeMs) - this.clock.nowMs();
+    const jobExpiryMs = this.isInService ? this.finishedTimers.nextWakeMs() : Number.POSITIVE_INFINITY;
+    const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs, resumeMs, jobExpiryMs) - this.clock.nowMs();
     const expiryMs = Math.min(
       this.workerRegistry.nextDeadlineMs(),
       this.clockMonitor.nextDeadlineMs,

@@ -59,7 +59,11 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   for (const policy of optionalPolicies) {
     if (isInherited(definition, policy)) delete stripped[policy.field];
   }
-  return stripped;
+  if (!isInherited(definition, policyOptions.history)) return stripped;
+
+  const { history: _, inheritedOptions: bits = 0, ...own } = stripped;
+  const inheritedOptions = bits & ~policyOptions.history.inheritBit;
+  return { ...own, ...(inheritedOptions !== 0 && { inheritedOptions }) };
 }
 
 /** Defaults are omitted to keep the common case cheap, since every `schedule` call builds a key. */

@@ -29,7 +29,16 @@ import {
   string,
 } from "./option-types.ts";
 import type { AttemptOptions, TimerOptions } from "./options.ts";
-import { concurrency, deadline, history, jitter, maxAttemptsLimit, misfire, retry } from "./policy-options.ts";
+import {
+  concurrency,
+  deadline,
+  history,
+  historyInheritBit,
+  jitter,
+  maxAttemptsLimit,
+  misfire,
+  retry,
+} from "./policy-options.ts";
 import { parseWebhookUrl, type TargetOptions, targetOptions, taskName } from "./target-options.ts";
 
 /** When a timer is due. These options are parsed together, in `options.ts`. */
@@ -102,7 +111,7 @@ export const policyOptions = {
   },
   jitter: { ...jitter, help: "delay due times, so that timers don't all start together" },
   concurrency: { ...concurrency, help: "maximum concurrent runs, if overlap is allow" },
-  history: { ...history, help: "how much history to keep" },
+  history: { ...history, help: "how much history to keep", inheritBit: historyInheritBit },
   expect: {
     type: deadline,
     help: "when the timer counts as late",

@@ -39,6 +39,7 @@ import {
   isInherited,
   type Policy,
   policies,
+  policyOptions,
   recurringOnlyNames,
   scheduleOptions,
   timerOptions,
@@ -152,6 +153,11 @@ export interface AttemptOptions {
    * running attempt. Use a handful of levels, because each distinct value costs about 1 KB of memory.
    */
   readonly priority?: number | undefined;
+  /**
+   * How much history to keep. A finished job expires after `age`, which hides it from every read and frees its ID. Defaults to the
+   * scheduler's `history`.
+   */
+  readonly history?: Omit<HistoryOptions, "size"> | undefined;
 }
 
 /** A timer's options. It runs either the callback passed alongside them, or one of `module`, `command`, `http`, or `task`. */
@@ -194,8 +200,6 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
    * default.
    */
   readonly concurrency?: number | undefined;
-  /** How much of this timer's history to keep. Defaults to the scheduler's `history`. */
-  readonly history?: Omit<HistoryOptions, "size"> | undefined;
   /**
    * Up to 20 labels for finding the timer and its runs with `search` and `list`. Each is 1 to 100 characters, with no spaces, commas, or
    * quotes.
@@ -319,7 +323,8 @@ function inheritedBits(options: RawOptions): number {
     all |= inheritBit;
     if (options[name] !== undefined) provided |= name === "retry" ? providedRetryBits(options.retry) : inheritBit;
   }
-  return all & ~provided;
+  // See `withTaskHistory`.
+  return all & ~provided & ~policyOptions.history.inheritBit;
 }
 
 /** Fills in `definition`'s inherited options and task tags from the task's `options`. Throws as `parseScheduleOptions` does. */
@@ -333,15 +338,24 @@ export function withTaskOptions(
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor: identityLabel };
   const filled = {
-    ...ownDefinition(definition),
+    ...withTaskHistory(ownDefinition(definition), options),
     ...(target.kind === "task" && {
       target: { kind: target.kind, task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
     }),
   };
   for (const policy of inheritedPolicies) {
-    if (isInherited(definition, policy)) parsePolicy(policy, options, context, filled);
+    if (isInherited(filled, policy)) parsePolicy(policy, options, context, filled);
   }
   return { ...filled, retry: inheritRetry(definition.retry, filled.retry, definition.inheritedOptions) };
+}
+
+/**
+ * Marks `history` as inherited if the task has one and the timer doesn't. Unlike the other bits, this one is only set while there's a value
+ * to inherit, so that definitions from before tasks had the option still equal new ones.
+ */
+function withTaskHistory(own: TimerDefinition, options: RawOptions): TimerDefinition {
+  if (own.history !== undefined || options.history === undefined) return own;
+  return { ...own, inheritedOptions: (own.inheritedOptions ?? 0) | policyOptions.history.inheritBit };
 }
 
 function parseSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {

@@ -268,16 +268,21 @@ const historyProperties: OptionSpecs = {
 };
 const historyNames = new Set([...Object.keys(historyProperties), "size"]);
 
-/** The `history` option of a timer. */
+/** The `history` option's bit in `TimerDefinition.inheritedOptions`. */
+export const historyInheritBit = 2_048;
+
+/** The `history` option of a timer, job, or task. */
 export const history: CustomOption = {
   type: object(historyProperties),
   parse: (options, { labelFor }) =>
     options.history === undefined ? {} : { history: parseHistory(options.history, labelFor) },
-  format: ({ history: policy }) =>
-    policy && {
-      ...(policy.count !== undefined && { count: policy.count }),
-      ...(policy.ageMs !== undefined && { age: formatDuration(policy.ageMs) }),
-    },
+  format: ({ history: policy, inheritedOptions = 0 }) =>
+    policy === undefined || (inheritedOptions & historyInheritBit) !== 0
+      ? undefined
+      : {
+          ...(policy.count !== undefined && { count: policy.count }),
+          ...(policy.ageMs !== undefined && { age: formatDuration(policy.ageMs) }),
+        },
 };
 
 function parseHistory(value: unknown, labelFor = identityLabel): HistoryPolicy {

@@ -250,7 +250,7 @@ function withMissedIfLate({ state, nowMs }: PlanContext, request: TimerRequest, 
 
 /** Inherited options can be ignored, because they're resolved when an attempt starts. */
 function isSameExceptInherited(existing: TimerDefinition, requested: TimerDefinition): boolean {
-  if (requested.target.kind !== "task" || existing.inheritedOptions !== requested.inheritedOptions) return false;
+  if (requested.target.kind !== "task") return false;
   return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(requested));
 }
 

@@ -114,6 +114,8 @@ export class Jobs {
   readonly #engine: Engine;
   /** A job whose history has been pruned stays evicted, so each request only tries once. */
   readonly #restoreTried = new WeakSet<Registration>();
+  /** The requests whose ID is free despite its tombstone, because that job has expired. */
+  readonly #replacingExpired = new WeakSet<Registration>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -209,7 +211,17 @@ export class Jobs {
     const reused = jobs.filter((job) => this.#needsRestore(job));
     if (reused.length === 0) return undefined;
     for (const job of reused) this.#restoreTried.add(job);
-    return Promise.all(reused.map(({ id }) => this.#engine.finishedTimers.restore(id)));
+
+    const restore = async (job: Registration): Promise<void> => {
+      const isRestored = await this.#engine.finishedTimers.restore(job.id);
+      if (isRestored === false && this.#hasOwnAge(job)) this.#replacingExpired.add(job);
+    };
+    return Promise.all(reused.map(restore));
+  }
+
+  /** Such a job's tombstone can outlive it by weeks, so only the history knows whether the ID is still taken. */
+  #hasOwnAge(job: Registration): boolean {
+    return this.#engine.taskDefaults.fill(job, tenantOf(job.id)).definition.history?.ageMs !== undefined;
   }
 
   /**
@@ -224,6 +236,8 @@ export class Jobs {
     const previous = timerIndex === undefined ? data.tombstones.get(job.id) : tombstoneOf(data, timerIndex);
     if (previous === undefined || this.#restoreTried.has(job)) return false;
     const { status, isDeclared } = previous;
+    if (!isDeclared && this.#hasOwnAge(job)) return true;
+
     const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
     return getsRun && (job.atMs !== undefined || isDeclared || status === Status.DEAD || status === Status.DISMISSED);
   }
@@ -270,6 +284,8 @@ export class Jobs {
     const tombstone = tombstones.get(job.id);
     if (tombstone === undefined || tombstone.status === Status.CANCELLED || timers.indexOf(job.id) !== undefined)
       return false;
+    if (this.#replacingExpired.has(job)) return false;
+
     const takenError = checkTombstoneConflict(tombstone, job);
     if (takenError !== undefined) throw takenError;
     return true;

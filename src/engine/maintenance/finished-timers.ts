@@ -6,7 +6,7 @@
 
 import type { Applied } from "../../core/apply/applied.ts";
 import type { HistorySource } from "../../core/model/history.ts";
-import { finishedStateOf } from "../../core/model/outcome.ts";
+import { finishedStateOf, outcomeCode } from "../../core/model/outcome.ts";
 import { Kind, payloadBytesOf } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { declaredTimeOf } from "../../core/plan/schedule-plan.ts";
@@ -21,6 +21,8 @@ const maxRetainedCallbacks = 1_000;
 const maxPayloadBytesPerBudget = 4 << 20;
 const timersPerCheck = 1_000;
 const maxExpiredPerEntry = 2_000;
+/** Finding expired jobs takes a scan of all finished timers. */
+const minExpiryIntervalMs = 1_000;
 /** While eviction is deferred for due work, the state may hold this many times the usual number of finished timers. */
 const deferralFactor = 5;
 /** The approximate size of a restore record without its payload. It may include a definition and an error. */
@@ -71,6 +73,9 @@ export class FinishedTimers {
   #dropping: Promise<void> | undefined;
   /** The history's `prunedAtMs` as of which every expired job has been evicted. */
   #expiredAtMs = 0;
+  /** When a job next passes its own `history.age`. Starts at 0, because the loaded state may already have one. */
+  #nextExpiryAtMs = 0;
+  #lastExpiryScanAtMs = 0;
   /** The IDs pinned by active `withPinned` calls. */
   readonly #pinned = new Set<ReadonlySet<string>>();
   /** Serializes history reads, because an app may schedule thousands of evicted timers at startup. */
@@ -85,7 +90,10 @@ export class FinishedTimers {
 
   /** Call with each applied entry. Only the leader decides which timers to evict. */
   applied(applied: Applied, isLeading: boolean): void {
-    for (const timerIndex of applied.evictable) this.#retainCallback(timerIndex);
+    for (const timerIndex of applied.evictable) {
+      this.#retainCallback(timerIndex);
+      this.#nextExpiryAtMs = Math.min(this.#nextExpiryAtMs, this.#ownExpiryOf(timerIndex));
+    }
     if (!isLeading) return;
     this.#newCount += applied.evictable.length;
     const { size, payloadBytes } = this.#state.evictable;
@@ -130,6 +138,56 @@ export class FinishedTimers {
     });
   }
 
+  /** Returns the wall-clock time at which `expire` next has work to do, or Infinity. */
+  nextWakeMs(): number {
+    const isBlocked = this.#evicting !== undefined || !this.#logWriter.isWritable || this.#deps.isStarting();
+    if (isBlocked || this.#state.evictable.size === 0) return Number.POSITIVE_INFINITY;
+    return Math.max(this.#nextExpiryAtMs, this.#lastExpiryScanAtMs + minExpiryIntervalMs);
+  }
+
+  /** Drops the jobs that have passed their own `history.age`, which may be long before the history is next pruned. Leader only. */
+  expire(nowMs: number): void {
+    this.#lastExpiryScanAtMs = Math.min(this.#lastExpiryScanAtMs, nowMs);
+    if (this.#nextExpiryAtMs > nowMs || this.nextWakeMs() > nowMs) return;
+
+    // Expired jobs count toward the next expiry too, so that another scan finds any that we fail to drop.
+    const { timers, evictable } = this.#state;
+    const expired: number[] = [];
+    this.#nextExpiryAtMs = Number.POSITIVE_INFINITY;
+    this.#lastExpiryScanAtMs = nowMs;
+    for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
+      const atMs = this.#ownExpiryOf(timerIndex);
+      this.#nextExpiryAtMs = Math.min(this.#nextExpiryAtMs, atMs);
+      if (atMs > nowMs || expired.length === maxExpiredPerEntry) continue;
+      if (!this.#isPinned(timerIndex) && !this.#deps.isChanging(timerIndex)) expired.push(timerIndex);
+    }
+
+    for (const timerIndex of expired.filter((index) => this.#hasFinishTime(index))) {
+      const id = timers.ids.read(timerIndex);
+      this.#logWriter.propose([Kind.TIMER_REMOVED, id], undefined, 16 + 3 * id.length);
+    }
+    // Only the history knows when the others finished. Once they're evicted, they disappear with their last row.
+    this.#proposeEviction(expired.filter((index) => !this.#hasFinishTime(index)));
+  }
+
+  /** Returns the earliest time at which a finished job may be past its own `history.age`, or Infinity if `expire` must leave it alone. */
+  #ownExpiryOf(timerIndex: number): number {
+    const { timers, evictable } = this.#state;
+    const ageMs = evictable.has(timerIndex) ? this.#state.definitionOf(timerIndex).history?.ageMs : undefined;
+    if (ageMs === undefined || !this.#state.isJob(timerIndex) || timers.declaredTime.get(timerIndex) !== 0) {
+      return Number.POSITIVE_INFINITY;
+    }
+    if (!this.#hasFinishTime(timerIndex) && this.#wouldLoseChange(timerIndex)) return Number.POSITIVE_INFINITY;
+
+    return Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex)) + ageMs + 1;
+  }
+
+  /** Whether `lastFinishedAtMs` is when the job finished. It isn't for one that was cancelled or missed before it started. */
+  #hasFinishTime(timerIndex: number): boolean {
+    const outcome = this.#state.timers.lastOutcome.get(timerIndex);
+    return outcome === outcomeCode("SUCCEEDED") || outcome === outcomeCode("DEAD");
+  }
+
   /** Like `syncWithHistory`, but resolves once its records have settled. */
   async catchUpWithHistory(): Promise<void> {
     this.syncWithHistory();
@@ -146,6 +204,8 @@ export class FinishedTimers {
     const expired: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       const definition = this.#state.definitionOf(timerIndex);
+      // `expire` handles these.
+      if (this.#ownExpiryOf(timerIndex) !== Number.POSITIVE_INFINITY) continue;
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
       const finishedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
       if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
