@@ -21,6 +21,7 @@ import { findZone } from "./schedule-text.ts";
 import { cronScreen } from "./screens/cron.tsx";
 import { failuresScreen } from "./screens/failures.tsx";
 import { jobScreen } from "./screens/job.tsx";
+import { jobsScreen } from "./screens/jobs.tsx";
 import { LoginScreen } from "./screens/login.tsx";
 import { processesScreen } from "./screens/processes.tsx";
 import { queueScreen } from "./screens/queue.tsx";
@@ -46,6 +47,7 @@ const screens = new Map<string, (route: Route, zoneName: string) => Promise<Scre
   ["search", searchScreen],
   ["queues", queuesScreen],
   ["queue", queueScreen],
+  ["jobs", jobsScreen],
   ["job", jobScreen],
 ]);
 

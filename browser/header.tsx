@@ -27,6 +27,7 @@ export const tabs = [
 /** The tab that's highlighted on screens that don't have their own. */
 const parentTabs: Readonly<Record<string, string>> = {
   queue: "queues",
+  jobs: "queues",
   job: "queues",
   timer: "timers",
   run: "timers",

@@ -28,16 +28,7 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
   const activity = useLive(key, () => callApi("activity", { byQueue: true }), sparklineIntervalMs).value;
   if (queues instanceof ApiError) return <FailedSection name="Queues" apiError={queues} />;
   if (all.length === 0) return null;
-  const busiest = activity?.queues.map(({ name }) => name) ?? [];
-  const rankOf = ({ name }: QueueView): number => (busiest.includes(name) ? busiest.indexOf(name) : busiest.length);
-  const top = sortByUrgency(
-    all.toSorted((a, b) => rankOf(a) - rankOf(b)),
-    health,
-  ).slice(0, maxRows);
-  const rows = sortByUrgency(
-    all.filter((queue) => top.includes(queue)),
-    health,
-  );
+  const rows = sortByUrgency(all, health, activity).slice(0, maxRows);
   const hasIcons = rows.some((queue) => queueStatus(queue, health).severity !== undefined);
   return (
     <Section name="Queues" note={<MoreLink screen="queues">{allLabel(all.length)}</MoreLink>}>

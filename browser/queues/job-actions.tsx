@@ -68,6 +68,7 @@ export function JobActionDialog(
   }, []);
   const jobs = id ?? count;
   const text = confirmJobAction(action, state, jobs ?? 0);
+  const scope = queue ?? "all queues";
   const needsTyping = action === "cancel" && (count ?? 0) >= minCountForTypedConfirmation;
   const confirm = async (): Promise<void> => {
     const changedCount = await changeJobs(action, selection, { timezone, requestId });
@@ -82,14 +83,14 @@ export function JobActionDialog(
       })}
       {...(countError && { description: countError })}
       {...(count === 0 && { title: "No jobs to change", description: "This action no longer applies to any of them." })}
-      isDisabled={!jobs || (needsTyping && typed !== queue)}
+      isDisabled={!jobs || (needsTyping && typed !== scope)}
       close={close}
       onConfirm={confirm}
     >
       {id === undefined && (
         <DescriptionList
           items={[
-            ["Queue", queue],
+            ["Queue", scope],
             ["State", capitalize(state)],
             ["Filter", query && <code>{query}</code>],
             ["As of", ids === undefined && `${times.when(asOfMs, true)}. Newer jobs aren't affected.`],
@@ -101,7 +102,7 @@ export function JobActionDialog(
       )}
       {needsTyping && (
         <label class="field">
-          <span>Type {queue} to confirm</span>
+          <span>Type {scope} to confirm</span>
           <input autocomplete="off" value={typed} onInput={({ currentTarget }) => setTyped(currentTarget.value)} />
         </label>
       )}

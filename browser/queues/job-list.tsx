@@ -34,7 +34,7 @@ type Selected =
 /** These states only get a tab while they have jobs. */
 const rareStates: readonly JobState[] = ["paused", "dismissed", "missed"];
 
-/** Lists one queue's jobs, or those of all queues if `queue` is omitted. Bulk actions need a queue. */
+/** Lists one queue's jobs, or those of all queues if `queue` is omitted. */
 export function JobList(props: { readonly queue?: string; readonly defaultState: JobState }): VNode {
   const { queue } = props;
   const { times, session } = usePageState();
@@ -61,7 +61,7 @@ export function JobList(props: { readonly queue?: string; readonly defaultState:
     setResult("");
   };
   useLayoutEffect(() => select(undefined), [live.key]);
-  const canSelect = page !== undefined && queue !== undefined && session.canChange && actionsFor(page.state).length > 0;
+  const canSelect = page !== undefined && session.canChange && actionsFor(page.state).length > 0;
 
   return (
     <section class="job-list" aria-busy={live.key !== key && apiError === undefined}>

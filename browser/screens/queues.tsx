@@ -1,4 +1,4 @@
-/** The Queues screen: one row per queue, with the queues that have issues first. */
+/** The Queues screen: one row per queue, with issues first and then the busiest. */
 
 import type { VNode } from "preact";
 import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
@@ -6,24 +6,25 @@ import type { ActivitySeries } from "../../src/api/dashboard/activity-view.ts";
 import {
   describeWork,
   drainsIn,
+  filterQueues,
   formatLimits,
   type QueueStatus,
   queueStatus,
   type StatusLabel,
   sortByUrgency,
+  sumCounts,
 } from "../../src/api/dashboard/queue-text.ts";
 import { formatPercent } from "../../src/core/health/describe.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, pluralize, sentences } from "../../src/text/prose.ts";
 import { formatRate } from "../activity/shapes.ts";
 import { ActivitySparkline } from "../activity/sparkline.tsx";
-import { Code, Icon, type ScreenView, StableList, Title } from "../components.tsx";
+import { Code, Filter, Icon, type ScreenView, StableList, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { issueIcon, useFreshHealth } from "../health.tsx";
 import { useLive } from "../live.ts";
-import { JobList } from "../queues/job-list.tsx";
 import { PauseButton } from "../queues/queue-dialogs.tsx";
-import { currentRoute, href, queueHref } from "../route.ts";
+import { currentRoute, href, hrefWithQuery, queueHref } from "../route.ts";
 
 /** The states that get a column, and the CSS classes that hide some of them on narrow screens. */
 const columns = [
@@ -38,7 +39,7 @@ const example = `kron.task("hello", ({ payload }) => console.log(payload));
 await kron.start();
 await kron.enqueue("hello", { name: "world" });`;
 
-/** Route: `#/queues`. With `?state=dead`, it also lists that state's jobs from every queue. */
+/** Route: `#/queues?q=mail`. */
 export async function queuesScreen(): Promise<ScreenView> {
   const queues = await callApi("queue.list", {});
   return { title: "Queues", content: queues.length === 0 ? <NoQueues /> : <Queues queues={queues} /> };
@@ -59,7 +60,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
   const health = useFreshHealth();
   const activity = useLive("", () => callApi("activity", { byQueue: true })).value;
   const series = new Map(activity?.queues.map((queue) => [queue.name, queue]));
-  const total = (state: (typeof columns)[number][0]): number => queues.reduce((sum, queue) => sum + queue[state], 0);
+  const totals = sumCounts(queues);
   const statuses = queues.map((queue) => queueStatus(queue, health));
   const issueCount = statuses.filter(({ issue }) => issue !== undefined).length;
   const isHealthy = statuses.every(({ label }) => label === "Healthy");
@@ -67,13 +68,24 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
     issueCount > 0 &&
       `${issueCount} of ${pluralize(queues.length, "queue")} ${issueCount === 1 ? "needs" : "need"} attention.`,
     isHealthy && (queues.length === 1 ? "1 queue, healthy." : `${pluralize(queues.length, "queue")}, all healthy.`),
-    describeWork({ waiting: total("waiting"), running: total("running") }),
+    describeWork(totals),
   );
   const totalRate = activity?.queues.reduce((sum, { recent }) => sum + (recent.completedPerMinute ?? 0), 0);
+
+  const filter = currentRoute().query.get("q")?.trim() ?? "";
+  const matching = sortByUrgency(filterQueues(queues, filter), health, activity);
+
   return (
     <>
-      <Title name="Queues" description={description} />
-      <StableList rows={sortByUrgency(queues, health)} keyOf={({ name }) => name}>
+      <Title name="Queues" description={description}>
+        <div class="filters">
+          <a class="link soft" href={href("jobs")}>
+            All jobs
+          </a>
+          <Filter label="Filter by queue or task" />
+        </div>
+      </Title>
+      <StableList key={filter} rows={matching} keyOf={({ name }) => name}>
         {(rows) => (
           <table class="queue-table">
             <Headings />
@@ -88,7 +100,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
                 />
               ))}
             </tbody>
-            {rows.length > 1 && (
+            {rows.length > 1 && filter === "" && (
               <tfoot>
                 <tr>
                   <td>
@@ -100,7 +112,7 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
                   <td class="medium" />
                   {columns.map(([state, classes]) => (
                     <td key={state} class={classes}>
-                      <Count count={total(state)} href={href("queues", { state })} />
+                      <Count count={totals[state]} href={href("jobs", { state })} />
                       {state === "running" && <span class="slots" />}
                     </td>
                   ))}
@@ -111,8 +123,10 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
           </table>
         )}
       </StableList>
-      {currentRoute().query.has("state") ? (
-        <JobList defaultState="waiting" />
+      {matching.length === 0 ? (
+        <p class="empty-list">
+          No queues match this filter. <a href={hrefWithQuery({ q: "" })}>Clear filter</a>
+        </p>
       ) : (
         <p class="faint below wide">
           Sparklines cover the last hour. Latency is the age of the oldest waiting job. Error rate is the share of
@@ -170,7 +184,7 @@ function QueueRow(props: {
       <td>
         <div class="named">
           <Icon name={issue ? issueIcon(issue) : queue.isPaused ? "held" : "none"} />
-          <a class="truncate" href={queueHref(name)} title={name}>
+          <a class="anywhere" href={queueHref(name)}>
             <b>{name}</b>
           </a>
         </div>

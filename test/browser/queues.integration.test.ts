@@ -444,6 +444,36 @@ test("files", "readers get no checkboxes or actions, and #/timer redirects to #/
   }
 });
 
+test("files", "busy queues come first, and the list can be filtered", async (app) => {
+  const names = Array.from({ length: 50 }, (_, index) => `region-${index}`);
+  for (const name of names) app.kron.task(name, ({ signal }) => once(signal, "abort"));
+  await app.kron.enqueue("region-37", null, { id: "busy" });
+  await app.waitForState("busy", "running");
+
+  await app.open("queues");
+  await rig.page.getByLabel("Filter by queue or task").fill("REGION");
+  const shown = rig.page.locator(".queue-table tbody b");
+  await until(async () => (await shown.count()) === names.length, "the filter applies");
+  assert.is(await shown.first().textContent(), "region-37");
+  await app.kron.cancel("busy", { abort: true });
+});
+
+test("files", "jobs can be filtered and retried across queues", async (app, queue) => {
+  const ids = [await app.addJob(queue, "dead", "across:1"), await app.addJob(app.addQueue(), "dead", "across:2")];
+  const other = await app.addJob(queue, "dead");
+
+  await app.open("queues");
+  await rig.link("All jobs").click();
+  await rig.page.getByLabel("Filter jobs").fill("across");
+  await rig.link("Dead 2").waitFor();
+  await rig.page.getByLabel("Select this page").check();
+  await rig.button("Retry…").click();
+  await rig.confirm("Retry 2 jobs");
+
+  for (const id of ids) await app.waitForState(id, "completed");
+  await app.waitForState(other, "dead");
+});
+
 test("files", "a link to a job without a task leads to the Timer screen", async (app) => {
   await app.kron.schedule("reminder", { after: "1d" }, () => undefined);
   await app.open("job/reminder");
@@ -455,7 +485,7 @@ test("files", "screens and dialogs fit 360 pixels, and pass axe-core in both the
   const waiting = await app.addJob(queue, "waiting", `${queue}:${"long".repeat(30)}`);
   await app.kron.enqueueMany(jobs(queue, 2, "succeed", { group: "acme" }));
   const screens = [
-    ["queues?state=dead", "Newest first"],
+    ["jobs?state=dead", "Newest first"],
     [`job/${dead}`, "no route to host"],
     [`job/${waiting}`, "Its queue is paused."],
     ["job/nobody", "It may have aged out of history."],

@@ -1,5 +1,6 @@
 import { equal, is, match, not } from "uvu/assert";
 import { type JobState, jobStates } from "../../src/api/contract/job-views.ts";
+import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
 import { jobStateText } from "../../src/api/dashboard/job-text.ts";
 import type { HealthIssue } from "../../src/core/health/health.ts";
 import { layout } from "../../src/tui/layout/layout.ts";
@@ -59,6 +60,47 @@ test("an issue opens exactly its jobs, or its timer", () => {
   const model = after(overview, withHealth({ ...unhealthy, issues: [issue as HealthIssue] }), ...keys("enter"));
   is(subscriptionsFor(model).detail, "acme␟digest");
   is(after(model, ...keys("escape")).view, "overview");
+});
+
+/** Opens the Queues view with 50 queues, of which only the last has work. */
+function manyQueues(nameOf: (index: number) => string): Model {
+  const idle = { ...(queues[0] as QueueView), waiting: 0, running: 0, retrying: 0, dead: 0 };
+  const many = Array.from({ length: 50 }, (_, at) => ({
+    ...idle,
+    name: nameOf(at),
+    tasks: [`task${at}`],
+    waiting: at === 49 ? 12_345 : 0,
+  }));
+  return after(
+    overview,
+    withHealth(healthy),
+    { kind: "queues", query: true, response: { queues: many } },
+    ...keys("2"),
+  );
+}
+
+test("50 queues with similar names can be told apart at 80 columns, and the busy one is first", () => {
+  for (const shared of ["notifications.transactional.email", "通知".repeat(10)]) {
+    for (const pattern of [`${shared}-#`, `#-${shared}`, `${shared}-#-${shared}`]) {
+      const model = manyQueues((at) => pattern.replace("#", String(at)));
+      const rows = text(model)
+        .split("\n")
+        .filter((line) => line.includes("Healthy"));
+
+      match(rows[0] ?? "", /49.*12,345/);
+      is(new Set(rows.map((line) => line.slice(2).split(" ")[0])).size, rows.length, text(model));
+    }
+  }
+});
+
+test("the Queues view filters by queue or task as you type, and Esc clears the filter", () => {
+  const model = manyQueues((at) => `mail-${at}`);
+  is(selectedQueue(after(model, ...keys(..."/MAIL 17")))?.name, "mail-17");
+  is(after(model, ...keys(..."/task23", "enter", "enter")).queue?.name, "mail-23");
+
+  const empty = after(model, ...keys(..."/nothing", "enter"));
+  is(selectedQueue(empty), undefined);
+  is(text(after(empty, ...keys("escape"))), text(model));
 });
 
 test("every issue can be scrolled into view", () => {

@@ -8,7 +8,7 @@ import { formatCount } from "../../text/format.ts";
 import { bidiIsolate, formatRoughDuration, pluralize, sentences } from "../../text/prose.ts";
 import type { JobState, QueueDetails } from "../contract/job-views.ts";
 import type { QueueView } from "../contract/queue-schemas.ts";
-import type { ActivitySeries, RecentActivity } from "./activity-view.ts";
+import type { Activity, ActivitySeries, RecentActivity } from "./activity-view.ts";
 import { median } from "./median.ts";
 
 /** A short status label for a queue, and its severity. */
@@ -34,17 +34,56 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
   return { label: isFullyChecked ? "Healthy" : "Unknown" };
 }
 
-/** Sorts queues by their most urgent issue. The rest keep their order. */
-export function sortByUrgency(queues: readonly QueueView[], health: Health | undefined): QueueView[] {
+/**
+ * Sorts queues by their most urgent issue, then busiest first. A queue's load is its backlog plus a minute of throughput. Only its order of
+ * magnitude counts, so that rows don't trade places on every refresh.
+ */
+export function sortByUrgency(
+  queues: readonly QueueView[],
+  health: Health | undefined,
+  activity: Activity | undefined,
+): QueueView[] {
   const urgent = (health?.issues ?? []).map(({ queue }) => queue);
   const rankOf = ({ name }: QueueView): number => (urgent.includes(name) ? urgent.indexOf(name) : urgent.length);
-  return queues.toSorted((a, b) => rankOf(a) - rankOf(b));
+
+  const rates = new Map(activity?.queues.map(({ name, recent }) => [name, recent.completedPerMinute]));
+  const magnitudeOf = ({ name, waiting, running, retrying }: QueueView): number => {
+    const load = waiting + running + retrying + (rates.get(name) ?? 0);
+    // Among idle queues, those that ran something earlier come first.
+    if (load === 0) return rates.has(name) ? 0 : -1;
+    return Math.ceil(Math.log10(1 + load));
+  };
+
+  return queues.toSorted((a, b) => rankOf(a) - rankOf(b) || magnitudeOf(b) - magnitudeOf(a));
+}
+
+/** Returns the queues that have every word of `filter` in their name or a task's name, ignoring case. */
+export function filterQueues(queues: readonly QueueView[], filter: string): QueueView[] {
+  const words = filter.toLowerCase().split(/\s+/);
+  return queues.filter(({ name, tasks }) => {
+    const text = [name, ...tasks].join(" ").toLowerCase();
+    return words.every((word) => text.includes(word));
+  });
+}
+
+type Counts = Pick<QueueView, "waiting" | "running" | "retrying" | "scheduled" | "dead">;
+
+/** Adds up the queues' jobs by state. */
+export function sumCounts(queues: readonly QueueView[]): Counts {
+  const sum = (state: keyof Counts): number => queues.reduce((total, queue) => total + queue[state], 0);
+  return {
+    waiting: sum("waiting"),
+    running: sum("running"),
+    retrying: sum("retrying"),
+    scheduled: sum("scheduled"),
+    dead: sum("dead"),
+  };
 }
 
 /** Returns the state to show first: the one with the issue, or else the first that has work. */
-export function defaultJobState(queue: QueueView, issue: HealthIssue | undefined): JobState {
+export function defaultJobState(counts: Counts, issue: HealthIssue | undefined): JobState {
   const states = ["dead", "waiting", "running", "retrying", "scheduled"] as const;
-  return issue?.filter?.state ?? states.find((state) => queue[state] > 0) ?? "completed";
+  return issue?.filter?.state ?? states.find((state) => counts[state] > 0) ?? "completed";
 }
 
 /** Returns the "Drains in" value. The label is empty if nothing is waiting, or it's too early to tell. */

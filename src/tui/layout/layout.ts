@@ -6,7 +6,7 @@ import { describeIssue } from "../../core/health/describe.ts";
 import { formatPause } from "../../core/state/pauses.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { displayWidth, formatCount, truncateToWidth } from "../../text/format.ts";
-import { type ClickTarget, frameRows, type Model, type QueuePane, visibleTabs } from "../model/model.ts";
+import { type ClickTarget, frameRows, listFilter, type Model, type QueuePane, visibleTabs } from "../model/model.ts";
 import { selectedItem } from "../model/queues.ts";
 import { detailRows, eventsRows } from "./detail.ts";
 import { jobRows } from "./job.ts";
@@ -131,7 +131,7 @@ function viewTabs(model: Model, columns: number): Row {
 /** The status line: a text prompt, a connection problem, an action's result, a pause, or details of the selected row. */
 function messageRow(model: Model): Row {
   const { overlay, connection, notice, zone, nowMs, timers } = model;
-  if (overlay.kind === "filter") return row(["/", "accent"], [`${timers.filter}▏`, "strong"]);
+  if (overlay.kind === "filter") return row(["/", "accent"], [`${listFilter(model)}▏`, "strong"]);
   if (overlay.kind === "search" || overlay.kind === "jobFilter") {
     const terms = overlay.kind === "search" ? "dead mail since:yesterday" : "task:resize group:acme error:timeout";
     const example = overlay.text === "" ? ` e.g. ${terms}` : "";

@@ -79,7 +79,7 @@ function viewKeys(model: Model): readonly KeyHint[] {
     case "overview":
       return [...open, ...queueHints(model), ["-", "zoom out"], ["/", "search"]];
     case "queues":
-      return [...open, ...queueHints(model), ["/", "search"]];
+      return [...open, ...queueHints(model), ["/", "filter"]];
     case "queue": {
       const hints = jobHints(model);
       const bulk = (canCopyJob(model) ? [] : hints).map(

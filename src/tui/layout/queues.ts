@@ -33,12 +33,20 @@ export function severityTone(severity: StatusLabel["severity"]): Tone {
 /** Renders the Queues view. */
 export function queuesRows(model: Model, columns: number, height: number): Row[] {
   if (model.queues === undefined) return [row(["  …", "dim"])];
+  if (model.queues.length === 0) return [row(), row(["  No queues yet. Define a task to create one.", "dim"])];
+
   const items = listedItems(model);
-  if (items.length === 0) return [row(), row(["  No queues yet. Define a task to create one.", "dim"])];
+  if (items.length === 0)
+    return [row(), row([`  No queues match /${model.queueFilter}. Press Esc to clear it.`, "dim"])];
+
   const cursor = selectedIndex(model, items);
   const queues = items.flatMap((item) => (item.kind === "queue" ? [item.queue] : []));
   return [
-    row([` ${formatCount(cursor + 1)} of ${pluralize(queues.length, "queue")}`, "strong"], ["  issues first", "dim"]),
+    row(
+      [` ${formatCount(cursor + 1)} of ${pluralize(queues.length, "queue")}`, "strong"],
+      [model.queueFilter && `  /${model.queueFilter}`, "accent"],
+      ["  issues first, then busiest", "dim"],
+    ),
     ...queueTable(model, queues, { columns, maxRows: Math.max(1, height - 2), cursor }),
   ];
 }
@@ -53,7 +61,12 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
     value: (queue) => [formatCount(queue[state]), queue[state] === 0 ? "dim" : tone],
   });
   const columns: readonly Column<QueueView>[] = [
-    { title: "QUEUE", shrinksTo: 8, value: ({ name }) => [name, "plain"] },
+    {
+      title: "QUEUE",
+      isName: true,
+      shrinksTo: Math.max(8, Math.min(40, viewport.columns - 54)),
+      value: ({ name }) => [name, "plain"],
+    },
     { title: "STATUS", shrinksTo: 9, minWidth: 9, value: (queue) => statusSpan(queueStatus(queue, health)) },
     count("waiting", "plain"),
     {
@@ -67,14 +80,14 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
     {
       title: "LATENCY",
       align: "right",
-      minColumns: 68,
+      isExpendable: true,
       value: ({ waiting, oldestWaitingMs }) =>
         waiting === 0 ? ["-", "dim"] : [shortDuration(oldestWaitingMs), "plain"],
     },
     {
       title: "DRAINS IN",
       align: "right",
-      minColumns: 78,
+      isExpendable: true,
       value(queue) {
         const { label, severity } = drainsIn(queue, recentOf(queue));
         return label === "" ? ["-", "dim"] : [label, severityTone(severity)];
@@ -84,17 +97,20 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
       title: "DONE/MIN",
       align: "right",
       minColumns: 110,
+      isExpendable: true,
       value: (queue) => [formatRate(recentOf(queue)?.completedPerMinute ?? 0), "plain"],
     },
     {
       title: "",
       minColumns: 130,
+      isExpendable: true,
       isOptional: true,
       value: ({ name }) => [sparkline(activityOf(model, name), 20), "good"],
     },
     {
       title: "LIMITS",
       minColumns: 150,
+      isExpendable: true,
       shrinksTo: 12,
       isOptional: true,
       value: ({ limits }) => [formatLimits(limits), "dim"],
@@ -221,8 +237,19 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
   const isFailing = state === "dead" || state === "retrying";
   const hasOneTask = page.rows.every(({ task }) => task === page.rows[0]?.task);
   const list: readonly Column<JobRow>[] = [
-    { title: "JOB", shrinksTo: Math.min(26, Math.floor(columns / 4)), value: (job) => [jobId(job), "plain"] },
-    { title: "TASK", shrinksTo: 10, minColumns: hasOneTask ? 100 : 70, value: ({ task = "" }) => [task, "dim"] },
+    {
+      title: "JOB",
+      isName: true,
+      shrinksTo: Math.min(26, Math.floor(columns / 4)),
+      value: (job) => [jobId(job), "plain"],
+    },
+    {
+      title: "TASK",
+      isName: true,
+      shrinksTo: 10,
+      minColumns: hasOneTask ? 100 : 70,
+      value: ({ task = "" }) => [task, "dim"],
+    },
     { title: "GROUP", shrinksTo: 8, minColumns: 70, isOptional: true, value: ({ group = "" }) => [group, "dim"] },
     {
       title: "PRI",

@@ -1,6 +1,7 @@
 /** A table whose columns are sized to fit their content and the terminal. */
 
 import { displayWidth } from "../../text/format.ts";
+import { abbreviate } from "./abbreviate.ts";
 import { cell, listRow, type Row, row, type Span } from "./row.ts";
 
 /** One column of a `table`. */
@@ -16,6 +17,10 @@ export interface Column<Item> {
   readonly minColumns?: number;
   /** Whether to hide the column if it's empty in every row. */
   readonly isOptional?: boolean;
+  /** Whether to hide the column if shrinking the others isn't enough. The rightmost goes first. */
+  readonly isExpendable?: boolean;
+  /** Whether to shorten its values so that they can still be told apart, instead of cutting off their ends. */
+  readonly isName?: boolean;
 }
 
 /** Which rows of a `table` to show. */
@@ -41,6 +46,13 @@ export function table<Item>(all: readonly Column<Item>[], items: readonly Item[]
     if (columns < (column.minColumns ?? 0) || (column.isOptional && longest === 0)) return [];
     return { ...column, values, width: Math.max(longest, column.title.length, column.minWidth ?? 0) };
   });
+
+  const narrowest = (): number =>
+    sized.reduce((sum, { width, shrinksTo = width }) => sum + Math.min(width, shrinksTo) + gap, 2 - gap);
+  for (const column of sized.toReversed()) {
+    if (column.isExpendable && narrowest() > columns) sized.splice(sized.indexOf(column), 1);
+  }
+
   let excess = sized.reduce((sum, { width }) => sum + width + gap, 2 - gap) - columns;
   for (; excess > 0; excess--) {
     const [widest] = sized
@@ -49,6 +61,7 @@ export function table<Item>(all: readonly Column<Item>[], items: readonly Item[]
     if (widest === undefined) break;
     widest.width -= 1;
   }
+
   const cells = (spanOf: (column: (typeof sized)[number]) => Span): Span[] =>
     sized.map((column, at) => {
       const [text, tone] = spanOf(column);
@@ -56,7 +69,13 @@ export function table<Item>(all: readonly Column<Item>[], items: readonly Item[]
     });
   const lines = items.slice(top, top + maxRows).map((_, at) => {
     const index = top + at;
-    return listRow(firstIndex + index, index === cursor, ...cells(({ values }) => values[index] as Span));
+    const spans = cells(({ values, width, isName }) => {
+      const [text, tone] = values[index] as Span;
+      if (!isName) return [text, tone];
+      const names = values.map(([name]) => name);
+      return [abbreviate(text, names, width), tone];
+    });
+    return listRow(firstIndex + index, index === cursor, ...spans);
   });
   return [row("  ", ...cells(({ title }) => [title, "dim"])), ...lines];
 }

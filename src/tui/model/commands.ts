@@ -9,6 +9,7 @@ import {
   bodyRows,
   type Effect,
   horizonsMs,
+  listFilter,
   type Model,
   maxEvents,
   openTimer,
@@ -90,7 +91,7 @@ function handleConfirmKey(model: Model, key: string): UpdateResult {
 }
 
 function handleFilterKey(model: Model, key: string): Model {
-  const { filter } = model.timers;
+  const filter = listFilter(model);
   const before = model.overlay.kind === "filter" ? model.overlay.before : "";
   if (key === "enter" || key === "down") return { ...model, overlay: { kind: "none" } };
   if (key === "escape") return { ...withFilter(model, before), overlay: { kind: "none" } };
@@ -99,6 +100,7 @@ function handleFilterKey(model: Model, key: string): Model {
 }
 
 function withFilter(model: Model, filter: string): Model {
+  if (model.view === "queues") return { ...model, queueFilter: filter };
   return { ...model, timers: resetList(model.timers, { filter }) };
 }
 
@@ -178,8 +180,8 @@ function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
     case "left":
       return withoutEffects(switchView(model, tabAfter(model, -1)));
     case "/":
-      return model.view === "timers"
-        ? withoutEffects({ ...model, overlay: { kind: "filter", before: model.timers.filter } })
+      return model.view === "timers" || model.view === "queues"
+        ? withoutEffects({ ...model, overlay: { kind: "filter", before: listFilter(model) } })
         : openSearch(model);
     case "C":
       return confirmAction(model, { kind: "journal.compact" });

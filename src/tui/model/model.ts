@@ -177,6 +177,8 @@ export interface Model {
   readonly upcoming: readonly TimerInfo[];
   /** Undefined until loaded. */
   readonly queues: readonly QueueView[] | undefined;
+  /** Narrows the Queues view. See `filterQueues`. */
+  readonly queueFilter: string;
   /** The selected issue or queue in the Overview and Queues views. See `Item`. */
   readonly selectedKey: string | undefined;
   readonly queue: QueuePane | undefined;
@@ -229,6 +231,7 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
     activity: undefined,
     upcoming: [],
     queues: undefined,
+    queueFilter: "",
     selectedKey: undefined,
     queue: undefined,
     job: undefined,
@@ -315,6 +318,11 @@ const clusterTabs: readonly Tab[] = [...baseTabs, ["cluster", "Cluster"]];
 /** Returns the tabs in order. The Cluster tab appears only on cluster nodes. */
 export function visibleTabs({ stats }: Pick<Model, "stats">): readonly Tab[] {
   return (stats?.status.cluster ?? null) === null ? baseTabs : clusterTabs;
+}
+
+/** Returns the text that filters the Queues or Timers view, whichever is open. */
+export function listFilter({ view, queueFilter, timers }: Model): string {
+  return view === "queues" ? queueFilter : timers.filter;
 }
 
 /** Switches views and closes any overlay. */

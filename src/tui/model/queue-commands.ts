@@ -31,6 +31,7 @@ import {
 /** Handles a key in the Overview or Queues view. `delta` is how far the key scrolls. */
 export function handleItemsKey(model: Model, key: string, delta: number): UpdateResult {
   if (delta !== 0) return withoutEffects(moveSelection(model, delta));
+  if (key === "escape") return withoutEffects({ ...model, queueFilter: "" });
   return key === "enter" ? withoutEffects(openSelectedItem(model)) : handleQueueActionKey(model, key);
 }
 

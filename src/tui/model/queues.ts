@@ -2,7 +2,7 @@
 
 import { type JobRow, type JobState, jobStates } from "../../api/contract/job-views.ts";
 import type { QueueView } from "../../api/contract/queue-schemas.ts";
-import { defaultJobState, queueStatus, sortByUrgency } from "../../api/dashboard/queue-text.ts";
+import { defaultJobState, filterQueues, queueStatus, sortByUrgency } from "../../api/dashboard/queue-text.ts";
 import type { Health, HealthIssue } from "../../core/health/health.ts";
 import { lookupId } from "../../core/model/ids.ts";
 import type { JobsQuery, QueryResult } from "../source.ts";
@@ -27,8 +27,9 @@ export type Item = { readonly key: string } & (
 );
 
 /** Returns the current view's selectable rows: any issues, then the queues by urgency. */
-export function listedItems({ view, health, queues = [] }: Model): readonly Item[] {
-  const sorted = sortByUrgency(queues, health?.data).map(
+export function listedItems({ view, health, activity, queueFilter, queues = [] }: Model): readonly Item[] {
+  const matching = view === "queues" ? filterQueues(queues, queueFilter) : queues;
+  const sorted = sortByUrgency(matching, health?.data, activity).map(
     (queue): Item => ({ kind: "queue", key: `queue ${queue.name}`, queue }),
   );
   if (view !== "overview") return sorted;
