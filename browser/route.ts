@@ -58,9 +58,15 @@ export function queueHref(name: string, query: Query = {}): string {
   return href("queue", query, name);
 }
 
-/** Links to a job. */
-export function jobHref(id: string): string {
-  return href("job", {}, id);
+/** Links to a job. `runId` shows one of its earlier runs. */
+export function jobHref(id: string, runId?: string): string {
+  return href("job", { shown: runId }, id);
+}
+
+/** Replaces a route that's loading, unless the user has already left it. Never settles, so the wrong screen doesn't flash by. */
+export function redirect(from: Route, to: string): Promise<never> {
+  if (location.hash === from.hash) location.replace(to);
+  return new Promise(() => undefined);
 }
 
 /** Links to a run. Without `runId`, links to the oldest unfinished run, or else the latest one. */

@@ -39,10 +39,20 @@ import { ApiError, callApi, newRequestId, toApiError } from "../connection.ts";
 import { refreshAfter, useLive, usePageState } from "../live.ts";
 import { changeJobs, JobActionDialog, type JobSelection, ResultMessage } from "../queues/job-actions.tsx";
 import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
-import { currentRoute, href, jobHref, queueHref, type Route, runHref, searchTerm, timerHref } from "../route.ts";
+import {
+  currentRoute,
+  href,
+  jobHref,
+  queueHref,
+  type Route,
+  redirect,
+  replaceQuery,
+  searchTerm,
+  timerHref,
+} from "../route.ts";
 import { type Attempt, Attempts, WaitingTime } from "../small-charts.tsx";
 import { outcomeLabels } from "../text.ts";
-import { Errors, formatProgress, listAttempts, RunOutput } from "./run.tsx";
+import { EditPayloadDialog, Errors, formatProgress, listAttempts, RelatedEvents, RunOutput } from "./run.tsx";
 
 const stateIcons: Readonly<Record<JobState, IconName>> = {
   waiting: "waiting",
@@ -68,14 +78,15 @@ const commands: Partial<Readonly<Record<JobState, string>>> = {
   missed: "retry",
 };
 
-/** Route: `#/job/<id>`. */
-export async function jobScreen({ id }: Route): Promise<ScreenView> {
+/** Route: `#/job/<id>?shown=…`, where `shown` is the ID of an earlier run. */
+export async function jobScreen(route: Route): Promise<ScreenView> {
+  const { id } = route;
   const details = await callApi("job.explain", { id }).catch((error: unknown) => {
     const { code } = toApiError(error);
     if (code !== "KRON_TIMER_NOT_FOUND") throw error;
     throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });
   });
-  if (details.job.isRecurring || details.job.task === undefined) location.replace(timerHref(id));
+  if (details.job.isRecurring || details.job.task === undefined) return redirect(route, timerHref(id));
   return { title: id, content: <Job details={details} /> };
 }
 
@@ -86,17 +97,29 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   const [result, setResult] = useState<VNode | string>();
   const activity = useLive(state === "waiting" ? queue : undefined, () => callApi("activity", { queue })).value;
   const waitMs = estimateWaitMs(details, activity?.recent.completedPerMinute);
+
   // A pending job's history is from before it was retried or replaced.
-  const view = run ?? (conditions.length === 0 ? history[0] : undefined);
+  const current = run ?? (conditions.length === 0 ? history[0] : undefined);
+  const runId = currentRoute().query.get("shown") ?? current?.runId;
+  const live = useLive(runId, () => callApi("run.explain", { id, runId }));
+  const explanation = live.key === runId ? live.value : undefined;
+  const earlier = runId === current?.runId ? undefined : explanation?.entry;
+  const view = earlier ?? current;
+  const payload = earlier === undefined ? timer.payload : explanation?.payload;
+  const showResult = (message: VNode | string): void => {
+    replaceQuery({ shown: "" });
+    setResult(message);
+  };
+
   const attempts = view === undefined ? [] : listAttempts(view, times.nowMs);
-  const earlierRuns = history.filter((entry) => entry !== view);
+  const earlierRuns = history.filter((entry) => entry !== current);
   // Before a job is due, the limits say nothing about when it will start.
   const hasConditions = state === "waiting" || isStalled(conditions);
   const hasTenant = (session.tenant ?? currentRoute().query.get("tenant")) !== null;
   const badge = (
     <span class={`badge ${iconTone(stateIcons[state])}`}>
       <Icon name={stateIcons[state]} />
-      {capitalize(state)}
+      {state}
     </span>
   );
   return (
@@ -108,7 +131,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
             : [
                 ["Queues", href("queues")],
                 [shortId(queue), queueHref(queue)],
-                [capitalize(state), queueHref(queue, { state })],
+                [state, queueHref(queue, { state })],
               ]
         }
       />
@@ -121,19 +144,30 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           </>
         }
       >
-        <Actions job={job} onResult={setResult} />
+        <Actions job={job} payload={payload} onResult={showResult} />
       </Title>
       <div class="columns">
         <div>
+          {earlier !== undefined && (
+            <p class="box soft">
+              Showing an earlier run, which finished {times.at(earlier.finishedAtMs)}.{" "}
+              <a href={jobHref(id)}>Show the latest</a>
+            </p>
+          )}
           {waitMs !== undefined && <WaitingTime sinceMs={job.atMs} untilMs={times.nowMs + waitMs} />}
           {waitMs === undefined && attempts.length > 1 && <Attempts attempts={attempts} isDead={isDead(view)} />}
           {hasConditions && <Conditions details={details} />}
           {view !== undefined && (
-            <Errors failures={view.failures} hasRecovered={state === "completed"} isRetrying={view === run}>
-              <SameErrorLink job={job} />
+            <Errors
+              failures={view.failures}
+              hasRecovered={attempts.at(-1)?.outcome === "SUCCEEDED"}
+              isRetrying={view === run}
+            >
+              {earlier === undefined && <SameErrorLink job={job} />}
             </Errors>
           )}
-          {view !== undefined && <Output job={job} view={view} />}
+          {explanation !== undefined && <RelatedEvents details={explanation} />}
+          {view !== undefined && <RunOutput view={view} output={[]} />}
           {view !== undefined && attempts.length > 0 && <AttemptList job={job} view={view} attempts={attempts} />}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
           {!hasConditions && attempts.length + earlierRuns.length === 0 && <p class="soft">No attempts.</p>}
@@ -147,9 +181,9 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
               </p>
             </Section>
           )}
-          {timer.payload !== undefined && timer.payload !== null && (
+          {payload !== undefined && payload !== null && (
             <Section name="Payload">
-              <Code wraps>{formatJson(timer.payload)}</Code>
+              <Code wraps>{formatJson(payload)}</Code>
             </Section>
           )}
           {!hasTenant && (
@@ -172,13 +206,15 @@ interface ActionProps {
   readonly onResult: (message: VNode | string) => void;
 }
 
-function Actions({ job, onResult }: ActionProps): VNode {
+function Actions({ job, payload, onResult }: ActionProps & { readonly payload: unknown }): VNode {
   const { times } = usePageState();
   const { id, queue, state, task } = job;
   const [isBusy, setBusy] = useState(false);
   // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is open.
   const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
+  const [isEditing, setEditing] = useState(false);
   const finish = (message: VNode | string): void => {
+    setEditing(false);
     setRequest(undefined);
     setBusy(false);
     onResult(message);
@@ -197,6 +233,9 @@ function Actions({ job, onResult }: ActionProps): VNode {
   };
   return (
     <div class="actions">
+      {(state === "dead" || state === "dismissed" || state === "completed") && (
+        <ActionButton onClick={() => setEditing(true)}>Edit payload and run…</ActionButton>
+      )}
       {actionsFor(state).map((action) => {
         const { label, needsConfirmation } = jobActions[action];
         return (
@@ -214,6 +253,15 @@ function Actions({ job, onResult }: ActionProps): VNode {
         <DialogButton renderDialog={(close) => <CopyDialog job={job} onResult={onResult} close={close} />}>
           Enqueue a copy…
         </DialogButton>
+      )}
+      {isEditing && (
+        <EditPayloadDialog
+          id={id}
+          payload={payload}
+          isJob
+          onRun={() => finish("Queued with the new payload.")}
+          close={() => setEditing(false)}
+        />
       )}
       {request !== undefined && <JobActionDialog {...request} close={() => setRequest(undefined)} onResult={finish} />}
     </div>
@@ -271,13 +319,6 @@ function SameErrorLink({ job: { queue, state, error } }: { readonly job: JobRow 
   return <a href={queueHref(queue, { state, q })}>View {state} jobs with this error</a>;
 }
 
-/** The run's result and log. Only commands and modules have captured output, and those have no task. */
-function Output({ job, view }: { readonly job: JobRow; readonly view: HistoryEntry | RunView }): VNode {
-  const { runId } = view;
-  const live = useLive(job.task === undefined ? runId : undefined, () => callApi("run.explain", { id: job.id, runId }));
-  return <RunOutput view={view} output={(live.key === runId && live.value?.output) || []} />;
-}
-
 function AttemptList(props: {
   readonly job: JobRow;
   readonly view: HistoryEntry | RunView;
@@ -286,7 +327,7 @@ function AttemptList(props: {
   const { job, view, attempts } = props;
   const { times } = usePageState();
   return (
-    <Section name="Attempts" note={`${job.attempt} of ${job.maxAttempts} used`}>
+    <Section name="Attempts" note={`${"outcome" in view ? view.attempts : job.attempt} of ${job.maxAttempts} used`}>
       <ul class="lines">
         {attempts.toReversed().map(({ attempt, outcome, fromMs, toMs }, index) => {
           const { process, workerId } = view.failures.find((failure) => failure.attempt === attempt) ?? view;
@@ -333,7 +374,7 @@ function EarlierRuns({ id, entries }: { readonly id: string; readonly entries: r
                 : reason && `: ${outcomeReasons[reason] ?? reason}`}
             </span>
             {runId !== undefined && (
-              <a class="link nowrap" href={runHref(id, runId)}>
+              <a class="link nowrap" href={jobHref(id, runId)}>
                 View run
               </a>
             )}

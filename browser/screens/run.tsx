@@ -42,15 +42,27 @@ import {
 } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { currentRoute, href, type Route, replaceQuery, runHref, timerGroupHref, timerHref } from "../route.ts";
+import {
+  currentRoute,
+  href,
+  jobHref,
+  type Route,
+  redirect,
+  replaceQuery,
+  runHref,
+  timerGroupHref,
+  timerHref,
+} from "../route.ts";
 import { type Attempt, Attempts } from "../small-charts.tsx";
 import { outcomeLabels, type TimeFormatter, timerGroupName } from "../text.ts";
 import { groupHref } from "./failures.tsx";
 
-/** Route: `#/run/report?run=…`. Without `run`, shows the oldest unfinished run, or else the latest one. */
-export async function runScreen({ id, query }: Route): Promise<ScreenView> {
+/** Route: `#/run/report?run=…`. Without `run`, shows the oldest unfinished run, or else the latest one. A job's run redirects to the job. */
+export async function runScreen(route: Route): Promise<ScreenView> {
+  const { id, query } = route;
   const runId = query.get("run") ?? query.get("shown");
   const details = await callApi("run.explain", { id, ...(runId && { runId }) });
+  if (details.isJob) return redirect(route, jobHref(id, details.latest && details.entry?.runId));
   return { title: `Run of ${id}`, isComplete: details.isComplete, content: <Run details={details} /> };
 }
 
@@ -61,7 +73,6 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
   const view = entry ?? run;
   if (view === undefined) return null;
   const attempts = listAttempts(view, times.nowMs);
-  const relatedEvents = findRelatedEvents(details, times);
   const tenant = session.tenant ?? currentRoute().query.get("tenant");
   return (
     <>
@@ -86,23 +97,7 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
         <div>
           {attempts.length > 0 && <Attempts attempts={attempts} isDead={entry?.outcome === "DEAD"} />}
           <Errors failures={view.failures} hasRecovered={entry?.outcome === "SUCCEEDED"} isRetrying={view === run} />
-          {relatedEvents.length > 0 && (
-            <Section name="Related events">
-              <ul class="lines">
-                {relatedEvents.map(({ icon, text, link }) => (
-                  <li key={text}>
-                    <Icon name={icon} />
-                    <span class="rest">{text}</span>
-                    {link && (
-                      <a class="link nowrap" href={link[1]}>
-                        {link[0]}
-                      </a>
-                    )}
-                  </li>
-                ))}
-              </ul>
-            </Section>
-          )}
+          <RelatedEvents details={details} />
           <RunOutput view={view} output={output} />
         </div>
         <div>
@@ -154,6 +149,11 @@ function Actions({
   const acceptsPayload = [timer?.options.command, timer?.options.module, timer?.options.http].every(
     (target) => target === undefined,
   );
+  const isJob = (timer?.options.after ?? timer?.options.at) !== undefined;
+  const track = (runId: string): void => {
+    pinRunInUrl(details);
+    triggered.track(runId);
+  };
   const rerun = (): void => {
     pinRunInUrl(details);
     triggered.start(() =>
@@ -167,7 +167,9 @@ function Actions({
       {acceptsPayload && (
         <DialogButton
           isBusy={triggered.isBusy}
-          renderDialog={(close) => <EditPayloadDialog details={details} triggered={triggered} close={close} />}
+          renderDialog={(close) => (
+            <EditPayloadDialog id={id} payload={payload} isJob={isJob} onRun={track} close={close} />
+          )}
         >
           Edit payload and run…
         </DialogButton>
@@ -211,19 +213,22 @@ function cliArgsFor(details: RunExplanation): readonly string[] {
   return ["timer", "trigger", timerId, ...(hasOwnPayload(details) ? ["--payload", JSON.stringify(payload)] : [])];
 }
 
-function EditPayloadDialog({
-  details,
-  triggered,
-  close,
-}: DialogProps & { readonly details: RunExplanation; readonly triggered: TriggeredRun }): VNode {
-  const [text, setText] = useState(formatJson(details.payload ?? {}));
-  const isJob = (details.timer?.options.after ?? details.timer?.options.at) !== undefined;
+/** Starts a run with an edited payload. The text is tagged JSON, so dates, bigints, and bytes keep their types. */
+export function EditPayloadDialog(
+  props: DialogProps & {
+    readonly id: string;
+    readonly payload: unknown;
+    readonly isJob: boolean;
+    readonly onRun: (runId: string) => void;
+  },
+): VNode {
+  const { id, isJob, onRun, close } = props;
+  const [text, setText] = useState(formatJson(props.payload ?? {}));
   // Resubmitting the same payload after a lost response must not start a second run.
   const requestId = useMemo(newRequestId, [text]);
   const submit = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
-    pinRunInUrl(details);
-    triggered.track((await callApi("timer.trigger", { id: details.timerId, payload, requestId })).runId);
+    onRun((await callApi("timer.trigger", { id, payload, requestId })).runId);
   };
   return (
     <ConfirmDialog
@@ -467,6 +472,31 @@ export function formatProgress(progress: unknown): string {
   return `${Math.floor(fraction * 100)}%${typeof note === "string" && note !== "" ? `, ${bidiIsolate(note)}` : ""}`;
 }
 
+/** What may explain a run's outcome, such as a restart or other runs with the same error. */
+export function RelatedEvents({ details }: { readonly details: RunExplanation }): VNode | null {
+  const { times } = usePageState();
+  const relatedEvents = findRelatedEvents(details, times);
+  if (relatedEvents.length === 0) return null;
+
+  return (
+    <Section name="Related events">
+      <ul class="lines">
+        {relatedEvents.map(({ icon, text, link }) => (
+          <li key={text}>
+            <Icon name={icon} />
+            <span class="rest">{text}</span>
+            {link && (
+              <a class="link nowrap" href={link[1]}>
+                {link[0]}
+              </a>
+            )}
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
+
 interface RelatedEvent {
   readonly icon: IconName;
   readonly text: string | undefined;
@@ -474,7 +504,7 @@ interface RelatedEvent {
 }
 
 function findRelatedEvents(
-  { timerId, group, timerGroup, downtime, succeededBefore, latest, entry }: RunExplanation,
+  { timerId, group, timerGroup, downtime, succeededBefore, latest, entry, isJob }: RunExplanation,
   times: TimeFormatter,
 ): RelatedEvent[] {
   const all: RelatedEvent[] = [];
@@ -521,7 +551,7 @@ function findRelatedEvents(
       link: ["History", timerHref(timerId)],
     });
   }
-  if (latest !== undefined) {
+  if (latest !== undefined && !isJob) {
     const label = outcomeLabels[latest.outcome];
     const verb = label === "succeeded" || label === "failed" ? label : `was ${label}`;
     all.push({

@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { hasJobPage } from "../../src/api/dashboard/job-text.ts";
 import type { CronSpec, TargetSpec } from "../../src/core/model/definition.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { bidiIsolate, capitalize, formatDurationLabel, pluralize, sentence, shortId } from "../../src/text/prose.ts";
@@ -29,7 +30,7 @@ import {
 } from "../components.tsx";
 import { ApiError, callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { href, jobHref, type Route, runHref, searchHref, searchTerm } from "../route.ts";
+import { href, jobHref, type Route, redirect, runHref, searchHref, searchTerm } from "../route.ts";
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
 import { outcomeLabels } from "../text.ts";
@@ -47,7 +48,8 @@ interface TimerData {
 }
 
 /** Route: `#/timer/report?cron=…`. A one-time timer that targets a task redirects to the Job screen. */
-export async function timerScreen({ id }: Route): Promise<ScreenView> {
+export async function timerScreen(route: Route): Promise<ScreenView> {
+  const { id } = route;
   const [row, history, runs, dueMs] = await Promise.all([
     callApi("timer.get", { id }),
     callApi("timer.history", { id, limit: historyCount }),
@@ -55,8 +57,7 @@ export async function timerScreen({ id }: Route): Promise<ScreenView> {
     callApi("timer.next", { id, count: nextRunCount }),
   ]);
   if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
-  const { target, schedule } = row.definition;
-  if (target.kind === "task" && schedule.kind !== "cron" && schedule.kind !== "every") location.replace(jobHref(id));
+  if (hasJobPage(row)) return redirect(route, jobHref(id));
   return { title: id, content: <Timer row={row} entries={history.items} runs={runs.items} dueMs={dueMs} /> };
 }
 

@@ -185,6 +185,8 @@ export interface HistoryInfo {
 
 /** The data for the timer detail view. */
 export interface TimerDetail {
+  /** Set if the ID turned out to be a job's, which has its own view. */
+  readonly isJob?: boolean;
   readonly timer: TimerInfo;
   /** The timer's definition, as label and value pairs. */
   readonly lines: readonly (readonly [name: string, value: string])[];

@@ -131,6 +131,8 @@ const recipes = {
   cancelled: ["succeed", { after: "1h" }],
 } as const satisfies Record<string, readonly [Behavior, JobOptions]>;
 
+const editLabel = "Edit payload and run…";
+
 /** Every button on the Job screen: the job's state, the button, its confirmation, the final state, and the total number of attempts. */
 const jobActions: readonly (readonly [keyof typeof recipes, string, string | undefined, string, number])[] = [
   ["waiting", "Cancel job…", "Cancel job", "cancelled", 0],
@@ -144,11 +146,14 @@ const jobActions: readonly (readonly [keyof typeof recipes, string, string | und
   ["running", "Cancel job…", "Cancel job", "cancelled", 1],
   ["retrying", "Cancel job…", "Cancel job", "cancelled", 1],
   ["retrying", "Retry now", undefined, "completed", 2],
+  ["dead", editLabel, "Run", "completed", 2],
   ["dead", "Dismiss", undefined, "dismissed", 1],
   ["dead", "Retry…", "Retry job", "completed", 2],
+  ["dismissed", editLabel, "Run", "completed", 2],
   ["dismissed", "Retry…", "Retry job", "completed", 2],
   ["missed", "Dismiss", undefined, "dismissed", 0],
   ["missed", "Retry…", "Retry job", "completed", 1],
+  ["completed", editLabel, "Run", "completed", 2],
   ["completed", "Enqueue a copy…", "Enqueue copy", "completed", 1],
   ["cancelled", "Enqueue a copy…", "Enqueue copy", "cancelled", 0],
 ];
@@ -208,10 +213,13 @@ for (const store of ["files", "PostgreSQL"] as const) {
         assert.not.match((await rig.page.locator(".result").textContent()) ?? "", /nothing changed/i);
         const order = await app.drain(queue);
         await app.waitForState(id, finalState);
-        await rig.page.locator(".badge").getByText(finalState).waitFor();
+        await rig.page.locator(".badge").getByText(finalState, { exact: true }).waitFor();
         const own = app.attempts.filter((attempt) => attempt.id === id);
         assert.is(own.length, attemptCount);
-        assert.ok(own.every(({ key }) => key === own[0]?.key));
+        assert.is(
+          own.every(({ key }) => key === own[0]?.key),
+          label !== editLabel,
+        );
         if (label === "Move to front") assert.equal(order, [id, `${queue}:older`]);
         if (label === "Enqueue a copy…") {
           const copies = app.attempts.filter((attempt) => attempt.id !== id && order.includes(attempt.id));
@@ -223,6 +231,38 @@ for (const store of ["files", "PostgreSQL"] as const) {
       },
     );
   }
+
+  test(store, "every way to rerun a job keeps a Date in its payload", async (app, queue) => {
+    const id = `${queue}:job`;
+    const sentAt = new Date("2026-03-01T12:00:00.123Z");
+    const payload = { behavior: "fail", sentAt, nested: [{ sentAt }], text: sentAt.toISOString() };
+    await app.kron.enqueue(queue, payload, { id, retry: false });
+    await app.waitForState(id, "dead");
+    await app.open(`job/${id}`);
+
+    await rig.button("Retry…").click();
+    await rig.confirm("Retry job");
+    await rig.button("Enqueue a copy…").waitFor();
+
+    await rig.button(editLabel).click();
+    const field = rig.page.getByLabel("Payload (JSON)");
+    await field.fill((await field.inputValue()).replace("fail", "succeed"));
+    await rig.confirm("Run");
+    await app.drain(queue);
+
+    await app.open("queues");
+    await app.open(`job/${id}`);
+    await rig.button("Enqueue a copy…").click();
+    await rig.confirm("Enqueue copy");
+    await app.drain(queue);
+
+    const edited = { ...payload, behavior: "succeed" };
+    const reruns = app.attempts.filter((attempt) => attempt.id === id || attempt.id.startsWith(`${queue}:copy:`));
+    assert.equal(
+      reruns.map((attempt) => attempt.payload),
+      [payload, payload, edited, edited],
+    );
+  });
 
   test(
     store,
@@ -472,6 +512,28 @@ test("files", "jobs can be filtered and retried across queues", async (app, queu
 
   for (const id of ids) await app.waitForState(id, "completed");
   await app.waitForState(other, "dead");
+});
+
+test("files", "every link to a job leads to its one page, which also shows earlier runs", async (app, queue) => {
+  const { page } = rig;
+  const id = await app.addJob(queue, "dead");
+  for (const route of [`search?q=id:${id}`, `jobs?state=dead&q=task:${queue}`, `queue/${queue}`]) {
+    await app.open(route);
+    await rig.link(id).click();
+    await page.locator(".badge").getByText("dead", { exact: true }).waitFor();
+    assert.is(new URL(page.url()).hash, `#/job/${id}`);
+    await page.goBack();
+    await rig.link(id).waitFor();
+  }
+
+  const [first] = await app.kron.history(id);
+  await app.kron.retry(id);
+  await app.waitForState(id, "completed");
+  await app.open(`run/${id}?run=${first?.runId}`);
+  await page.locator(".error").getByText("no route to host").waitFor();
+  await rig.link("Show the latest").click();
+  await rig.waitForText("isDone");
+  assert.is(new URL(page.url()).hash, `#/job/${id}`);
 });
 
 test("files", "a link to a job without a task leads to the Timer screen", async (app) => {

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import type { Browser, Locator, Page, Request } from "playwright-core";
 import * as assert from "uvu/assert";
 import type { FailureList, ProcessList } from "../../src/api/dashboard/responses.ts";
+import { sleep } from "../../src/system/waiting.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
@@ -357,27 +358,31 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
   await button("Run").click();
   await page.getByRole("alert").getByText("JSON").waitFor();
   await page.getByLabel("Payload (JSON)").fill('{ "to": "ada@mail.example" }');
-  await button("Run").click();
-  await pageRig.waitForText("Triggered by you");
+  await pageRig.confirm("Run");
   await shop.clock.advance("1s");
-  await pageRig.waitForText("Succeeded at");
-  await page.getByRole("status").getByRole("link", { name: "View run" }).click();
-  await confirm("Run again…", "Run again");
-  await pageRig.waitForText("Triggered by you");
+  await page.locator(".badge").getByText("completed").waitFor();
   assert.is((await shop.kron.search("ada@mail.example succeeded")).items.length, 1);
   await button("Copy").click();
   await button("Copied").waitFor();
 });
 
-test("an action's result stays visible on a URL without a run ID, and search counts reruns as runs, not jobs", async () => {
+test("search counts reruns as runs, not jobs", async () => {
+  await confirm("Edit payload and run…", "Run");
   await shop.clock.advance("1s");
-  await open(/#\/([^?]*)/.exec(page.url())?.[1] ?? "");
+  await open("search?q=ada@mail.example");
+  await waitForHeading("2 runs mention");
+});
+
+test("an action's result stays visible on a URL without a run ID", async () => {
+  await shop.kron.schedule("recount", { every: "1d" }, () => sleep(shop.clock, 500));
+  await shop.kron.trigger("recount");
+  await shop.clock.advance("1s");
+  await open("run/recount");
   await confirm("Run again…", "Run again");
   await pageRig.waitForText("Triggered by you");
   await shop.clock.advance("1s");
   await page.getByRole("status").getByText("Succeeded at").waitFor();
-  await open("search?q=ada@mail.example");
-  await waitForHeading("3 runs mention");
+  await shop.kron.cancel("recount");
 });
 
 test("keeps its data and disables actions while disconnected", async () => {

@@ -6,10 +6,11 @@ import type { HealthIssue } from "../../src/core/health/health.ts";
 import { layout } from "../../src/tui/layout/layout.ts";
 import { rowText } from "../../src/tui/layout/row.ts";
 import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
+import { openTimer } from "../../src/tui/model/model.ts";
 import { openQueue, selectedJob, selectedQueue } from "../../src/tui/model/queues.ts";
 import { subscriptionsFor } from "../../src/tui/model/update.ts";
 import { suite } from "../support/suite.ts";
-import { after, connected, effectsOf, keys, modelOf, nowMs } from "./example.ts";
+import { after, connected, detail, effectsOf, keys, modelOf, nowMs } from "./example.ts";
 import { healthy, jobAt, jobResponse, jobsResponse, overviewResponses, queues, unhealthy } from "./example-queues.ts";
 
 const test = suite("terminal UI health, queues, and jobs");
@@ -101,6 +102,14 @@ test("the Queues view filters by queue or task as you type, and Esc clears the f
   const empty = after(model, ...keys(..."/nothing", "enter"));
   is(selectedQueue(empty), undefined);
   is(text(after(empty, ...keys("escape"))), text(model));
+});
+
+test("a job that's opened from another view gets the job view, and Esc goes back", () => {
+  const loading = openTimer(after(overview, ...keys("5")), "video:7");
+  const model = after(loading, { kind: "detail", query: "video:7", response: { ...detail, isJob: true } });
+
+  is(subscriptionsFor(model).job, "video:7");
+  is(after(model, ...keys("escape")).view, "runs");
 });
 
 test("every issue can be scrolled into view", () => {

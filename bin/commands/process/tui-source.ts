@@ -6,6 +6,7 @@ import { type InputOf, type OutputOf, operations } from "../../../src/api/contra
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../../src/api/contract/results.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
 import { formatSelectionResult, formatTimerCount } from "../../../src/api/contract/selection-text.ts";
+import { hasJobPage } from "../../../src/api/dashboard/job-text.ts";
 import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
 import type { TableTimer } from "../../../src/api/dashboard/responses.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
@@ -219,6 +220,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
           { ...row.timer, id: row.id, schedule: row.definition.schedule, anchorMs: row.anchorMs },
           zone,
         ),
+        isJob: hasJobPage(row),
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],

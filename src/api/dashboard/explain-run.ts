@@ -15,6 +15,7 @@ import { tailOutput } from "../handlers/run-output.ts";
 import { type Deadline, floorToMultiple } from "./aggregates.ts";
 import { errorOf, lastPeriod, listFailures } from "./failures.ts";
 import type { TimerGrouping } from "./groups.ts";
+import { hasJobPage } from "./job-text.ts";
 import { lastRunsOf, typicalDurationMs } from "./last-runs.ts";
 import { type DashboardContext, downtimes } from "./processes.ts";
 import type { FailureList, RunExplanation } from "./responses.ts";
@@ -62,11 +63,13 @@ export async function explainRun(
   // Handlers have no output file, and looking for one means querying every cluster node.
   const target = liveTarget ?? row?.definition?.target;
   const isComplete = failures?.isComplete ?? true;
+  const owner = await getTimer(context, { id, orNull: true });
   return {
     ...details,
     isComplete,
     timerId,
-    timer: (await getTimer(context, { id, orNull: true }))?.timer,
+    isJob: owner !== null && hasJobPage(owner),
+    timer: owner?.timer,
     typicalMs: typicalDurationMs(await lastRunsOf(context, id)),
     output:
       run === 0 || dataDir === undefined || (target !== undefined && isHandlerTarget(target))

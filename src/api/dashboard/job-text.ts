@@ -4,7 +4,7 @@
  */
 
 import { errorPattern } from "../../core/apply/error-pattern.ts";
-import type { ErrorInfo } from "../../core/views/views.ts";
+import type { ErrorInfo, TimerRow } from "../../core/views/views.ts";
 import { formatCount } from "../../text/format.ts";
 import {
   bidiIsolate,
@@ -17,6 +17,11 @@ import {
   shortId,
 } from "../../text/prose.ts";
 import type { JobDetails, JobRow, JobState, StartCondition } from "../contract/job-views.ts";
+
+/** Whether a row of the timer table is shown on the job page, rather than as a timer and its runs. */
+export function hasJobPage({ definition: { target, schedule } }: TimerRow): boolean {
+  return target.kind === "task" && schedule.kind !== "cron" && schedule.kind !== "every";
+}
 
 /** Formats timestamps in the viewer's time zone. */
 export interface Times {

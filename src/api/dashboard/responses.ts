@@ -298,6 +298,8 @@ export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   readonly timerId: string;
   readonly entry?: HistoryEntry | undefined;
   readonly run?: RunView | undefined;
+  /** Whether the run belongs to a job that still exists. */
+  readonly isJob: boolean;
   /** Missing if the timer no longer exists. */
   readonly timer?: TimerView | undefined;
   readonly timerGroup: GroupKey;

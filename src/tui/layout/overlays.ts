@@ -50,7 +50,7 @@ export function keyHints(model: Model): readonly KeyHint[] {
     case "help":
       return [["Esc", "close"]];
     case "error":
-      return [...(view === "detail" ? [] : [["↵", "timer"] as const]), ["Esc", "close"]];
+      return [...(view === "detail" ? [] : [["↵", "open"] as const]), ["Esc", "close"]];
     default:
       return [...viewKeys(model), ...globalHints];
   }

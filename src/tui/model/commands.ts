@@ -108,11 +108,11 @@ function withFilter(model: Model, filter: string): Model {
 function handleSearchInputKey(model: Model, text: string, key: string): Model {
   if (key === "escape") return { ...model, overlay: { kind: "none" } };
   if (key !== "enter") return { ...model, overlay: { kind: "search", text: editText(text, key) } };
-  const { view, search, detail } = model;
-  // Esc must not return to the search or timer detail view, whose own Esc may lead back here.
+  const { view, search, detail, job } = model;
+  // Esc must not return to the search, job, or timer detail view, whose own Esc may lead back here.
   const from =
-    [view, view === "detail" ? detail?.from : undefined, search.from].find(
-      (candidate) => candidate !== undefined && candidate !== "search" && candidate !== "detail",
+    [view, view === "detail" ? detail?.from : undefined, view === "job" ? job?.from : undefined, search.from].find(
+      (candidate) => candidate !== undefined && !["search", "job", "detail"].includes(candidate),
     ) ?? "overview";
   return {
     ...switchView(model, "search"),

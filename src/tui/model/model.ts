@@ -136,6 +136,7 @@ export interface JobPane {
   /** Why the job couldn't be loaded. */
   readonly error: string | undefined;
   readonly scroll: number;
+  readonly from: ViewName;
 }
 
 /** The most recent search. */

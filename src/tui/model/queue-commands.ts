@@ -80,7 +80,8 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
 /** Handles a key in the job view. */
 export function handleJobKey(model: Model, key: string, delta: number): UpdateResult {
   const { job } = model;
-  if (job === undefined || key === "escape" || key === "backspace") return withoutEffects(switchView(model, "queue"));
+  if (job === undefined || key === "escape" || key === "backspace")
+    return withoutEffects(switchView(model, job?.from ?? "queues"));
   if (key === "r" || key === "x") return actOnJob(model, key);
   if (key === "c") return copyJob(model);
   const maxScroll = jobLines(model, model.columns).length - bodyRows(model);

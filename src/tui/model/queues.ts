@@ -184,8 +184,10 @@ export function openSelectedJob(model: Model): Model {
   return (job.isRecurring ? openTimer : openJob)(model, jobId(job));
 }
 
-function openJob(model: Model, id: string): Model {
-  return { ...switchView(model, "job"), job: { id, data: undefined, error: undefined, scroll: 0 } };
+/** Opens a job's view. Esc goes back to `from`. */
+export function openJob(model: Model, id: string, from = model.view): Model {
+  const back = from === "job" ? (model.job?.from ?? "queues") : from;
+  return { ...switchView(model, "job"), job: { id, data: undefined, error: undefined, scroll: 0, from: back } };
 }
 
 /** Returns a job's ID, qualified by its tenant. */

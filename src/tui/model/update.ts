@@ -25,6 +25,7 @@ import {
   filterJobs,
   jobsQuery,
   listedItems,
+  openJob,
   openSelectedItem,
   openSelectedJob,
   selectedIndex,
@@ -102,6 +103,7 @@ function applyDataEvent(model: Model, event: DataEvent): Model {
     case "detail": {
       const { detail } = model;
       if (detail?.id !== event.query) return model;
+      if (event.response.isJob && model.view === "detail") return openJob(model, detail.id, detail.from);
       return { ...model, detail: { ...detail, data: event.response, error: undefined } };
     }
     case "search": {
