@@ -37,6 +37,9 @@ export const outcomeLabels = {
   RUNNING: "running",
 } as const satisfies Record<RunOutcome | "RUNNING", string>;
 
+/** The same labels for a job's runs, which use the name of the state that they left the job in. */
+export const jobOutcomeLabels = { ...outcomeLabels, SUCCEEDED: "completed", DEAD: "dead" } as const;
+
 const weekdays = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 const months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 const nearDays = ["yesterday", "today", "tomorrow"];

@@ -11,7 +11,6 @@ import {
   minCountForTypedConfirmation,
 } from "../../src/api/dashboard/job-text.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
-import { capitalize } from "../../src/text/prose.ts";
 import { ConfirmDialog, type DialogProps } from "../actions.tsx";
 import { DescriptionList, formatApiError } from "../components.tsx";
 import { callApi, connection, newRequestId, toApiError } from "../connection.ts";
@@ -91,7 +90,7 @@ export function JobActionDialog(
         <DescriptionList
           items={[
             ["Queue", scope],
-            ["State", capitalize(state)],
+            ["State", state],
             ["Filter", query && <code>{query}</code>],
             ["As of", ids === undefined && `${times.when(asOfMs, true)}. Newer jobs aren't affected.`],
           ]}

@@ -11,7 +11,6 @@ import {
   jobStateText,
 } from "../../src/api/dashboard/job-text.ts";
 import { formatCount } from "../../src/text/format.ts";
-import { capitalize } from "../../src/text/prose.ts";
 import { ActionButton } from "../actions.tsx";
 import { formatApiError, LoadError, StableList, useQueryParam } from "../components.tsx";
 import { callApi } from "../connection.ts";
@@ -151,7 +150,7 @@ function StateTabs({ selected, page }: { readonly selected: JobState; readonly p
     <nav ref={element} class="tabs" aria-label="Job state">
       {states.map((state) => (
         <a key={state} href={hrefWithQuery({ state, after: "" })} aria-current={state === selected || undefined}>
-          {capitalize(state)}{" "}
+          {state}{" "}
           <span class={state === "dead" && page?.totals.dead ? "bad" : "faint"}>
             {page && formatTotal(page, state)}
           </span>

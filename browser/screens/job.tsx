@@ -51,10 +51,11 @@ import {
   timerHref,
 } from "../route.ts";
 import { type Attempt, Attempts, WaitingTime } from "../small-charts.tsx";
-import { outcomeLabels } from "../text.ts";
+import { jobOutcomeLabels, outcomeLabels } from "../text.ts";
 import { EditPayloadDialog, Errors, formatProgress, listAttempts, RelatedEvents, RunOutput } from "./run.tsx";
 
-const stateIcons: Readonly<Record<JobState, IconName>> = {
+/** The icon for each state. */
+export const stateIcons: Readonly<Record<JobState, IconName>> = {
   waiting: "waiting",
   running: "running",
   retrying: "retrying",
@@ -367,7 +368,7 @@ function EarlierRuns({ id, entries }: { readonly id: string; readonly entries: r
               <Time atMs={finishedAtMs} />
             </span>
             <span class="rest soft truncate">
-              {capitalize(outcomeLabels[outcome])}
+              {jobOutcomeLabels[outcome]}
               {attempts > 1 && ` after ${attempts} attempts`}
               {outcome === "DEAD"
                 ? `: ${failures.at(-1)?.error.message ?? ""}`

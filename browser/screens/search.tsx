@@ -1,6 +1,8 @@
 /** The Search screen: finds runs and jobs across all timers, using the same syntax as `kron search`. */
 
 import { Fragment, type VNode } from "preact";
+import { isEarlierRun } from "../../src/api/dashboard/job-text.ts";
+import type { JobSummary } from "../../src/api/dashboard/responses.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson } from "../../src/text/format.ts";
@@ -18,6 +20,7 @@ import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";
 import { hrefWithQuery, type Route, runHref, searchHref, searchTerm, timerHref } from "../route.ts";
 import { outcomeLabels } from "../text.ts";
+import { stateIcons } from "./job.tsx";
 
 const pageSize = 50;
 /** Each search call has a time budget and returns a cursor. This limits how many calls the screen makes to fill one page. */
@@ -38,27 +41,40 @@ export async function searchScreen({ query }: Route, timezone: string): Promise<
     });
     page = { ...more, items: [...page.items, ...more.items] };
   }
+
+  const summaries = await callApi("job.states", { ids: page.items.map(({ timerId }) => timerId) });
+  const jobs = new Map(summaries.map((job) => [job.id, job]));
+
   return {
     title: searchText === "" ? "Search" : `Search: ${searchText}`,
-    content: <Search key={`${searchText} ${after}`} searchText={searchText} page={page} isLaterPage={after !== ""} />,
+    content: (
+      <Search
+        key={`${searchText} ${after}`}
+        searchText={searchText}
+        page={page}
+        jobs={jobs}
+        isLaterPage={after !== ""}
+      />
+    ),
   };
 }
 
 function Search({
   searchText,
   page: { items, next, searchedToMs, prunedUntilMs, isDamaged },
+  jobs,
   isLaterPage,
 }: {
   readonly searchText: string;
   readonly page: SearchPage;
+  readonly jobs: ReadonlyMap<string, JobSummary>;
   readonly isLaterPage: boolean;
 }): VNode {
   const { times } = usePageState();
   const filter = parseSearchQuery(searchText, { nowMs: times.nowMs, zone: times.zone });
   const { text: texts = [] } = filter;
   // A retried job has several runs.
-  const jobIds = new Set(items.flatMap(({ task, timerId }) => (task === undefined ? [] : timerId)));
-  const noun = jobIds.size === items.length ? "job" : "run";
+  const noun = jobs.size === items.length ? "job" : "run";
   // We only know about this page, so the count is a lower bound if there's another.
   const isPartial = next !== undefined;
   const more = isLaterPage ? "more " : "";
@@ -73,10 +89,16 @@ function Search({
     : searchText === ""
       ? "Recent runs"
       : `${countLabel} ${isSingular ? "matches" : "match"}`;
-  const count = (predicate: (item: SearchItem) => boolean): number => items.filter(predicate).length;
-  const failedCount = count(({ outcome }) => outcome === "DEAD");
-  const waitingCount = count(({ state }) => state === "waiting");
-  const retryingCount = count(({ state }) => state === "retrying");
+  const states = [
+    ...[...jobs.values()].map(({ state }) => state),
+    ...items
+      .filter(({ timerId }) => !jobs.has(timerId))
+      .map(({ state, outcome }) => (outcome === "DEAD" ? "failed" : state)),
+  ];
+  const counts = ["dead", "failed", "waiting", "retrying"].flatMap((state) => {
+    const { length } = states.filter((other) => other === state);
+    return length === 0 ? [] : `${formatCount(length)} ${state}`;
+  });
   const coverage =
     next === undefined
       ? "all retained history"
@@ -84,12 +106,8 @@ function Search({
         ? "unfinished runs and jobs"
         : `back to ${times.when(searchedToMs)}`;
   const description = sentences(
-    (isPartial || isLaterPage) && failedCount + waitingCount + retryingCount > 0 && "On this page:",
-    sentence(
-      failedCount > 0 && `${formatCount(failedCount)} failed`,
-      waitingCount > 0 && `${formatCount(waitingCount)} waiting`,
-      retryingCount > 0 && `${formatCount(retryingCount)} retrying`,
-    ),
+    (isPartial || isLaterPage) && counts.length > 0 && "On this page:",
+    sentence(...counts),
     `Searched ${coverage}${texts.length > 0 ? " (IDs, tasks, tags, payloads, errors, and logs)" : ""}.`,
     prunedUntilMs !== undefined && `History before ${times.when(prunedUntilMs)} may have been pruned.`,
     isDamaged === true && "Some history is damaged or missing; run kron doctor.",
@@ -111,7 +129,7 @@ function Search({
           shown.length > 0 && (
             <ul class="items results">
               {shown.map((item) => (
-                <SearchResult key={keyOf(item)} item={item} texts={texts} />
+                <SearchResult key={keyOf(item)} item={item} job={jobs.get(item.timerId)} texts={texts} />
               ))}
             </ul>
           )
@@ -146,9 +164,17 @@ function Search({
   );
 }
 
-function SearchResult({ item, texts }: { readonly item: SearchItem; readonly texts: readonly string[] }): VNode {
+function SearchResult({
+  item,
+  job,
+  texts,
+}: {
+  readonly item: SearchItem;
+  readonly job: JobSummary | undefined;
+  readonly texts: readonly string[];
+}): VNode {
   const { timerId, runId, atMs, payload, tags, entry } = item;
-  const [icon, status] = describeState(item);
+  const [icon, status] = job === undefined ? describeState(item) : describeJob(item, job);
   const excerptSources = [
     formatIndentedJson(payload).replace(/\n */g, " "),
     tags.join(", "),
@@ -169,6 +195,7 @@ function SearchResult({ item, texts }: { readonly item: SearchItem; readonly tex
             {highlight(timerId, pattern)}
           </b>
         </a>
+        {item.task !== undefined && <span class="soft anywhere"> {item.task}</span>}
         <p class="mono soft">
           {from > 0 && "…"}
           {highlight(source.slice(from, from + excerptChars), pattern)}
@@ -193,6 +220,12 @@ function highlight(text: string, pattern: RegExp): VNode[] {
     .map((part, index) => (
       <Fragment key={part + String(index)}>{index % 2 === 0 ? part : <mark>{part}</mark>}</Fragment>
     ));
+}
+
+function describeJob(item: SearchItem, job: JobSummary): readonly [IconName, string] {
+  const label = isEarlierRun(item, job) ? `${job.state}. Earlier run` : job.state;
+  const detail = item.delayedBy ?? item.error?.message.slice(0, 300);
+  return [stateIcons[job.state], detail ? `${label}: ${bidiIsolate(detail)}` : label];
 }
 
 function describeState({ state, outcome, error, delayedBy, entry }: SearchItem): readonly [IconName, string] {

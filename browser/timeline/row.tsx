@@ -7,7 +7,7 @@ import { formatCount } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, pluralize, sentence, sentences } from "../../src/text/prose.ts";
 import { runHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { clockChangesFor, describeSchedule } from "../schedule-text.ts";
-import { outcomeLabels, type TimeFormatter } from "../text.ts";
+import { jobOutcomeLabels, outcomeLabels, type TimeFormatter } from "../text.ts";
 import type { Bucket, Scale } from "./scale.ts";
 import {
   bar,
@@ -122,7 +122,7 @@ function drawRuns(drawing: Drawing): void {
     hotspots.push({
       left,
       right,
-      title: `${capitalize(formatInstant(drawing, fromMs))}, ${outcomeLabels[outcome]}`,
+      title: `${capitalize(formatInstant(drawing, fromMs))}, ${labelsOf(drawing)[outcome]}`,
       text,
       href: runId && runHref(mark.timerId, runId),
     });
@@ -155,6 +155,10 @@ function drawMissed(drawing: Drawing): void {
   }
 }
 
+function labelsOf({ row }: Drawing): typeof outcomeLabels | typeof jobOutcomeLabels {
+  return row.kind === "task" ? jobOutcomeLabels : outcomeLabels;
+}
+
 function drawFailures(drawing: Drawing): void {
   const { times, shapes, hotspots } = drawing;
   const runs = spansFor(drawing, "dead", (mark) => mark.outcome === "DEAD");
@@ -167,7 +171,7 @@ function drawFailures(drawing: Drawing): void {
       left,
       right,
       title: isSingle
-        ? `${capitalize(formatInstant(drawing, mark.fromMs))}, failed`
+        ? `${capitalize(formatInstant(drawing, mark.fromMs))}, ${labelsOf(drawing).DEAD}`
         : `${pluralize(count, "run")} failed, ${formatSpan(failed, times)}`,
       text: "",
       tone: "bad",

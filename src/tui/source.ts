@@ -213,7 +213,8 @@ export interface SearchResults {
 /** A run or job that matched a search. */
 export interface SearchResult {
   readonly timerId: string;
-  /** The outcome if it has finished, otherwise the state. */
+  readonly isJob?: boolean;
+  /** A job's current state. For a timer's run, its outcome if it has finished, otherwise its state. */
   readonly state: string;
   readonly atMs: number;
   /** A one-line error or delay reason. `payload` is a truncated preview. */
@@ -247,7 +248,7 @@ export type RunInfo = Pick<
   | "startedAtMs"
   | "retryAtMs"
   | "target"
->;
+> & { readonly jobState?: JobState | undefined };
 
 /** An event, formatted for display. */
 export interface EventInfo {

@@ -64,7 +64,7 @@ export const allowedOperations = [
   ...(["overview", "activity", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
   ...(["job.table", "job.explain", "job.copy", "timer.promote", "timer.dismiss"] as const),
   ...(["queue.list", "queue.get", "queue.details", "queue.pause", "queue.resume", "queue.update"] as const),
-  ...(["search", "tenant.list", "pulse", "health"] as const),
+  ...(["search", "job.states", "tenant.list", "pulse", "health"] as const),
 ] satisfies readonly HandlerName[];
 
 /** The name of an operation in `allowedOperations`. */

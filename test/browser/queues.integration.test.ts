@@ -8,6 +8,7 @@ import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Browser } from "playwright-core";
 import * as assert from "uvu/assert";
+import { jobStates } from "../../src/api/contract/job-views.ts";
 import { type JobOptions, Kron, type KronOptions, SnoozeError } from "../../src/index.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
 import { Stores } from "../postgres/stores.ts";
@@ -278,7 +279,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
         .getByRole("link", { name: "57" })
         .click();
       await rig.page.getByLabel("Filter jobs").fill("group:acme");
-      await rig.link("Dead 55").waitFor();
+      await rig.link("dead 55").waitFor();
       await selectAll("55");
       const { id: newer } = await kron.enqueue(queue, { behavior: "fail" }, { group: "acme", retry: false });
       await app.waitForState(newer, "dead");
@@ -295,11 +296,11 @@ for (const store of ["files", "PostgreSQL"] as const) {
       );
 
       await rig.page.getByLabel("Filter jobs").fill("");
-      await rig.link("Dead 3").waitFor();
+      await rig.link("dead 3").waitFor();
       await rig.page.getByLabel("Select this page").check();
       await rig.button("Dismiss…").click();
       await rig.confirm("Dismiss 3 jobs");
-      await rig.link("Dismissed 4").waitFor();
+      await rig.link("dismissed 4").waitFor();
       assert.is((await kron.queue(queue).counts()).dead, 0);
     },
   );
@@ -318,12 +319,12 @@ for (const store of ["files", "PostgreSQL"] as const) {
       for (const id of [first, second]) await rig.page.getByLabel(`Select ${id}`).check();
       await rig.button("Run now…").click();
       await rig.confirm("Run 2 jobs");
-      await rig.link("Waiting 2").click();
+      await rig.link("waiting 2").click();
       await rig.waitForText("Held up by");
       await rig.page.getByLabel(`Select ${second}`).check();
       await rig.button("Move to front…").click();
       await rig.confirm("Move job");
-      await rig.link("Scheduled 1,001").click();
+      await rig.link("scheduled 1,001").click();
       await rig.waitForText("1–50 of 1,001");
       await selectAll("1,001");
       await rig.button("Cancel jobs…").click();
@@ -351,12 +352,12 @@ for (const store of ["files", "PostgreSQL"] as const) {
       const { reason, by, sinceMs = 0, untilMs = 0 } = (await handle.status()).pause ?? {};
       assert.equal([reason, by, Math.round((untilMs - sinceMs) / 3_600_000)], ["Storage outage", "ada", 1]);
       await app.kron.enqueueMany(jobs(queue, 3, "hang", { group: "acme" }));
-      await rig.link("Waiting 3").waitFor();
+      await rig.link("waiting 3").waitFor();
       assert.equal(app.idsRunIn(queue), []);
       await rig.button("Resume…").click();
       await rig.waitForText("3 waiting jobs will start");
       await rig.confirm("Resume queue");
-      await rig.link("Running 1").waitFor();
+      await rig.link("running 1").waitFor();
 
       await rig.button("Edit limits…").click();
       await rig.page.getByLabel("Concurrency per process").fill("2");
@@ -367,7 +368,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
       assert.is((await handle.status()).override, undefined);
       await rig.page.getByLabel("Rate limit").fill("");
       await rig.confirm("Save limits");
-      await rig.link("Running 2").click();
+      await rig.link("running 2").click();
       await rig.waitForText("Overrides the value in code. Set by ada");
       await rig.button("Edit limits…").click();
       await rig.page.getByLabel("Concurrency per process").fill("");
@@ -378,7 +379,7 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await rig.page.getByLabel("Select this page").check();
       await rig.button("Cancel jobs…").click();
       await rig.confirm("Cancel 2 jobs");
-      await rig.link("Cancelled 3").waitFor();
+      await rig.link("cancelled 3").waitFor();
       assert.is(app.idsRunIn(queue).length, 2);
     },
   );
@@ -411,7 +412,7 @@ test(
     await page.getByLabel(`Select ${queue}:acme:0000`).check();
     await page.getByLabel("Filter jobs").click();
     await app.kron.cancel(`${queue}:acme:0001`);
-    await rig.link("Waiting 59").waitFor();
+    await rig.link("waiting 59").waitFor();
     assert.is(await rig.link(`${queue}:acme:0001`).count(), 1);
     await page.getByLabel("Filter jobs").fill("since:whenever");
     await page.getByRole("alert").waitFor();
@@ -505,7 +506,7 @@ test("files", "jobs can be filtered and retried across queues", async (app, queu
   await app.open("queues");
   await rig.link("All jobs").click();
   await rig.page.getByLabel("Filter jobs").fill("across");
-  await rig.link("Dead 2").waitFor();
+  await rig.link("dead 2").waitFor();
   await rig.page.getByLabel("Select this page").check();
   await rig.button("Retry…").click();
   await rig.confirm("Retry 2 jobs");
@@ -534,6 +535,22 @@ test("files", "every link to a job leads to its one page, which also shows earli
   await rig.link("Show the latest").click();
   await rig.waitForText("isDone");
   assert.is(new URL(page.url()).hash, `#/job/${id}`);
+});
+
+test("files", "a job has the same state in Search, in lists, and on its page", async (app) => {
+  for (const state of jobStates) {
+    const queue = app.addQueue();
+    const id = await app.addJob(queue, state);
+
+    await app.open(`search?q=id:${id}`);
+    assert.is((await rig.page.locator(".results p[title]").textContent())?.split(":")[0], state);
+
+    await app.open(`jobs?state=${state}&q=task:${queue}`);
+    await rig.link(`${state} 1`).waitFor();
+    await rig.link(id).click();
+    assert.is(await rig.page.locator(".badge").textContent(), state);
+    if (state === "running") await app.kron.cancel(id, { abort: true });
+  }
 });
 
 test("files", "a link to a job without a task leads to the Timer screen", async (app) => {

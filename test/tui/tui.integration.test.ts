@@ -183,6 +183,10 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   await terminal.shows(/─ m0 ─.* dead[\s\S]*Error: no route/);
   terminal.press("x");
   await terminal.shows(/─ m0 ─.* dismissed/);
+  submit("/id:m0");
+  await terminal.shows(/› .* m0 +dismissed/);
+  terminal.press("Enter");
+  await terminal.shows(/─ m0 ─.* dismissed/);
   terminal.press("3");
   await terminal.shows(/No timers yet/);
 

@@ -231,6 +231,15 @@ test("a tenant can access only its own timers", async () => {
   await acme.call("all.resume");
 });
 
+test("a tenant can't read the state of another tenant's jobs", async () => {
+  kron.task("noop", () => undefined);
+  for (const tenant of ["acme", "other"])
+    await kron.tenant(tenant).enqueue("noop", null, { id: `${tenant}-job`, after: "1h" });
+
+  const ids = ["acme-job", "other-job", "other\u241fother-job"];
+  assert.equal(await as("acme").call("job.states", { ids, tenant: "other" }), [{ id: "acme-job", state: "scheduled" }]);
+});
+
 test("redacts secrets in responses and returns markup as plain data", async () => {
   for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
   const reader = as("reader");

@@ -59,6 +59,7 @@ const excludedOperations: readonly string[] = [
   "timeline",
   "timer.table",
   "job.table",
+  "job.states",
   "runtime.metrics",
 ];
 /** Input fields reserved for Kron's own clients. */

@@ -6,9 +6,9 @@ import { type InputOf, type OutputOf, operations } from "../../../src/api/contra
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../../src/api/contract/results.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
 import { formatSelectionResult, formatTimerCount } from "../../../src/api/contract/selection-text.ts";
-import { hasJobPage } from "../../../src/api/dashboard/job-text.ts";
+import { hasJobPage, isEarlierRun } from "../../../src/api/dashboard/job-text.ts";
 import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
-import type { TableTimer } from "../../../src/api/dashboard/responses.ts";
+import type { JobSummary, TableTimer } from "../../../src/api/dashboard/responses.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
@@ -234,7 +234,8 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
       try {
         const input = { query: words, timezone: zone.name, limit: maxSearchResults };
         const page = await fillPage((part) => callOperation(client, "search", part, { signal }), input);
-        const items = page.items.map((item) => toSearchResult(item, zone));
+        const jobs = await fetchJobStates(client, page.items, signal);
+        const items = page.items.map((item) => toSearchResult(item, jobs.get(scopedIdOf(item)), zone));
         const gap = page.isDamaged ? "damaged" : page.prunedUntilMs !== undefined && "pruned";
         return { items, isPartial: page.next !== undefined, ...(gap && { gap }) };
       } catch (error) {
@@ -244,7 +245,9 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
     },
     async runs(_all, signal) {
       const runs = await callOperation(client, "run.list", { limit: maxRuns }, { signal });
-      return { runs: runs.map(withTenant), isPartial: runs.length === maxRuns };
+      const jobs = await fetchJobStates(client, runs, signal);
+      const shown = runs.map(withTenant).map((run) => ({ ...run, jobState: jobs.get(run.timerId)?.state }));
+      return { runs: shown, isPartial: runs.length === maxRuns };
     },
     tasks: (_all, signal) =>
       timed(async () => {
@@ -271,12 +274,24 @@ const maxRuns = 500;
 
 const maxSearchResults = 200;
 
-function toSearchResult(item: SearchItem, zone: DisplayZone): SearchResult {
+/** Returns the jobs that these runs belong to, by tenant-qualified ID. */
+async function fetchJobStates(
+  client: OperationClient,
+  runs: readonly (RunView | SearchItem)[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, JobSummary>> {
+  const ids = runs.flatMap(({ tenant, timerId }) => lookupId(tenant, timerId) ?? []);
+  const jobs = await client.call("job.states", { ids }, { signal });
+  return new Map(jobs.map((job) => [job.id, job]));
+}
+
+function toSearchResult(item: SearchItem, job: JobSummary | undefined, zone: DisplayZone): SearchResult {
   return {
     timerId: scopedIdOf(item),
-    state: item.outcome ?? item.state,
+    isJob: job !== undefined,
+    state: job?.state ?? item.outcome ?? item.state,
     atMs: item.atMs,
-    detail: itemDetail(item),
+    detail: job !== undefined && isEarlierRun(item, job) ? `(earlier run) ${itemDetail(item)}` : itemDetail(item),
     payload: payloadPreview(item.payload) ?? "",
     lines: itemLines(item, (ms) => formatLocalTime(ms, zone)).map(([label, text]) => label.padEnd(12) + text),
   };

@@ -23,6 +23,7 @@ import type { CallOptions, IpcClient, StreamOptions } from "../../ipc/client.ts"
 import type { Activity } from "../dashboard/activity-view.ts";
 import type {
   FailureList,
+  JobSummary,
   Overview,
   ProcessList,
   Pulse,
@@ -595,6 +596,12 @@ export const operations = {
       wait,
     }),
     output: typed<RunExplanation>("`{ entry, run, payload, output, group, … }`"),
+  },
+  "job.states": {
+    ...read,
+    summary: "Get the current state of the jobs in a list of runs",
+    input: object({ ids: array(string(), "Timer or job IDs", 500), tenant: singleTenant }),
+    output: typed<readonly JobSummary[]>("`[{ id, state, finishedAtMs }]`, for the IDs that are jobs"),
   },
   "process.list": {
     ...read,

@@ -4,7 +4,7 @@
  */
 
 import { errorPattern } from "../../core/apply/error-pattern.ts";
-import type { ErrorInfo, TimerRow } from "../../core/views/views.ts";
+import type { ErrorInfo, SearchItem, TimerRow } from "../../core/views/views.ts";
 import { formatCount } from "../../text/format.ts";
 import {
   bidiIsolate,
@@ -17,10 +17,16 @@ import {
   shortId,
 } from "../../text/prose.ts";
 import type { JobDetails, JobRow, JobState, StartCondition } from "../contract/job-views.ts";
+import type { JobSummary } from "./responses.ts";
 
 /** Whether a row of the timer table is shown on the job page, rather than as a timer and its runs. */
 export function hasJobPage({ definition: { target, schedule } }: TimerRow): boolean {
   return target.kind === "task" && schedule.kind !== "cron" && schedule.kind !== "every";
+}
+
+/** Whether a search result is a run that its job has since moved on from. */
+export function isEarlierRun({ entry }: SearchItem, { finishedAtMs = Infinity }: JobSummary): boolean {
+  return entry !== undefined && entry.finishedAtMs < finishedAtMs;
 }
 
 /** Formats timestamps in the viewer's time zone. */
@@ -88,7 +94,7 @@ export const jobStateText: Readonly<Record<JobState, StateText>> = {
   },
   scheduled: { order: "Soonest first", detail: "Reason", time: "Due", primary: "runNow", secondary: "cancel" },
   paused: { order: "Soonest first", detail: "Last error", time: "Due", primary: "resume", secondary: "cancel" },
-  dead: { order: newestFirst, detail: "Error", time: "Failed", primary: "retry", secondary: "dismiss" },
+  dead: { order: newestFirst, detail: "Error", time: "Finished", primary: "retry", secondary: "dismiss" },
   dismissed: { order: newestFirst, detail: "Error", time: "Finished", primary: "retry" },
   completed: { order: newestFirst, detail: "Duration", time: "Finished" },
   cancelled: { order: newestFirst, detail: "Last error", time: "Cancelled" },

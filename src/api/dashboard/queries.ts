@@ -13,6 +13,7 @@ import { cachedScan, Deadline } from "./aggregates.ts";
 import { explainRun } from "./explain-run.ts";
 import { lastPeriod, listFailures } from "./failures.ts";
 import { allTenants, type Scope, scanAllTimers, TimerGrouping } from "./groups.ts";
+import { getJobStates } from "./job-states.ts";
 import { overview } from "./overview.ts";
 import { type DashboardContext, isLive, listProcesses } from "./processes.ts";
 import { timeline } from "./timeline.ts";
@@ -29,6 +30,7 @@ export type DashboardQueryName =
   | "job.table"
   | "job.explain"
   | "queue.details"
+  | "job.states"
   | "process.list"
   | "tenant.list"
   | "pulse";
@@ -68,6 +70,7 @@ const queries: {
   "job.explain": getJobDetails,
   "queue.details": (context, input) => getQueueDetails(context, input, deadlineOf(input)),
   "process.list": (context, input) => listProcesses(context, tenantIn(input)),
+  "job.states": getJobStates,
   "tenant.list": listTenants,
   async pulse(context, input) {
     const { data, clock } = context.engine;

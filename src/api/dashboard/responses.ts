@@ -10,6 +10,7 @@ import type { RunOutcome } from "../../core/model/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
+import type { JobState } from "../contract/job-views.ts";
 
 /** Properties common to aggregated responses. */
 export interface AggregatedResponse {
@@ -318,6 +319,15 @@ export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   readonly latest?: HistoryEntry | undefined;
   /** The downtime during which the run was due, if any. */
   readonly downtime?: Downtime | undefined;
+}
+
+/** An item of the `job.states` response. */
+export interface JobSummary {
+  /** As given in the request. */
+  readonly id: string;
+  readonly state: JobState;
+  /** When its latest run finished. Absent while the job is unfinished. */
+  readonly finishedAtMs?: number | undefined;
 }
 
 /** The `pulse` response. */

@@ -110,6 +110,7 @@ export const handlers = {
   activity: dashboardQuery("activity"),
   timeline: dashboardQuery("timeline"),
   "timer.table": dashboardQuery("timer.table"),
+  "job.states": dashboardQuery("job.states"),
   "failure.list": dashboardQuery("failure.list"),
   "run.explain": dashboardQuery("run.explain"),
   "job.table": dashboardQuery("job.table"),

@@ -187,7 +187,7 @@ function runWidths(columns: number): RunWidths {
 }
 
 function runHeadings({ timer, runId, runner, progress }: RunWidths): Row {
-  const names = [cell("TIMER", timer), ...(runId === 0 ? [] : [cell("RUN", runId)])];
+  const names = [cell("ID", timer), ...(runId === 0 ? [] : [cell("RUN", runId)])];
   names.push(cell("STATE", 9), cell("ATTEMPT", 8));
   return row([`  ${[...names, cell("AGE", 11), cell("TARGET", runner), cell("PROGRESS", progress)].join(" ")}`, "dim"]);
 }
@@ -196,11 +196,12 @@ function runRow(model: Model, run: RunInfo, index: number, widths: RunWidths): R
   const { runs } = model;
   const isSelected = index === runs.cursor;
   const fraction = runs.progress.get(runKey(run));
+  const state = run.jobState ?? run.state;
   const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)}%`;
   const spans: Span[] = [
     [cell(run.timerId, widths.timer), "plain"],
     [widths.runId === 0 ? "" : ` ${cell(run.runId, widths.runId)}`, "dim"],
-    [` ${cell(run.state, 9)}`, toneOf(run.state)],
+    [` ${cell(state, 9)}`, toneOf(state)],
     [` ${cell(`${run.attempt} of ${run.maxAttempts}`, 8)}`, run.attempt > 1 ? "warn" : "plain"],
     [` ${cell(formatAge(model, run), 11)}`, "plain"],
     [` ${cell(run.isManual ? `${run.target}*` : run.target, widths.runner)} `, "dim"],
@@ -234,11 +235,11 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
         [`${dayTime(atMs, zone)} `, "dim"],
         `${cell(timerId, idWidth)} `,
         [`${cell(state, 9)} `, toneOf(state)],
-        [detail === "" ? "" : `${detail}  `, state === "DEAD" ? "bad" : "plain"],
+        [detail === "" ? "" : `${detail}  `, toneOf(state) === "bad" ? "bad" : "plain"],
         [payload, "dim"],
       ),
     );
   const count = `${isPartial ? "first " : ""}${formatCount(items.length)} ${items.length === 1 ? "result" : "results"}${gap === undefined ? "" : `; some history is ${gap}`}`;
-  const headings = `  ${cell("WHEN", 14)} ${cell("TIMER", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
+  const headings = `  ${cell("WHEN", 14)} ${cell("ID", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
   return [row([` ${words || "everything"}`, "strong"], [`: ${count}`, "dim"]), row([headings, "dim"]), ...lines];
 }

@@ -31,7 +31,7 @@ import {
   togglePause,
   withQueue,
 } from "./queue-commands.ts";
-import { filterJobs, openQueue } from "./queues.ts";
+import { filterJobs, openQueue, openSearchResult } from "./queues.ts";
 import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
 
 const maxInputLength = 200;
@@ -130,7 +130,7 @@ function handleJobFilterKey(model: Model, text: string, key: string): Model {
 function handleSearchKey(model: Model, key: string, delta: number): Model {
   const { search } = model;
   if (key === "escape" || key === "backspace") return switchView(model, search.from);
-  if (key === "enter") return showError(model);
+  if (key === "enter") return openSearchResult(model);
   const cursor = Math.max(0, Math.min((search.results?.items.length ?? 0) - 1, search.cursor + delta));
   return cursor === search.cursor ? model : { ...model, search: { ...search, cursor } };
 }

@@ -6,7 +6,7 @@ import { defaultJobState, filterQueues, queueStatus, sortByUrgency } from "../..
 import type { Health, HealthIssue } from "../../core/health/health.ts";
 import { lookupId } from "../../core/model/ids.ts";
 import type { JobsQuery, QueryResult } from "../source.ts";
-import { type Model, openTimer, type QueuePane, switchView, visibleTabs } from "./model.ts";
+import { type Model, openTimer, type QueuePane, showError, switchView, visibleTabs } from "./model.ts";
 
 /** Health results older than this are considered stale. */
 const maxHealthAgeMs = 30_000;
@@ -182,6 +182,12 @@ export function openSelectedJob(model: Model): Model {
   const job = selectedJob(model);
   if (job === undefined) return model;
   return (job.isRecurring ? openTimer : openJob)(model, jobId(job));
+}
+
+/** Opens the selected search result: a job in its own view, or a timer's run in an overlay. */
+export function openSearchResult(model: Model): Model {
+  const result = model.search.results?.items[model.search.cursor];
+  return result?.isJob ? openJob(model, result.timerId) : showError(model);
 }
 
 /** Opens a job's view. Esc goes back to `from`. */

@@ -16,7 +16,6 @@ import {
   openTimer,
   type RunsPane,
   runKey,
-  showError,
   switchView,
   type TuiEvent,
   type UpdateResult,
@@ -26,6 +25,7 @@ import {
   jobsQuery,
   listedItems,
   openJob,
+  openSearchResult,
   openSelectedItem,
   openSelectedJob,
   selectedIndex,
@@ -149,7 +149,7 @@ function handleRowClick(model: Model, index: number): Model {
   }
   if (model.view === "search") {
     const { search } = model;
-    return search.cursor === index ? showError(model) : { ...model, search: { ...search, cursor: index } };
+    return search.cursor === index ? openSearchResult(model) : { ...model, search: { ...search, cursor: index } };
   }
   if (model.view === "overview" || model.view === "queues") {
     const items = listedItems(model);

@@ -1,0 +1,30 @@
+/** Implements `job.states`. A run's outcome isn't its job's state, since the job may have been retried or dismissed since. */
+
+import { lookupId } from "../../core/model/ids.ts";
+import { isFinishedState } from "../../core/views/timer-status.ts";
+import type { JobState } from "../contract/job-views.ts";
+import type { InputOf } from "../contract/operations.ts";
+import { getTimer, type QueryContext } from "../handlers/reads.ts";
+import { hasJobPage } from "./job-text.ts";
+import type { JobSummary } from "./responses.ts";
+
+/** Skips timers and unknown IDs. Without `tenant`, the IDs are qualified by their tenants. */
+export async function getJobStates(
+  context: QueryContext,
+  { ids, tenant }: InputOf<"job.states">,
+  signal: AbortSignal,
+): Promise<JobSummary[]> {
+  const jobs: JobSummary[] = [];
+  for (const id of new Set(ids)) {
+    signal.throwIfAborted();
+    const scopedId = tenant === undefined ? id : lookupId(tenant || null, id);
+    if (scopedId === undefined) continue;
+
+    const row = await getTimer(context, { id: scopedId, orNull: true, maxPayloadSize: 0 });
+    if (row === null || !hasJobPage(row)) continue;
+
+    const state = row.timer.state as JobState;
+    jobs.push({ id, state, finishedAtMs: isFinishedState(state) ? row.timer.lastFinishedAtMs : undefined });
+  }
+  return jobs;
+}
