@@ -67,6 +67,15 @@ export function iconTone(name: IconName): string {
   return icons[name][0];
 }
 
+/** A queue's or task's name. A long one wraps at its separators, since truncated names tend to look alike. */
+export function Name({ children }: { readonly children: string }): VNode {
+  return (
+    <span class="anywhere">
+      {children.split(/(?<=[.:_/])/).flatMap((part, index) => [index > 0 && <wbr key={String(index)} />, part])}
+    </span>
+  );
+}
+
 /** A timestamp, with the exact time in a tooltip. */
 export function Time({ atMs, children }: WithChildren & { readonly atMs: number }): VNode {
   const { times } = usePageState();

@@ -12,10 +12,10 @@ import {
 } from "../../src/api/dashboard/job-text.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { ActionButton } from "../actions.tsx";
-import { formatApiError, LoadError, StableList, useQueryParam } from "../components.tsx";
+import { formatApiError, LoadError, Name, StableList, useQueryParam } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
-import { currentRoute, hrefWithQuery, jobHref, timerHref } from "../route.ts";
+import { currentRoute, hrefWithQuery, jobHref, queueHref, timerHref } from "../route.ts";
 import { JobActionDialog, type JobSelection, ResultMessage } from "./job-actions.tsx";
 
 /** A page of jobs, and the request for it. While a new request is loading or invalid, the previous page stays on screen. */
@@ -198,6 +198,9 @@ function JobTable(props: {
   const pageIds = rows.flatMap(({ id, isRecurring }) => (isRecurring ? [] : [id]));
   const ids = selected === undefined ? [] : selected.kind === "all" ? pageIds : selected.ids;
   const selectIds = (ids: readonly string[]): void => select?.(ids.length === 0 ? undefined : { kind: "ids", ids });
+  // A queue is named after its task by default, so don't show that name twice.
+  const showsTasks = rows.some(({ task }) => task !== page.queue);
+  const showsQueues = page.queue === undefined && rows.some(({ task, queue }) => task !== queue);
   const hasGroups = rows.some(({ group }) => group !== undefined);
   const showsAttempts = page.state !== "waiting" && page.state !== "scheduled" && page.state !== "paused";
   return (
@@ -217,7 +220,8 @@ function JobTable(props: {
             </th>
           )}
           <th class="id">Job</th>
-          {page.queue === undefined && <th class="medium group">Queue</th>}
+          {showsTasks && <th class="medium name">Task</th>}
+          {showsQueues && <th class="wide name">Queue</th>}
           {hasGroups && <th class="wide group">Group</th>}
           <th class="medium right number">{showsAttempts ? "Attempts" : "Priority"}</th>
           <th class="medium gap">{detail}</th>
@@ -226,7 +230,7 @@ function JobTable(props: {
       </thead>
       <tbody>
         {rows.map((job) => {
-          const { id, isRecurring } = job;
+          const { id, isRecurring, task = "", queue = "", payloadPreview } = job;
           const [what, when] = describeJobRow(job, times);
           const isSelected = ids.includes(id);
           return (
@@ -247,9 +251,26 @@ function JobTable(props: {
                 <a href={isRecurring ? timerHref(id) : jobHref(id)} title={id}>
                   <b>{id}</b>
                 </a>
+                {showsTasks && <span class="second soft truncate">{task}</span>}
+                {payloadPreview !== undefined && (
+                  <span class="block mono faint truncate" title={payloadPreview}>
+                    {payloadPreview}
+                  </span>
+                )}
                 <span class="second soft truncate">{what}</span>
               </td>
-              {page.queue === undefined && <td class="medium soft truncate">{job.queue}</td>}
+              {showsTasks && (
+                <td class="medium soft">
+                  <Name>{task}</Name>
+                </td>
+              )}
+              {showsQueues && (
+                <td class="wide soft">
+                  <a href={queueHref(queue, { state: page.state })}>
+                    <Name>{queue}</Name>
+                  </a>
+                </td>
+              )}
               {hasGroups && <td class="wide soft truncate">{job.group}</td>}
               <td class="medium right soft">{showsAttempts ? `${job.attempt} of ${job.maxAttempts}` : job.priority}</td>
               <td class="medium gap soft truncate" title={what}>

@@ -19,7 +19,7 @@ import { formatCount } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, pluralize, sentences } from "../../src/text/prose.ts";
 import { formatRate } from "../activity/shapes.ts";
 import { ActivitySparkline } from "../activity/sparkline.tsx";
-import { Code, Filter, Icon, type ScreenView, StableList, Title } from "../components.tsx";
+import { Code, Filter, Icon, Name, type ScreenView, StableList, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { issueIcon, useFreshHealth } from "../health.tsx";
 import { useLive } from "../live.ts";
@@ -184,8 +184,10 @@ function QueueRow(props: {
       <td>
         <div class="named">
           <Icon name={issue ? issueIcon(issue) : queue.isPaused ? "held" : "none"} />
-          <a class="anywhere" href={queueHref(name)}>
-            <b>{name}</b>
+          <a href={queueHref(name)}>
+            <b>
+              <Name>{name}</Name>
+            </b>
           </a>
         </div>
         {status.label !== "Healthy" && (

@@ -419,7 +419,7 @@ test(
     assert.is(await page.locator(".job-table tbody tr").count(), 50);
     await page.getByLabel("Filter jobs").fill("group:nobody");
     await rig.link("Clear filter").waitFor();
-    await page.route(/call=job\.list/, (route) => route.fulfill({ status: 502 }));
+    await page.route(/call=job\.table/, (route) => route.fulfill({ status: 502 }));
     await rig.link("Clear filter").click();
     await rig.waitForText("Couldn't load jobs.");
     await page.unrouteAll();
@@ -507,6 +507,8 @@ test("files", "jobs can be filtered and retried across queues", async (app, queu
   await rig.link("All jobs").click();
   await rig.page.getByLabel("Filter jobs").fill("across");
   await rig.link("dead 2").waitFor();
+  const row = await rig.page.getByRole("row", { name: "across:1" }).textContent();
+  for (const text of [queue, '"behavior":"fail"']) assert.match(row ?? "", text);
   await rig.page.getByLabel("Select this page").check();
   await rig.button("Retry…").click();
   await rig.confirm("Retry 2 jobs");

@@ -163,6 +163,7 @@ export function jobAt(at: number, state: JobState): JobRow {
     queue: isDead ? "billing" : "media",
     state,
     isRecurring: false,
+    payloadPreview: JSON.stringify(isDead ? { order: 4_711 + at } : { file: `IMG_${2_040 + at}.jpg` }),
     group: at % 4 === 0 ? "globex" : "acme",
     priority: isDead || at < 2 ? 0 : 10,
     createdAtMs: nowMs - 37 * minute,

@@ -5,7 +5,7 @@ import type { QueueView } from "../../api/contract/queue-schemas.ts";
 import { describeJobRow, describePause, jobStateText } from "../../api/dashboard/job-text.ts";
 import { drainsIn, formatLimits, queueStatus, type StatusLabel } from "../../api/dashboard/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";
-import { displayWidth, formatCount } from "../../text/format.ts";
+import { formatCount } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel, pluralize } from "../../text/prose.ts";
 import type { Model, QueuePane } from "../model/model.ts";
@@ -235,7 +235,7 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
   const { detail, time } = jobStateText[state];
   const times = timesOf(model);
   const isFailing = state === "dead" || state === "retrying";
-  const hasOneTask = page.rows.every(({ task }) => task === page.rows[0]?.task);
+  const isNamedAfterTask = page.rows.every(({ task }) => task === pane.name);
   const list: readonly Column<JobRow>[] = [
     {
       title: "JOB",
@@ -247,18 +247,20 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
       title: "TASK",
       isName: true,
       shrinksTo: 10,
-      minColumns: hasOneTask ? 100 : 70,
+      minColumns: isNamedAfterTask ? 130 : 60,
       value: ({ task = "" }) => [task, "dim"],
     },
-    { title: "GROUP", shrinksTo: 8, minColumns: 70, isOptional: true, value: ({ group = "" }) => [group, "dim"] },
+    { title: "GROUP", shrinksTo: 8, isExpendable: true, isOptional: true, value: ({ group = "" }) => [group, "dim"] },
     {
       title: "PRI",
+      isExpendable: true,
       align: "right",
       isOptional: true,
       value: ({ priority }) => [priority === 0 ? "" : String(priority), "dim"],
     },
     {
       title: "ATTEMPT",
+      isExpendable: true,
       minColumns: state === "retrying" ? 70 : 100,
       isOptional: true,
       value: ({ attempt, maxAttempts }) => [attempt === 0 ? "" : `${attempt} of ${maxAttempts}`, "dim"],
@@ -271,8 +273,15 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
     },
     {
       title: detail.toUpperCase(),
-      shrinksTo: Math.max(14, displayWidth(detail)),
+      shrinksTo: Math.max(18, Math.floor(columns / 4)),
       value: (job) => [describeJobRow(job, times)[0], isFailing ? toneOf(state) : "dim"],
+    },
+    {
+      title: "PAYLOAD",
+      shrinksTo: 12,
+      minColumns: 70,
+      isOptional: true,
+      value: ({ payloadPreview = "" }) => [payloadPreview, "dim"],
     },
   ];
   return table(list, page.rows, { columns, maxRows: Math.max(1, height - 1), cursor });

@@ -449,7 +449,7 @@ const palette: readonly PaletteEntry[] = [
     })),
   ...bulkActions.map((action) => ({
     name: `${action} many`,
-    description: "by ID, prefix, tag, task, state, error",
+    description: "timers by ID, prefix, tag, task, state",
     run: (model: Model) => {
       const state = model.view === "timers" && model.timers.state !== undefined ? `state:${model.timers.state} ` : "";
       return openPalette(model, `${action} many ${state}`);
