@@ -4,10 +4,9 @@
  */
 
 import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/logged-error.ts";
-import { snoozeMsOf } from "../core/model/retry.ts";
+import { parseRetryDelay, snoozeMsOf } from "../core/model/retry.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/options.ts";
-import { parseDuration } from "../core/time/duration.ts";
 import { isKronError } from "../primitives/errors.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
@@ -45,8 +44,11 @@ async function applyRetryWhen(error: unknown, when: RetryWhen, context: RunConte
   try {
     const decision = (await when(error, attempt, context)) ?? true;
     if (decision === true) return error;
+    // The null overrides a `RetryAfterError`'s own delay if the decision is a date.
     const instruction =
-      decision === false ? { noRetry: true } : { retryAfterMs: parseDuration(decision, "the result of retry.when") };
+      decision === false
+        ? { noRetry: true }
+        : { retryAfterMs: null, ...parseRetryDelay(decision, "the result of retry.when") };
     return fromLoggedError(withInstruction(toLoggedError(error), instruction));
   } catch (whenError) {
     // The history must show why the job failed, not why `when` did.

@@ -79,7 +79,7 @@ export function number(description = "", min = 0): Schema<number> {
 
 /** A duration in any format that `parseDuration` accepts. */
 export function duration(description = "A duration string, or milliseconds"): Schema<string | number> {
-  return either(string("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }), integer("Milliseconds"), description);
+  return either(string("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }), number("Milliseconds"), description);
 }
 
 /** A boolean. */

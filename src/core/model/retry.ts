@@ -4,7 +4,8 @@
  */
 
 import { unreachable } from "../../primitives/assert.ts";
-import { type DurationInput, parseDuration } from "../time/duration.ts";
+import { type DurationInput, maxDurationMs, parseDuration } from "../time/duration.ts";
+import { httpDateToRfc3339, parseInstant } from "../time/instant.ts";
 import { retryInstruction } from "./logged-error.ts";
 import type { LoggedError } from "./record.ts";
 
@@ -146,10 +147,18 @@ Object.defineProperty(NonRetriableError.prototype, retryInstruction, { value: { 
 export class RetryAfterError extends Error {
   override name = "RetryAfterError";
 
-  /** Throws `KRON_DURATION_INVALID` if `delay` isn't a valid duration. */
-  constructor(message: string, delay: DurationInput, options?: { readonly cause?: unknown }) {
+  /**
+   * `delay` is a duration, a `Date`, or the value of a `Retry-After` header. So `"120"` means 120 seconds, while the number 120 means
+   * milliseconds. If it's null or undefined, as for a missing header, the policy's backoff applies. A negative number or a past date means
+   * no delay. Throws `KRON_DURATION_INVALID`, or `KRON_OPTION_INVALID` for an invalid date.
+   */
+  constructor(
+    message: string,
+    delay: DurationInput | { getTime(): number } | null | undefined,
+    options?: { readonly cause?: unknown },
+  ) {
     super(message, options);
-    Object.defineProperty(this, retryInstruction, { value: { retryAfterMs: parseDuration(delay, "delay") } });
+    Object.defineProperty(this, retryInstruction, { value: parseRetryDelay(delay, "delay") });
   }
 }
 
@@ -165,11 +174,31 @@ export class RetryAfterError extends Error {
 export class SnoozeError extends Error {
   override name = "SnoozeError";
 
-  /** Throws `KRON_DURATION_INVALID` if `delay` isn't a valid duration. */
+  /** A string without a unit means seconds, as in a `Retry-After` header. Throws `KRON_DURATION_INVALID` if `delay` isn't a valid duration. */
   constructor(delay: DurationInput) {
     super("The handler snoozed");
-    Object.defineProperty(this, retryInstruction, { value: { snoozeMs: parseDuration(delay, "delay") } });
+    Object.defineProperty(this, retryInstruction, { value: { snoozeMs: parseHandlerDelay(delay, "delay") } });
   }
+}
+
+/** Converts the `delay` of a `RetryAfterError` to the error details that `retryDelayMs` reads. Throws as its constructor does. */
+export function parseRetryDelay(delay: unknown, label: string): Readonly<Record<string, number>> {
+  if (delay === undefined || delay === null) return {};
+  if (typeof delay === "object" && "getTime" in delay)
+    return { retryAtMs: parseInstant(delay as { getTime(): number }, label) };
+
+  const date = typeof delay === "string" ? httpDateToRfc3339(delay) : undefined;
+  return date === undefined
+    ? { retryAfterMs: parseHandlerDelay(delay, label) }
+    : { retryAtMs: parseInstant(date, label) };
+}
+
+/** Handlers take delays from headers, which count in seconds, or subtract the current time from one that may have just passed. */
+function parseHandlerDelay(delay: unknown, label: string): number {
+  if (typeof delay === "number") return parseDuration(Math.max(0, delay), label);
+
+  const isSeconds = typeof delay === "string" && /^\d+(\.\d+)?$/.test(delay.trim());
+  return parseDuration(isSeconds ? `${delay}s` : delay, label);
 }
 
 /** Returns how long to snooze for, or undefined unless this is a `SnoozeError`. */
@@ -187,9 +216,11 @@ export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
  * Returns the delay before retrying after an error. A `RetryAfterError` overrides `policyMs`, and a response's `Retry-After` header, in
  * seconds, can only lengthen it.
  */
-export function retryDelayMs({ 4: details }: LoggedError, policyMs: number): number {
-  const { retryAfterMs, retryAfter } = details ?? {};
+export function retryDelayMs({ 4: details }: LoggedError, policyMs: number, nowMs: number): number {
+  const { retryAfterMs, retryAtMs, retryAfter } = details ?? {};
   if (typeof retryAfterMs === "number" && Number.isSafeInteger(retryAfterMs) && retryAfterMs >= 0) return retryAfterMs;
+  if (typeof retryAtMs === "number" && Number.isSafeInteger(retryAtMs))
+    return Math.min(maxDurationMs, Math.max(0, retryAtMs - nowMs));
   if (typeof retryAfter !== "string" || !/^\d+$/.test(retryAfter)) return policyMs;
   return Math.max(policyMs, Math.min(maxRetryAfterMs, Number(retryAfter) * secondMs));
 }

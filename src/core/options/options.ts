@@ -62,7 +62,7 @@ export type RetryWhen = (
   context: AttemptInfo,
 ) => RetryDecision | PromiseLike<RetryDecision>;
 
-type RetryDecision = boolean | DurationInput | undefined;
+type RetryDecision = boolean | DurationInput | { getTime(): number } | null | undefined;
 
 /** How to retry failed attempts. */
 export interface RetryOptions {

@@ -9,7 +9,7 @@
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** A duration: a string such as `"30s"`, `"1h30m"`, or `"PT1H30M"`, or an integer number of milliseconds. */
+/** A duration: a string such as `"30s"`, `"1h30m"`, or `"PT1H30M"`, or a number of milliseconds. It's rounded to a whole millisecond. */
 export type DurationInput = string | number;
 
 /** The default upper limit for a duration: 100 years. */
@@ -45,15 +45,16 @@ const isoTimeUnits: Units = new Map([
 ]);
 
 const maxInputLength = 100;
-// Six digits keep `fraction * unit` exact: 999,999 weeks in milliseconds are below 2^53.
-const maxFractionDigits = 6;
 
 /**
- * Parses a duration into milliseconds. `label` is the option's name in errors. Throws `KRON_DURATION_INVALID` if the value is malformed, has
- * a fractional millisecond, or is outside `limits`.
+ * Parses a duration into whole milliseconds. `label` is the option's name in errors. Throws `KRON_DURATION_INVALID` if the value is
+ * malformed or outside `limits`.
  */
 export function parseDuration(value: unknown, label: string, limits: DurationLimits = {}): number {
-  const ms = typeof value === "number" ? checkNumber(value, label) : parseString(value, label);
+  const exactMs = typeof value === "number" ? checkNumber(value, label) : parseString(value, label);
+  // Never round down to 0, which often means "no limit".
+  const ms = exactMs > 0 ? Math.max(1, Math.round(exactMs)) : 0;
+
   const { minMs = 0, maxMs = maxDurationMs } = limits;
   if (ms < minMs) throw outOfRange(value, label, `at least ${formatDuration(minMs)}`);
   if (ms > maxMs) throw outOfRange(value, label, `at most ${formatDuration(maxMs)}`);
@@ -77,7 +78,7 @@ export function formatDuration(ms: number): string {
 }
 
 function checkNumber(value: number, label: string): number {
-  if (!Number.isSafeInteger(value)) throw invalid(value, label, "milliseconds must be an integer");
+  if (!Number.isFinite(value)) throw invalid(value, label, "it must be finite");
   if (value < 0) throw invalid(value, label, "it can't be negative");
   return value;
 }
@@ -89,7 +90,10 @@ function parseString(value: unknown, label: string): number {
   if (text === "") throw invalid(value, label, "it's empty");
   if (text.startsWith("-")) throw invalid(value, label, "it can't be negative");
   if (/^\d+$/.test(text)) return Number(text);
-  return text.startsWith("P") ? parseIso(text, label) : sumParts(text, text, compactUnits, label).ms;
+  if (text.startsWith("P")) return parseIso(text, label);
+  if (/,\d{3}(?!\d)/.test(text))
+    throw invalid(value, label, "the comma could be a thousands separator or a decimal point");
+  return sumParts(text, text, compactUnits, label).ms;
 }
 
 function parseIso(text: string, label: string): number {
@@ -122,20 +126,10 @@ function sumParts(part: string, input: string, units: Units, label: string): { m
     if (hasFraction) throw invalid(input, label, "only the last part may have a fraction");
     lastUnitMs = unitMs;
     hasFraction = fraction !== "";
-    ms += Number(digits) * unitMs + fractionMs(fraction, unitMs, input, label);
+    ms += Number(`${digits}.${fraction}`) * unitMs;
   }
   // Any number too large to be exact also exceeds every limit, so the caller will reject it.
   return { ms, hasFraction };
-}
-
-function fractionMs(fraction: string, unitMs: number, input: string, label: string): number {
-  if (fraction === "") return 0;
-  if (fraction.length > maxFractionDigits)
-    throw invalid(input, label, `a fraction can have at most ${maxFractionDigits} digits`);
-  const scale = Number(`1e${fraction.length}`);
-  const scaled = Number(fraction) * unitMs;
-  if (scaled % scale !== 0) throw invalid(input, label, "it has a fraction of a millisecond");
-  return scaled / scale;
 }
 
 function explainInvalidUnit(name: string, digits: string, units: Units): string {

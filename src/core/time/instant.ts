@@ -48,6 +48,13 @@ export function formatInstant(ms: number): string {
   return `${date}T${padded(hour, 2)}:${padded(minute, 2)}:${padded(second, 2)}.${padded(time % 1_000, 3)}Z`;
 }
 
+/** Rewrites an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` for `parseInstant`. Returns undefined for any other format. */
+export function httpDateToRfc3339(text: string): string | undefined {
+  const [, day, monthName = "", year, time] = /^\w{3}, (\d{2}) (\w{3}) (\d{4}) ([\d:]{8}) GMT$/.exec(text) ?? [];
+  const month = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ").indexOf(monthName) + 1;
+  return month === 0 ? undefined : `${year}-${padded(month, 2)}-${day}T${time}Z`;
+}
+
 function timeOf(value: unknown, label: string): unknown {
   if (typeof value === "object" && value !== null && "getTime" in value && typeof value.getTime === "function")
     return value.getTime();
@@ -57,8 +64,7 @@ function timeOf(value: unknown, label: string): unknown {
 function checkNumber(ms: unknown, value: unknown, label: string): number {
   if (typeof ms !== "number" || Number.isNaN(ms)) throw invalid(value, label, "it isn't a valid time");
   // The range check rejects infinite values.
-  if (Number.isFinite(ms) && !Number.isInteger(ms)) throw invalid(value, label, "milliseconds must be an integer");
-  return checkRange(ms, value, label);
+  return checkRange(Math.floor(ms), value, label);
 }
 
 function checkRange(ms: number, value: unknown, label: string): number {

@@ -156,7 +156,7 @@ export class ResultRecorder {
   #backoffMs(run: Run, error: LoggedError): number | undefined {
     const { retry } = this.#state.definitionOf(run.timerIndex);
     if (run.attempt >= attemptLimitOf(run, retry) || isNonRetriable(error)) return undefined;
-    return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id));
+    return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id), this.#clock.nowMs());
   }
 
   /** Like `#backoffMs`, after an interruption. */

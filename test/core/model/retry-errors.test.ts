@@ -11,7 +11,7 @@ test("recognizes NonRetriableError and RetryAfterError in their logged form", ()
   assert.not.ok(isNonRetriable(toLoggedError(cause)));
   const retryAfterError = toLoggedError(new RetryAfterError("Busy", "90s", { cause }));
   assert.is(retryAfterError[0], "RetryAfterError");
-  assert.is(retryDelayMs(retryAfterError, 30_000), 90_000);
+  assert.is(retryDelayMs(retryAfterError, 30_000, 0), 90_000);
   assert.throws(() => new RetryAfterError("Busy", "soon"), /delay/);
 });
 
@@ -35,7 +35,7 @@ test("subclasses keep their retry behavior even with a custom name and details",
 
 test("a Retry-After header in seconds sets a minimum delay, capped at one day", () => {
   const delayFor = (details?: object): number =>
-    retryDelayMs(toLoggedError(Object.assign(new Error("429"), { details })), 30_000);
+    retryDelayMs(toLoggedError(Object.assign(new Error("429"), { details })), 30_000, 0);
   assert.equal(
     [delayFor(), delayFor({ retryAfter: "120" }), delayFor({ retryAfter: "5" }), delayFor({ retryAfter: "999999999" })],
     [30_000, 120_000, 30_000, 86_400_000],

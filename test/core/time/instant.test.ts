@@ -85,7 +85,6 @@ test("parseInstant() rejects invalid values with a reason", () => {
     [minInstantMs - 1, badYear],
     [Number.POSITIVE_INFINITY, badYear],
     [Number.NaN, /isn't a valid time/],
-    [0.5, /must be an integer/],
     [new Date(Number.NaN), /got a Date: it isn't a valid time/],
     [new Date(8.64e15), badYear],
     [{ getTime: () => "5" }, /isn't a valid time/],
