@@ -52,7 +52,7 @@ export const maxIdsPerRequest = 5_000;
 
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, requestId, tags,
- * traceparent, group, isCoalesced]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
+ * traceparent, group, isCoalesced, omitsMisfire]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false, requestId = null } = registration;
@@ -70,6 +70,7 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     registration.traceparent ?? null,
     registration.group ?? null,
     registration.intent === "coalesce",
+    registration.omitsMisfire === true,
   ];
 }
 
@@ -106,6 +107,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     requestedAtMs: Math.max(0, nowMs - ageMs),
     isOutboxRow: isOutboxRow === true,
     intent: params[11] === true ? "coalesce" : undefined,
+    omitsMisfire: params[12] === true,
     isDeclared: isDeclared === true,
     requestId: requestId ?? undefined,
   };

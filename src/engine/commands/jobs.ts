@@ -11,6 +11,7 @@ import { encodePayload } from "../../core/model/payload.ts";
 import { atomicBatch, Kind, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
+import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-options.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { withOwnPriority } from "../../core/options/option-table.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
@@ -28,7 +29,6 @@ import {
   type Registration,
   rejectTakenIds,
 } from "./registration.ts";
-import type { KeyedDefinition } from "./task-defaults.ts";
 
 /** The limit on a batch's payloads, IDs, tags, and groups. It's half of a log entry, which leaves room for the rest of each record. */
 const maxBatchBytes = 8 * 1024 * 1024;
@@ -40,8 +40,9 @@ export function parseJobRegistration(
   recurrences: Recurrences,
   nowMs: number,
 ): Registration {
-  const { task, payload, tags, group, at, unique } = options as RawOptions;
+  const { task, payload, tags, group, at, unique, misfire } = options as RawOptions;
   const intent = unique === "waiting" ? "coalesce" : undefined;
+  const omitsMisfire = misfire === undefined;
   const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
   const cached = cacheKey === undefined ? undefined : definitionCache.get(cacheKey);
@@ -50,7 +51,7 @@ export function parseJobRegistration(
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return { ...registration, intent };
+    return { ...registration, intent, omitsMisfire };
   }
   const { definition, key } = cached;
   const timerId = parseNewTimerId(id);
@@ -66,6 +67,7 @@ export function parseJobRegistration(
     requestedMonotonicMs: undefined,
     isDeclared: false,
     intent,
+    omitsMisfire,
   };
 }
 
@@ -103,6 +105,7 @@ function optionsKey(options: object, isNested = false): string | undefined {
 }
 
 interface PlannedJob {
+  readonly request: Registration;
   readonly record: TimerCreated | TimerUpdated;
   readonly definition: TimerDefinition;
   readonly nowMs: number;
@@ -136,10 +139,8 @@ export class Jobs {
       intent === "coalesce" || locks.whenUnlocked(id) !== undefined || data.timers.indexOf(id) !== undefined;
     // A batch that waits for a restore locks all of its IDs, so that later calls can't overtake it and its jobs aren't evicted again.
     const locked = jobs.some((job) => this.#needsRestore(job)) ? jobs : jobs.filter(mayChangeTimer);
-    // Only requests with the same priority share the lock, because each is compared with the job's stored priority.
-    const modes = new Map(locked.map(({ id, definition }) => [id, definition.priority]));
     try {
-      return locks.share(modes, enqueue);
+      return locks.share(lockModesOf(locked), enqueue);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -185,7 +186,7 @@ export class Jobs {
       const { id } = job;
       const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasTombstone(job));
       if (exists && job.intent !== "coalesce") return { timerId: id, action: "unchanged" };
-      planned.set(id, this.#plan(job));
+      planned.set(id, this.#plan(exists ? this.#coalesce(job, planned.get(id)?.request) : job));
       return { timerId: id, action: exists ? "updated" : "created" };
     });
     if (planned.size === 0) {
@@ -244,25 +245,44 @@ export class Jobs {
 
   #plan(job: Registration): PlannedJob {
     const { data, recurrences, clock, taskDefaults } = this.#engine;
-    const { definition, key } = taskDefaults.fill(this.#withMostUrgentPriority(job), tenantOf(job.id));
+    const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
     const definitionField = data.definitions.numberOf(key) || encodeDefinition(definition);
     const nowMs = clock.nowMs();
     const record = planSchedule({ state: data, recurrences, nowMs }, job, definitionField)?.change;
     assert(record !== undefined, "a request for a run always has a record");
-    return { record, definition, nowMs, estimatedBytes: estimateRecordBytes(job) };
+    return { request: job, record, definition, nowMs, estimatedBytes: estimateRecordBytes(job) };
   }
 
-  /** A request that coalesces with a pending run never makes that run less urgent. */
-  #withMostUrgentPriority(job: Registration): KeyedDefinition {
-    const { data, taskDefaults, dispatcher } = this.#engine;
-    const timerIndex = job.intent === "coalesce" ? data.timers.indexOf(job.id) : undefined;
-    if (timerIndex === undefined) return job;
+  /** A request that coalesces with a pending run keeps the options that it omits, and never makes that run less urgent. */
+  #coalesce(job: Registration, earlierInBatch: JobSettings | undefined): Registration {
+    const pending = earlierInBatch ?? this.#pendingSettingsOf(job.id);
+    if (pending === undefined) return job;
+
+    const priorityOf = ({ definition }: JobSettings): number => {
+      const filled = this.#engine.taskDefaults.fill({ definition, key: definitionKey(definition) }, tenantOf(job.id));
+      return filled.definition.priority ?? 0;
+    };
+    const merged = mergeJobOptions(pending, job);
+    const priority = priorityOf(pending);
+    const definition = priority < priorityOf(merged) ? withOwnPriority(merged.definition, priority) : merged.definition;
+
+    return { ...job, ...merged, definition, key: definitionKey(definition) };
+  }
+
+  /** Returns undefined unless the job has a pending run. */
+  #pendingSettingsOf(id: string): JobSettings | undefined {
+    const { data, dispatcher } = this.#engine;
+    const timerIndex = data.timers.indexOf(id);
+    if (timerIndex === undefined || data.isIdFree(timerIndex)) return undefined;
+
     const isPrefetched = data.runs.ofTimer(timerIndex).some((run) => dispatcher.prefetch.has(run));
-    if (!isPrefetched && !hasPendingRun(data, timerIndex)) return job;
-    const { priority = 0 } = taskDefaults.of(timerIndex).definition;
-    if (priority >= (taskDefaults.fill(job, tenantOf(job.id)).definition.priority ?? 0)) return job;
-    const definition = withOwnPriority(job.definition, priority);
-    return { definition, key: definitionKey(definition) };
+    if (!isPrefetched && !hasPendingRun(data, timerIndex)) return undefined;
+
+    return {
+      definition: data.definitionOf(timerIndex),
+      tags: data.timers.ownTags(timerIndex),
+      group: data.timers.groups.get(timerIndex),
+    };
   }
 
   /** The batch is created or rejected as a whole, so `settle` is only attached to the first job. */
@@ -297,6 +317,16 @@ export class Jobs {
     const timerIndex = data.timers.indexOf(id);
     return timerIndex === undefined || data.isIdFree(timerIndex) ? undefined : data.definitionOf(timerIndex);
   }
+}
+
+/** Requests only share a lock if they set the same options, apart from the delay, because each is merged with the job's stored ones. */
+function lockModesOf(jobs: readonly Registration[]): Map<string, string> {
+  const modes = new Map<string, string>();
+  for (const { id, definition, tags, group, omitsMisfire } of jobs) {
+    const key = definitionKey({ ...definition, schedule: { kind: "at" } });
+    modes.set(id, (modes.get(id) ?? "") + JSON.stringify([key, tags, group, omitsMisfire]));
+  }
+  return modes;
 }
 
 function isInSameLane(a: PlannedJob, b: PlannedJob): boolean {

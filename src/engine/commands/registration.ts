@@ -23,6 +23,8 @@ export interface Registration extends TimerRequest {
   readonly requestId?: string | undefined;
   /** Whether this came from an outbox row, which may only change jobs. See `checkOutboxRowChange`. */
   readonly isOutboxRow?: boolean | undefined;
+  /** Whether an `enqueue` left out `misfire`. The definition only records that for the options that a task can provide. */
+  readonly omitsMisfire?: boolean | undefined;
   /** `requestedAtMs` on this machine's monotonic clock. Set for calls that may be queued. */
   readonly requestedMonotonicMs?: number | undefined;
 }
@@ -75,7 +77,8 @@ export function parseRegistration(
     definition.target,
     "Timers are displayed with their secrets redacted. Pass the target with the real values",
   );
-  if (atMs !== undefined) rejectUnixSeconds(atMs, requestedAtMs);
+  if (atMs !== undefined) rejectUnixSeconds("at", atMs, requestedAtMs);
+  if (definition.startsMs !== undefined) rejectUnixSeconds("starts", definition.startsMs, requestedAtMs);
   // A single literal, because spreading would double the time it takes to schedule 100,000 timers.
   return {
     id: request.id,
@@ -99,10 +102,10 @@ function splitDeclare(options: unknown): { readonly declare: boolean; readonly r
 }
 
 /** Catches Unix seconds passed as milliseconds. That's a time before 1974, so the timer would run immediately instead of when intended. */
-function rejectUnixSeconds(atMs: number, nowMs: number): void {
+function rejectUnixSeconds(option: string, atMs: number, nowMs: number): void {
   if (atMs < 1e9 || atMs >= 1e11 || nowMs < 1e12) return;
   const hint = `If ${atMs} is a Unix time in seconds, multiply it by 1000`;
-  throw optionError("at", `Expected at to be a recent or future time, got ${formatInstant(atMs)}`, hint);
+  throw optionError(option, `Expected ${option} to be a recent or future time, got ${formatInstant(atMs)}`, hint);
 }
 
 // An ID belongs to one task. If two tasks could share it, one of the jobs would never run, and its caller would get the other's result.

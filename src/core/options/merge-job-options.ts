@@ -1,0 +1,37 @@
+/** Combines a waiting job's options with those of a later `enqueue` with `unique: "waiting"`. */
+
+import { omitUndefined } from "../../primitives/omit-undefined.ts";
+import type { TimerDefinition } from "../model/definition.ts";
+import { inheritRetry } from "../model/retry.ts";
+import { inheritedPolicies, isInherited } from "./option-table.ts";
+
+/** The parts of a job that its options determine. */
+export interface JobSettings {
+  readonly definition: TimerDefinition;
+  readonly tags?: readonly string[] | undefined;
+  readonly group?: string | undefined;
+  readonly omitsMisfire?: boolean | undefined;
+}
+
+/** Returns `later`, with the options that it omits taken from `earlier`. Options that both omit still follow the task. */
+export function mergeJobOptions(earlier: JobSettings, later: JobSettings): JobSettings {
+  const { misfire } = (later.omitsMisfire === true ? earlier : later).definition;
+  return {
+    definition: { ...mergeDefinitions(earlier.definition, later.definition), misfire },
+    tags: later.tags ?? earlier.tags,
+    group: later.group ?? earlier.group,
+  };
+}
+
+function mergeDefinitions(earlier: TimerDefinition, later: TimerDefinition): TimerDefinition {
+  const keptFields = inheritedPolicies
+    .filter((policy) => isInherited(later, policy) && !isInherited(earlier, policy))
+    .map(({ name, field = name }) => [field, earlier[field as keyof TimerDefinition]]);
+
+  return omitUndefined({
+    ...later,
+    ...Object.fromEntries(keptFields),
+    retry: inheritRetry(later.retry, earlier.retry, later.inheritedOptions),
+    inheritedOptions: (earlier.inheritedOptions ?? 0) & (later.inheritedOptions ?? 0) || undefined,
+  }) as unknown as TimerDefinition;
+}
