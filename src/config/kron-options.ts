@@ -13,6 +13,7 @@ import {
   parseAddress,
   parseBoolean,
   parseChoice,
+  parseDataDir,
   parseInteger,
   parseNonEmptyString,
   parseSize,
@@ -235,14 +236,14 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
   const store = "store" in raw ? parseExclusiveStore(raw) : undefined;
   return {
-    dataDir: raw.dataDir === undefined ? undefined : parseNonEmptyString(raw.dataDir, labelFor("dataDir")),
+    dataDir: raw.dataDir === undefined ? undefined : parseDataDir(raw.dataDir, labelFor("dataDir")),
     store,
     cluster: "cluster" in raw ? parseExclusiveCluster(raw) : undefined,
     outbox: raw.outbox === undefined ? store : parseOutbox(raw.outbox),
     durability: parseDurability(raw.durability, labelFor("durability")),
     profile,
     concurrency: parseInteger(raw.concurrency ?? 64, labelFor("concurrency"), 1, maxConcurrency),
-    isConcurrencyCeiling: raw.concurrency !== undefined,
+    isConcurrencyCeiling: raw.concurrency !== undefined && raw.concurrency !== null,
     maxWaiting:
       raw.maxWaiting === undefined
         ? Number.POSITIVE_INFINITY

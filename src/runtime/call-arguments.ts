@@ -5,8 +5,8 @@ import { copyPayload } from "../core/model/payload.ts";
 import {
   optionError,
   parseBoolean,
+  parseDataDir,
   parseDrain,
-  parseNonEmptyString,
   parseTriggerOptions,
   validateOptions,
 } from "../core/options/option-parser.ts";
@@ -74,7 +74,7 @@ export function parseStartOptions(
 ): StartSettings {
   const raw = validateOptions(options, "the start options", "", startNames);
   const { dataDir, attach = false, signals: rawSignals = false } = raw;
-  const requestedDir = dataDir === undefined ? defaultDir : parseNonEmptyString(dataDir, "dataDir");
+  const requestedDir = dataDir === undefined ? defaultDir : parseDataDir(dataDir, "dataDir");
   const signals = parseBoolean(rawSignals, "signals");
   const shouldAttach = parseBoolean(attach, "attach");
   // Attach to the supervisor even if its directory was named explicitly.

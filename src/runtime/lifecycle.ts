@@ -263,6 +263,9 @@ export class Lifecycle {
     let startSettings: StartSettings;
     try {
       startSettings = parseStartOptions(options, this.#settings.dataDir, supervision);
+      if (options.dataDir !== undefined && this.#settings.store !== undefined) {
+        throw optionError("dataDir", "Pass either dataDir or store, not both");
+      }
     } catch (error) {
       this.#step("startFailed");
       throw error;

@@ -288,6 +288,8 @@ function scheduleTimer({ engine, commands }: QueryContext, input: InputOf<"timer
 function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.update">): Promise<ScheduleResult> {
   const { data, clock } = engine;
   const { id, options: updates, requestId } = input;
+  if (updates.declare !== undefined) throw optionError("declare", "Only schedule() accepts the declare option");
+
   const hasSchedule = hasOneOf(updates, scheduleChoices);
   return commands.scheduleWithLock(id, () => {
     const timerIndex = findTimer(data, id);

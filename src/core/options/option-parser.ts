@@ -178,6 +178,26 @@ export function parseNonEmptyString(value: unknown, label: string, maxLength = 4
   return text;
 }
 
+/** Validates a data directory's path, rejecting values that would create a directory when the user meant something else. */
+export function parseDataDir(value: unknown, label: string): string {
+  const path = parseNonEmptyString(value, label);
+  const invalid = (got: string, hint: string): KronError =>
+    optionError(label, `Expected ${label} to be a directory path, got ${got}`, hint);
+
+  if (path === ":memory:") {
+    throw invalid(
+      quote(path),
+      "Kron has no in-memory mode. In tests, use createTestKron() from kron-scheduler/testing",
+    );
+  }
+  // Don't echo a URL, since it may contain a password.
+  if (/^(file:|[a-z][a-z0-9+.-]+:\/\/)/i.test(path)) {
+    throw invalid("a URL", "For PostgreSQL, use the store option. Convert a file URL with fileURLToPath()");
+  }
+  if (/^~([/\\]|$)/.test(path)) throw invalid(quote(path), "Only a shell expands ~, so use the full path");
+  return path;
+}
+
 /** Creates a `KRON_OPTION_INVALID` error for the option `label`. */
 export function optionError(label: string, message: string, hint?: string): KronError {
   const details = { option: label };

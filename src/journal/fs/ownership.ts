@@ -5,6 +5,7 @@
 
 import { chmodSync, closeSync, fstatSync, lstatSync, openSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { parseDataDir } from "../../core/options/option-parser.ts";
 import { activeName, ignoreErrors, lockName, syncMarkerName } from "./files.ts";
 
 const subdirectoryName = "kron";
@@ -34,7 +35,10 @@ export function checkPrivate(stats: Access, uid: number | undefined): string | u
  */
 export function dataDirectory(configuredPath: string | undefined, uid = currentUid()): string {
   // Treat an empty KRON_HOME as unset, not as the working directory.
-  const path = resolve(configuredPath ?? (process.env.KRON_HOME || ".kron"));
+  const requested = configuredPath ?? (process.env.KRON_HOME || ".kron");
+  parseDataDir(requested, configuredPath === undefined ? "KRON_HOME" : "the data directory");
+
+  const path = resolve(requested);
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats?.isDirectory() !== true || checkPrivate(stats, uid) === undefined) return path;
   // If we can't list the directory, assume it's Kron's. Opening it will report the error.

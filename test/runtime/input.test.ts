@@ -1,0 +1,103 @@
+/** Input either takes effect or is rejected. */
+
+import { equal, is } from "uvu/assert";
+import { Client, type JobOptions, Kron, RetryAfterError, SnoozeError } from "../../src/index.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("input");
+
+test("a handler's delay can be fractional, negative, a date, or a Retry-After header", async () => {
+  const clock = new VirtualClock("2026-03-02T00:00:00Z");
+  const startMs = clock.nowMs();
+  const kron = createKron({ dataDir: freshDirectory(), clock });
+  const cases = [
+    { error: new RetryAfterError("Busy", 5_000.37), delayMs: 5_000 },
+    { error: new RetryAfterError("Busy", "120"), delayMs: 120_000 },
+    { error: new RetryAfterError("Busy", "1.5"), delayMs: 1_500 },
+    { error: new RetryAfterError("Busy", "Mon, 02 Mar 2026 00:03:00 GMT"), delayMs: 180_000 },
+    { error: new RetryAfterError("Busy", null), delayMs: 30_000 },
+    { error: new RetryAfterError("Busy", -5), delayMs: 0 },
+    { error: new RetryAfterError("Busy", "1s"), decision: new Date(startMs + 7_000), delayMs: 7_000 },
+    { error: new Error("Busy"), decision: "120", delayMs: 120_000 },
+    { error: new SnoozeError(5_000.6), delayMs: 5_001 },
+    { error: new SnoozeError("120"), delayMs: 120_000 },
+  ];
+
+  const delays: number[] = [];
+  await kron.start();
+  for (const [index, { error, decision }] of cases.entries()) {
+    const task = kron.task(`task-${index}`, { retry: { when: () => decision } }, ({ attempt, snoozeCount }) => {
+      if (attempt === 1 && snoozeCount === 0) throw error;
+      delays[index] = clock.nowMs() - startMs;
+    });
+    await task.enqueue();
+  }
+  await clock.advance("5m");
+
+  equal(
+    delays,
+    cases.map(({ delayMs }) => delayMs),
+  );
+  await kron.shutdown();
+});
+
+for (const role of ["leader", "attached"] as const) {
+  test(`merged calls in the ${role} process only change the options that they set`, async () => {
+    const dataDir = freshDirectory();
+    const instances = { leader: createKron({ dataDir }), attached: createKron({ dataDir }) };
+    const kron = instances[role];
+    await instances.leader.start();
+    await instances.attached.start({ attach: true });
+    const common = { unique: "waiting", after: "1h" } as const;
+    const enqueue = (id: string, options: JobOptions) => kron.enqueue("sync", 1, { ...common, ...options, id });
+    const optionsOf = async (id: string) => (await kron.status(id))?.options;
+
+    const calls: JobOptions[] = [
+      { group: "acme", timeout: "1m", retry: { base: "5s" }, priority: 7 },
+      { tags: ["a"], misfire: { within: "2h" }, onDead: "bury" },
+      { maxAttempts: 9, timeout: "2m" },
+      {},
+    ];
+    await enqueue("expected", Object.assign({}, ...calls));
+    for (const options of calls) await enqueue("sequential", options);
+    await Promise.all(calls.map((options) => enqueue("concurrent", options)));
+    await kron.enqueueMany(calls.map((options) => ({ ...common, ...options, task: "sync", payload: 1, id: "batch" })));
+    for (const id of ["sequential", "concurrent", "batch"]) equal(await optionsOf(id), await optionsOf("expected"), id);
+
+    const defaults: JobOptions = { tags: [], misfire: "once", timeout: 0 };
+    await enqueue("reset", Object.assign({}, ...calls, defaults));
+    await enqueue("batch", defaults);
+    equal(await optionsOf("batch"), await optionsOf("reset"));
+
+    await instances.attached.shutdown();
+    await instances.leader.shutdown();
+  });
+}
+
+test("rejects input that would be misread or ignored", async () => {
+  const kron = createKron({ dataDir: freshDirectory() });
+  const client = new Client("127.0.0.1:1", { deadline: 1 });
+  await kron.start();
+  await kron.schedule("timer", { task: "sync", every: "1h" });
+
+  const calls = [
+    () => new Kron({ dataDir: ":memory:" }),
+    () => new Kron({ dataDir: "postgres://host/app" }),
+    () => new Kron({ dataDir: "~/kron" }),
+    () => new Kron().start({ dataDir: ":memory:" }),
+    () => new Kron({ store: "postgres://127.0.0.1:1/app" }).start({ dataDir: freshDirectory() }),
+    () => kron.enqueue("sync", 1, { unique: "waiting" }),
+    () => kron.enqueueMany([{ task: "sync", unique: "ever" }]),
+    () => kron.schedule("seconds", { task: "sync", every: "1h", starts: 1_900_000_000 }),
+    () => kron.update("timer", { declare: true } as never),
+    () => client.enqueue("sync", 1, { unique: "waiting" }),
+  ];
+  for (const call of calls) is(await codeOf(call), "KRON_OPTION_INVALID", String(call));
+
+  client.close();
+  await kron.shutdown();
+});
+
+test.run();
