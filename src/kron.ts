@@ -54,7 +54,7 @@ import {
   type JobOptions,
   type TaskOptions,
 } from "./core/options/job-options.ts";
-import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
+import { optionError, type RawOptions, rejectOptions, validateOptions } from "./core/options/option-parser.ts";
 import type { ScheduleOptions } from "./core/options/options.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
 import type { Storable } from "./core/options/storable.ts";
@@ -403,7 +403,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * await kron.enqueueMany([42, 43].map((order) => ({ task: "ship", payload: { order } })));
    * ```
    */
-  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]> {
+  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]>;
+  async enqueueMany(jobs: readonly JobInput[], options?: unknown): Promise<readonly EnqueuedJob[]> {
+    rejectOptions(options);
     return this.#enqueueFor(null, { jobs }, this.#onJobsEnqueued);
   }
 
@@ -465,7 +467,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
         withoutTenant(await this.#scheduleFor(tenant, id, options, callback)),
       enqueue: (task: unknown, payload: unknown, options?: JobOptions) =>
         this.#enqueueFor(tenant, { task, payload, options }, this.#onJobEnqueued),
-      enqueueMany: (jobs: readonly JobInput[]) => this.#enqueueFor(tenant, { jobs }, this.#onJobsEnqueued),
+      enqueueMany: async (jobs: readonly JobInput[], options: unknown) => {
+        rejectOptions(options);
+        return this.#enqueueFor(tenant, { jobs }, this.#onJobsEnqueued);
+      },
       within: (transaction: Transaction) => this.#withinFor(tenant, transaction),
       list: (filter: TimersFilter = {}) => this.#listFor(tenant, filter),
       search: (query: string | SearchQuery = {}) => this.#searchFor(tenant, query),
@@ -477,7 +482,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
       health: () => this.#lifecycle.health(tenant),
       pauses: () => this.#lifecycle.read("pause.list", { tenant }),
-      queue: (queue: string) => this.#queueFor(tenant, parseQueueName(queue)),
+      queue: (queue: string, options: unknown) => {
+        rejectOptions(options);
+        return this.#queueFor(tenant, parseQueueName(queue));
+      },
       queues: () => this.#lifecycle.read("queue.list", { tenant }),
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
@@ -574,7 +582,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
-  async pause(id: string): Promise<ChangeResult> {
+  pause(id: string): Promise<ChangeResult>;
+  async pause(id: string, options?: unknown): Promise<ChangeResult> {
+    rejectOptions(options);
     return this.#change("timer.pause", id);
   }
 
@@ -729,7 +739,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
-  async retry(id: string): Promise<RetryResult> {
+  retry(id: string): Promise<RetryResult>;
+  async retry(id: string, options?: unknown): Promise<RetryResult> {
+    rejectOptions(options);
     return this.#lifecycle.call((runtime) => runtime.execute("timer.retry", { id: parseId(id) }));
   }
 

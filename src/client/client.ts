@@ -47,13 +47,14 @@ import { fillPage, parseSearchQuery, type SearchQuery } from "../api/contract/se
 import type { TimerResponse } from "../api/contract/timer-schemas.ts";
 import type { WorkerInfo } from "../api/contract/work-api.ts";
 import type { Health } from "../core/health/health.ts";
-import { maxTimerIdBytes } from "../core/model/ids.ts";
+import { maxTimerIdBytes, parseTimerId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import { type EnqueueCall, type JobInput, type JobOptions, parseEnqueueCall } from "../core/options/job-options.ts";
 import {
   parseBoolean,
   parseNonEmptyString,
   parseTriggerOptions,
+  rejectOptions,
   validateOptions,
 } from "../core/options/option-parser.ts";
 import type { ScheduleOptions } from "../core/options/options.ts";
@@ -211,13 +212,19 @@ export class Client implements Disposable {
   }
 
   /** Enqueues up to 10,000 jobs atomically, like `kron.enqueueMany()`, and returns them in the same order. */
-  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]> {
+  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]>;
+  async enqueueMany(jobs: readonly JobInput[], options?: unknown): Promise<readonly EnqueuedJob[]> {
+    rejectOptions(options);
     return this.#enqueue({ jobs });
   }
 
   async #enqueue(call: EnqueueCall): Promise<readonly EnqueuedJob[]> {
     const jobs = parseEnqueueCall(call, this.#random);
-    const sent = jobs.map(({ id, options }) => ({ ...toPlainOptions(options), id, task: options.task }));
+    const sent = jobs.map(({ id, options }) => ({
+      ...toPlainOptions(options),
+      id: parseTimerId(id),
+      task: options.task,
+    }));
     const requestId = randomId(this.#random);
     const response = await this.#call(
       "job.enqueue",
@@ -238,7 +245,9 @@ export class Client implements Disposable {
   }
 
   /** Pauses a timer until you call `resume()`. A run in progress continues. */
-  async pause(id: string): Promise<ChangeResult> {
+  pause(id: string): Promise<ChangeResult>;
+  async pause(id: string, options?: unknown): Promise<ChangeResult> {
+    rejectOptions(options);
     return this.#changeTimer("timer.pause", id);
   }
 
@@ -273,7 +282,9 @@ export class Client implements Disposable {
   }
 
   /** Returns a handle for inspecting and operating a queue. If the client has a tenant, it only affects that tenant's jobs. */
-  queue(name: string): Queue {
+  queue(name: string): Queue;
+  queue(name: string, options?: unknown): Queue {
+    rejectOptions(options);
     // The compiler can't resolve an operation's types while its name is generic. A repeated `clear` would also cancel newer jobs.
     return createQueueHandle(
       parseQueueName(name),
@@ -404,7 +415,9 @@ export class Client implements Disposable {
   }
 
   /** Skips a retrying run's backoff, or reopens a run that finished without succeeding, under the same idempotency key. */
-  async retry(id: string): Promise<RetryResult> {
+  retry(id: string): Promise<RetryResult>;
+  async retry(id: string, options?: unknown): Promise<RetryResult> {
+    rejectOptions(options);
     return this.#call("timer.retry", { id: validateId(id), requestId: randomId(this.#random) });
   }
 
@@ -512,5 +525,7 @@ function toRunView(run: NonNullable<RouteOutput<"run.status">>): RunView {
 
 /** Validates a timer or run ID before it goes into a URL path. */
 function validateId(id: unknown, label = "id"): string {
-  return parseNonEmptyString(id, label, maxTimerIdBytes);
+  parseNonEmptyString(id, label, maxTimerIdBytes);
+  // Trimming it would address a different timer.
+  return id as string;
 }

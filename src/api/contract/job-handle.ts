@@ -177,6 +177,9 @@ export function createJobsHandle(call: JobCaller, task?: string): Jobs {
     },
     async list(query = {}) {
       const input = parseInput("job.list", withTask(parseFilter(query, "limit", "cursor"), task));
+      // A query string can't express an empty list, so a server would match every job.
+      if (input.ids?.length === 0) return { items: [], cursor: undefined };
+
       const { limit = defaultJobsPerPage } = input;
       const items: JobView[] = [];
       let { cursor } = input;
@@ -189,8 +192,10 @@ export function createJobsHandle(call: JobCaller, task?: string): Jobs {
       } while (cursor !== undefined && items.length < limit);
       return { items, cursor };
     },
-    count: async (filter = {}) =>
-      (await call("job.count", parseInput("job.count", withTask(parseFilter(filter), task)))).count,
+    async count(filter = {}) {
+      const input = parseInput("job.count", withTask(parseFilter(filter), task));
+      return input.ids?.length === 0 ? 0 : (await call("job.count", input)).count;
+    },
   });
 }
 
@@ -227,6 +232,9 @@ function parseFilter(filter: unknown, ...otherNames: readonly string[]): RawOpti
   // Treating these as omitted would silently widen the selection.
   for (const name of Object.keys(filterFields)) {
     if (fields[name] === null) throw optionError(name, `Expected ${name} to have a value, got null`);
+  }
+  if (Array.isArray(fields.state) && fields.state.length === 0) {
+    throw optionError("state", "Expected at least one state, got an empty array");
   }
 
   const { state, text, since, until } = fields as JobFilter;

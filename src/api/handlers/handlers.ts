@@ -11,9 +11,15 @@ import { noRetry } from "../../core/model/retry.ts";
 import { parseRunId } from "../../core/model/run.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import { parseJobs } from "../../core/options/job-options.ts";
-import { isPlainObject, optionError, parseInteger, type RawOptions } from "../../core/options/option-parser.ts";
+import {
+  isPlainObject,
+  optionError,
+  parseInteger,
+  type RawOptions,
+  validateOptions,
+} from "../../core/options/option-parser.ts";
 import { cronOnlyNames, jobOptions, recurringOnlyNames, scheduleOptions } from "../../core/options/option-table.ts";
-import { scheduleChoices } from "../../core/options/options.ts";
+import { scheduleChoices, timerOptionNames } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
 import { planDismiss, stateError } from "../../core/plan/change-plans.ts";
 import { isOneShot, jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
@@ -288,7 +294,8 @@ function scheduleTimer({ engine, commands }: QueryContext, input: InputOf<"timer
 function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.update">): Promise<ScheduleResult> {
   const { data, clock } = engine;
   const { id, options: updates, requestId } = input;
-  if (updates.declare !== undefined) throw optionError("declare", "Only schedule() accepts the declare option");
+  // Check the names now, because merging drops any that are null.
+  validateOptions(updates, "the options", "", timerOptionNames);
 
   const hasSchedule = hasOneOf(updates, scheduleChoices);
   return commands.scheduleWithLock(id, () => {
@@ -343,7 +350,7 @@ function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string 
     const old = before.retry === false ? { maxAttempts: 1 } : (before.retry as RawOptions | undefined);
     const replaced = updates.maxAttempts === undefined ? {} : { maxAttempts: undefined };
     const retry = Object.entries({ ...old, ...replaced, ...updates.retry });
-    options.retry = Object.fromEntries(retry.filter(([, value]) => value !== null));
+    options.retry = Object.fromEntries(retry.map(([name, value]) => [name, value ?? undefined]));
   }
   for (const name of ["misfire", "jitter", "history"]) {
     const [old, changes] = [before[name], updates[name]];

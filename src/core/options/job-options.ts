@@ -187,11 +187,15 @@ function validateJobOptions(options: unknown, label: string, names: ReadonlySet<
   }
   const raw = validateOptions(options, label, "", names);
   if (raw.after !== undefined && raw.at !== undefined) throw optionError("at", "Pass either after or at, not both");
-  if (raw.unique !== undefined && (raw.id === undefined || raw.id === null)) {
-    const hint = 'Jobs are deduplicated by ID, not by payload. For example, { id: "index:7", unique: "waiting" }';
-    throw optionError("unique", "The unique option requires an ID", hint);
-  }
+  requireIdIfUnique(raw);
   return raw;
+}
+
+/** Throws `KRON_OPTION_INVALID` if a job sets `unique` without an ID, since a generated ID is never a duplicate. */
+export function requireIdIfUnique({ id = null, unique }: RawOptions): void {
+  if (unique === undefined || id !== null) return;
+  const hint = 'Jobs are deduplicated by ID, not by payload. For example, { id: "index:7", unique: "waiting" }';
+  throw optionError("unique", "The unique option requires an ID", hint);
 }
 
 function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {

@@ -70,6 +70,11 @@ export function validateOptions(value: unknown, label: string, prefix: string, n
   return value;
 }
 
+/** Throws `KRON_OPTION_INVALID` if a JavaScript caller passed options to a method that looks like it might take some, but doesn't. */
+export function rejectOptions(argument: unknown): void {
+  if (isPlainObject(argument)) validateOptions(argument, "the options", "", new Set());
+}
+
 /** Returns the hint for an unknown option: the likely intended name, or else the full list. */
 export function optionHint(name: string, names: ReadonlySet<string>): string {
   // The HTTP API uses snake case.

@@ -257,7 +257,9 @@ const atSchedule = Object.freeze({ kind: "at" });
 
 /** The options that set a timer's schedule. Every timer has exactly one. */
 export const scheduleChoices = ["cron", "every", "after", "at"] as const;
-const optionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
+
+/** The names of all `TimerOptions`. */
+export const timerOptionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
 
 /**
  * Parses the options of `schedule`. `compile` validates a cron schedule's expression and time zone.
@@ -279,7 +281,7 @@ export function parseScheduleOptions(
     );
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
-  const raw = validateOptions(options, "the options", "", optionNames);
+  const raw = validateOptions(options, "the options", "", timerOptionNames);
   const atMs = raw.at === undefined ? undefined : instant.parse(raw.at, "at", labelFor);
   const schedule = parseSchedule(raw, labelFor);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;

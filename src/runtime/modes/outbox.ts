@@ -22,6 +22,7 @@ import {
   type JobOptions,
   jobIdPrefix,
   parseEnqueueCall,
+  requireIdIfUnique,
 } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
 import type { ScheduleOptions } from "../../core/options/options.ts";
@@ -374,6 +375,8 @@ export class Outbox {
       if (text === undefined) throw tooLargeError();
       const job = parseExactJson(text);
       if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
+      requireIdIfUnique(job);
+
       const isJob = !isScheduleRow(job);
       const {
         tenant = null,

@@ -71,7 +71,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     async "timer.update"({ identity, tenant, input, nulls, isPython }) {
       const { id: name, requestId, tenantId, ...updates } = input;
       const resolvedTenant = resolveTenant(tenant, input);
-      const removed = nulls.map(toCamelCase).filter((field) => field !== "tenantId");
+      const removed = nulls.map(toCamelCase).filter((field) => field !== "tenantId" && field !== "requestId");
       const options = { ...Object.fromEntries(removed.map((field) => [field, null])), ...updates };
       const targets = allowedTargets(identity);
       const result = await api.call("timer.update", {
