@@ -8,6 +8,7 @@
  * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
  */
 
+import { workload as jobs } from "./workloads/jobs.ts";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -46,6 +47,7 @@ const workloads = [
   replicas,
   queues,
   backlog,
+  jobs,
   idleCluster,
 ];
 const measurementTimeoutMs = 75_000;

@@ -1,5 +1,7 @@
 /** Types and helpers for workloads. Each workload is a table in the report, and each of its rows is measured in a fresh process. */
 
+import { median } from "./stats.ts";
+
 /** One measurement of a row, keyed by column. */
 export type Sample = Readonly<Record<string, number>>;
 
@@ -44,4 +46,11 @@ export async function timeMs(action: () => Promise<unknown>): Promise<number> {
 /** This process's resident set size. */
 export function rssMb(): number {
   return process.memoryUsage().rss / 2 ** 20;
+}
+
+/** Calls `action` `count` times, and resolves to the median of the milliseconds that it took. */
+export async function medianMs(count: number, action: () => Promise<unknown>): Promise<number> {
+  const durationsMs: number[] = [];
+  while (durationsMs.length < count) durationsMs.push(await timeMs(action));
+  return median(durationsMs);
 }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createPayload } from "../peers/peer.ts";
 import { openPeer } from "../peers/peers.ts";
 import { median } from "../stats.ts";
-import { type Context, rssMb, type Sample, timeMs, type Workload } from "../workload.ts";
+import { type Context, medianMs, rssMb, type Sample, timeMs, type Workload } from "../workload.ts";
 import { measureEnqueue } from "./enqueue.ts";
 import { startWithBacklog } from "./queues.ts";
 
@@ -59,8 +59,3 @@ async function measureFullGroup(context: Context, count: number): Promise<Sample
   return { roundTrip, counts, ...(count > 0 && { clear: await timeMs(() => queue.clear()) }) };
 }
 
-async function medianMs(count: number, action: () => Promise<unknown>): Promise<number> {
-  const durationsMs: number[] = [];
-  while (durationsMs.length < count) durationsMs.push(await timeMs(action));
-  return median(durationsMs);
-}
