@@ -832,8 +832,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Lists timers and jobs, sorted by ID. Excludes tenants' timers: use `tenant(name).list()` for those. Without a filter, it also leaves
-   * out older finished jobs, unless they're dead.
+   * Lists the timers that `schedule` created, sorted by ID. For enqueued jobs, use `jobs.list()`, and for a tenant's timers,
+   * `tenant(name).list()`. Without a filter, it leaves out one-time timers that finished long ago, unless they're dead.
    */
   async list(filter: TimersFilter = {}): Promise<TimerView[]> {
     return this.#listFor(null, filter);
@@ -842,6 +842,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #listFor(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
     const rows = await this.#lifecycle.read("timer.list", {
       ...parseFilter("timer.list", filter),
+ omitJobs: true,
       tenant: tenant ?? "",
     });
     return rows.map(({ timer }) => timer);

@@ -29,7 +29,7 @@ async function enqueueListDrainAndClear(kron: Kron): Promise<void> {
     assert.equal((await enqueue(id)).action, "created");
   }
 
-  assert.equal((await kron.list()).length, ids.length);
+  assert.equal(await kron.jobs.count(), ids.length);
   await Promise.all(ids.map(async (id) => assert.ok((await kron.status(id))?.payload === payload)));
 
   assert.equal((await queue.clear()).changedCount, ids.length);

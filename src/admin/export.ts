@@ -94,6 +94,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
     anchorMs,
     nextAtMs: timers.nextAtMs.get(timerIndex) || null,
     ...(timers.runCounts.has(timerIndex) && { runCount: timers.runCounts.get(timerIndex) }),
+    ...(definition.isScheduled && { isScheduled: true }),
     createdAtMs: timers.createdAtMs.get(timerIndex),
     unfinishedRuns: timers.liveRuns.get(timerIndex),
     ...(redacted.length > 0 && { redacted }),

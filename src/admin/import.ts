@@ -1,5 +1,6 @@
 /** Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the first. */
 
+import { parseBoolean } from "../core/options/option-parser.ts";
 import type { InputOf } from "../api/contract/operations.ts";
 import { parseInput } from "../api/contract/params.ts";
 import { parseNote } from "../api/handlers/pause-all.ts";
@@ -33,6 +34,8 @@ export interface ImportedTimer {
   readonly isPaused: boolean;
   /** How many runs have already counted toward the timer's `times` limit. */
   readonly runCount: number;
+  /** Whether a task's job was created by `schedule`. */
+  readonly isScheduled: boolean;
   readonly payloadBytes: number;
 }
 
@@ -61,7 +64,7 @@ const headerFields: ReadonlySet<string> = new Set([
 ]);
 const timerFields: ReadonlySet<string> = new Set([
   ...["kind", "id", "status", "options", "anchorMs", "nextAtMs", "createdAtMs", "unfinishedRuns", "redacted"],
-  "runCount",
+  ...["runCount", "isScheduled"],
 ]);
 
 const queueFields: ReadonlySet<string> = new Set(["kind", "name", "pause", "override"]);
@@ -161,12 +164,13 @@ export class ImportParser {
     const nextAtMs = parseTime(line.nextAtMs, "nextAtMs", 1);
     checkTimes(definition, atMs, anchorMs, nextAtMs);
     const runCount = parseInteger(line.runCount ?? 0, "runCount", 0, definition.times ?? 0);
+    const isScheduled = parseBoolean(line.isScheduled ?? false, "isScheduled");
     if (parseStatus(status) === "finished") {
       this.finishedTimers += 1;
       return;
     }
     const fromMs = this.#scheduleOriginMs(id, definition, anchorMs, nextAtMs);
-    this.timers.push({ id, options, fromMs, isPaused: status === "paused", runCount, payloadBytes });
+    this.timers.push({ id, options, fromMs, isPaused: status === "paused", runCount, isScheduled, payloadBytes });
   }
 
   #scheduleOriginMs(id: string, definition: TimerDefinition, anchorMs?: number, nextAtMs?: number): number | undefined {

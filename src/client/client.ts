@@ -367,7 +367,7 @@ export class Client implements Disposable {
 
   /** Lists the tenant's timers, sorted by ID. If the client has no tenant, lists the timers without one. */
   async list(filter: TimersFilter & TenantsFilter = {}): Promise<TimerView[]> {
-    const input = { ...parseListFilter("timer.list", filter), payloads: true };
+    const input = { ...parseListFilter("timer.list", filter), payloads: true, omitJobs: true };
     return (await (await this.#open()).list("timer.list", input, this.#callOptions)).map(toTimerView);
   }
 

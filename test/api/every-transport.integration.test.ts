@@ -196,6 +196,48 @@ test("update() changes only the given options on every transport", async () => {
   await embedded.shutdown();
 });
 
+test("jobs are read, paged and changed in the same way on every transport, apart from timers", async () => {
+  const embedded = createKron();
+  await embedded.start();
+  using client = new Client(rig.address, { token: adminToken, tenant: "jobs" });
+
+  for (const api of [embedded, embedded.tenant("own"), attached.tenant("apart"), client] as Client[]) {
+    const payload = { sentAt: new Date(0) };
+    for (const id of ["a", "b", "c"]) await api.enqueue("idle", payload, { id, group: id });
+    await api.schedule("once", { task: "idle", after: "1h" });
+    await api.schedule("hourly", { task: "idle", every: "1h" });
+    for (const id of ["a", "once"]) await api.update(id, { priority: 1 });
+    equal((await api.list()).map(({ id }) => id), ["hourly", "once"]);
+
+    const job = await api.jobs.get("b");
+    equal([job?.state, job?.payload, job?.queue, await api.jobs.get("hourly")], ["waiting", payload, "idle", undefined]);
+    equal((await api.jobs.list({ ids: ["b"] })).items, [job]);
+    equal([await api.jobs.count({ ids: [] }), (await api.jobs.list({ ids: [] })).items], [0, []]);
+    is(await codeOf(() => api.jobs.count({ state: [] })), "KRON_OPTION_INVALID");
+
+    is((await api.jobs.cancel({ group: "c" })).changedCount, 1);
+    const first = await api.jobs.list({ limit: 3 });
+    const second = await api.jobs.list({ limit: 3, cursor: first.cursor });
+    equal([[...first.items, ...second.items].map(({ id }) => id), second.cursor], [["once", "b", "a", "c"], undefined]);
+
+    is((await api.jobs.cancel({ task: "idle", since: "24h" })).changedCount, 3);
+    is((await api.jobs.cancel({ ids: ["hourly"] })).items[0]?.code, "KRON_JOB_NOT_FOUND");
+    is((await api.status("hourly"))?.state, "scheduled");
+    for (const filter of ["cancelled", { state: "cancelled" }] as const) {
+      equal([await api.jobs.count(filter), (await api.jobs.remove(filter, { dryRun: true })).changedCount], [4, 4]);
+    }
+    for (const filter of [" ", '""', { task: undefined }]) is(await codeOf(() => api.jobs.remove(filter)), "KRON_OPTION_INVALID");
+  }
+  await embedded.shutdown();
+
+  const post = async (path: string): Promise<number> => {
+    const url = `${rig.address.replace(/^(?!http)/, "http://")}/v1/jobs/${path}?tenant_id=jobs`;
+    return (await fetch(url, { method: "POST", headers: { authorization: `Bearer ${adminToken}` } })).status;
+  };
+  equal(await Promise.all(["a/retry", "b/promote", "hourly/cancel", "a/explode"].map(post)), [200, 409, 404, 400]);
+  is((await client.jobs.get("a"))?.state, "waiting");
+});
+
 test("a bulk change affects only the caller's tenant on every transport", async () => {
   const embedded = createKron();
   await embedded.start();
@@ -268,7 +310,7 @@ test("the kron: ID prefix is reserved on every transport", async () => {
 
   embedded.task("fail", { retry: false, onDead: "refund" }, () => Promise.reject(new Error("declined")));
   await (await embedded.enqueue("fail")).finished();
-  const [refund] = await embedded.list({ prefix: "kron:dead:" });
+  const [refund] = (await embedded.jobs.list({ prefix: "kron:dead:" })).items;
   is((await embedded.update(refund?.id ?? "", { payload: 1 })).payload, 1);
   const stateDir = freshDirectory();
   const exported = join(rig.directory, "reserved.jsonl");

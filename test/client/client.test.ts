@@ -127,8 +127,8 @@ test("list() follows pagination links to the end", async () => {
   assert.is(timers.length, 3);
   const paths = server.received.slice(-2).map(({ path }) => path);
   assert.equal(paths, [
-    "/v1/timers?limit=1000&prefix=d&state=waiting&all_tenants=false&payloads=true",
-    "/v1/timers?limit=1000&cursor=a%2Bb&prefix=d&state=waiting&all_tenants=false&payloads=true",
+    "/v1/timers?limit=1000&prefix=d&state=waiting&all_tenants=false&omit_jobs=true&payloads=true",
+    "/v1/timers?limit=1000&cursor=a%2Bb&prefix=d&state=waiting&all_tenants=false&omit_jobs=true&payloads=true",
   ]);
 });
 

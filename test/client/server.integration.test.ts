@@ -239,7 +239,7 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
   );
   assert.is((await (await client.enqueue("other")).finished()).result, "done");
   assert.equal(counts, { started: 3, active: 0, peak: 1 });
-  assert.is((await client.list({ state: "waiting" })).length, 2);
+  assert.is(await client.jobs.count({ state: "waiting" }), 2);
   assert.match((await client.status(jobs[4]?.id ?? ""))?.delayedBy ?? "", /^rate /);
   for (const { id } of jobs.slice(4)) await client.cancel(id);
 });

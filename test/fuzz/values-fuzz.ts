@@ -6,6 +6,7 @@
  * and a restart must show the same timers and history.
  */
 
+import { listAll } from "../support/list-all.ts";
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -253,7 +254,7 @@ async function runJob({ api, behaviors }: Round, outcome: string, behavior: Call
 }
 
 async function readAll(api: Api) {
-  const timers = (await api.list()).map(({ id, options, payload, tags, lastError }) => ({
+  const timers = (await listAll(api)).map(({ id, options, payload, tags, lastError }) => ({
     id,
     options,
     payload,

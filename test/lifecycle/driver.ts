@@ -1,9 +1,9 @@
 /** Translates a sequence's calls to Kron's public API, and Kron's responses to the model's terms. */
 
-import { type Client, isKronError, type Kron, type RunOutcome, type ScheduleOptions } from "../../src/index.ts";
+import { type Client, isKronError, type JobState, type Kron, type RunOutcome, type ScheduleOptions } from "../../src/index.ts";
 import { type Ledger, tickMs } from "./ledger.ts";
 import type { BoundCall } from "./model.ts";
-import { ids, type Settings, type When } from "./sequence.ts";
+import { ids, isRecurring, type Settings, type When } from "./sequence.ts";
 import type { Observation, Result } from "./timer-model.ts";
 
 /** The API under test: an in-process `Kron` or an HTTP `Client`. */
@@ -11,6 +11,8 @@ export type Api = Kron | Client;
 
 /** The task that every job and timer runs. */
 export const task = "work";
+
+const retryStates = ["waiting", "running", "retrying", "scheduled", "paused", "dead"] as const;
 
 /** Drives one deployment. */
 export class Driver {
@@ -56,10 +58,29 @@ export class Driver {
     const observe = async (id: string): Promise<[string, Observation]> => {
       const [timer, history] = await Promise.all([this.#api().status(id), this.#history(id)]);
       const finished = this.#waiters.get(id)?.result;
-      const { state, payload, runningCount = 0 } = timer ?? {};
+      const { payload, runningCount = 0 } = timer ?? {};
+      const state = isRecurring(id) ? timer?.state : await this.#agreedState(id, timer?.state);
       return [id, { state, isRunning: runningCount > 0, payload, history, finished, ...this.#ledger.observe(id) }];
     };
     return Object.fromEntries(await Promise.all(ids.map(observe)));
+  }
+
+  /** Returns `status` if every other view of the job agrees with it, and otherwise a description that no model matches. */
+  async #agreedState(id: string, status: Observation["state"]): Promise<Observation["state"]> {
+    const api = this.#api();
+    const [job, list, count, search] = await Promise.all([
+      api.jobs.get(id),
+      api.jobs.list({ task, prefix: id }),
+      api.jobs.count({ ids: [id], state: status as JobState | undefined }),
+      api.search({ id, state: ["waiting", "running", "retrying", "scheduled", "paused"] }),
+    ]);
+
+    // Search lists runs, so a follow-up request is a second item, and a finished job has none in these states.
+    const found: readonly unknown[] = search.items.map(({ state }) => state);
+    const isFound = job === undefined || job.finishedAtMs !== undefined ? found.length === 0 : found.includes(status);
+    const views = { status, get: job?.state, list: list.items[0]?.state, count, found };
+    const doAgree = views.get === status && views.list === status && count === Number(status !== undefined) && isFound;
+    return doAgree ? status : (JSON.stringify(views) as JobState);
   }
 
   async #history(id: string): Promise<Observation["history"]> {
@@ -104,8 +125,11 @@ export class Driver {
       default: {
         const { op, bulk, abort, payload } = call;
         if (bulk !== undefined) {
-          const selection = bulk === "ids" ? { ids: [id] } : { prefix: id };
-          const { changedCount, items } = await api.timers[op](selection, { abort });
+          // Wider than the default, to try `retry` in every unfinished state.
+          const state = op === "retry" ? retryStates : undefined;
+          const selection = bulk === "ids" ? { ids: [id] } : { prefix: id, state };
+          const handle = bulk === "ids" || isRecurring(id) ? api.timers : api.jobs;
+          const { changedCount, items } = await handle[op](selection, { abort });
           const code = bulk === "ids" ? (items[0]?.code as Result | undefined) : undefined;
           return code ?? resultOf({ changed: changedCount > 0 });
         }

@@ -29,8 +29,8 @@ export class JobModel extends TimerModel {
   }
 
   get state(): TimerState {
-    if (this.isPaused) return "paused";
     if (this.active !== undefined) return "running";
+    if (this.isPaused) return "paused";
     if (this.#pending !== undefined) return this.pendingState(this.#pending);
     return finishedStates[this.last?.outcome ?? "CANCELLED"] ?? "cancelled";
   }

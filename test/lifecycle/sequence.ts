@@ -27,7 +27,7 @@ export interface Settings {
 /** How a handler ends. `die` throws `NonRetriableError`. */
 export type Ending = "succeed" | "fail" | "die" | "snooze";
 
-/** The operations that `changeSelection` also supports. */
+/** The operations that also work in bulk. */
 export type Action = "pause" | "resume" | "cancel" | "trigger" | "retry" | "promote" | "remove";
 
 /** An operation on one job or timer. */
@@ -37,7 +37,7 @@ export type Call = { readonly id: string } & (
   | { readonly op: "update"; readonly when?: When; readonly settings?: Partial<Settings> }
   | {
       readonly op: Action;
-      /** Goes through `changeSelection`, selecting by ID or with a filter. */
+      /** Goes through `jobs` or `timers`, selecting by ID or with a filter. */
       readonly bulk?: "ids" | "filter";
       readonly abort?: true;
       readonly payload?: string;

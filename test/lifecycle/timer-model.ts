@@ -235,8 +235,8 @@ export abstract class TimerModel {
   }
 
   protected pendingState(run: Run): TimerState {
-    if (this.isRetrying(run)) return "retrying";
-    return run.dueAt <= this.world.now ? "waiting" : "scheduled";
+    if (run.dueAt <= this.world.now) return "waiting";
+    return this.isRetrying(run) ? "retrying" : "scheduled";
   }
 
   protected cancelActive(abort: boolean): void {

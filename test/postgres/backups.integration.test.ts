@@ -1,5 +1,6 @@
 /** Dumps, restores, and long-running transactions. */
 
+import { listAll } from "../support/list-all.ts";
 import { equal, is, match, ok } from "uvu/assert";
 import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
@@ -78,7 +79,7 @@ test("a dump contains every timer that existed when it started, despite later ch
     const restored = createKron({ dataDir: undefined, store });
     await restored.start();
     equal(
-      (await restored.list()).map(({ id }) => id),
+      (await listAll(restored)).map(({ id }) => id),
       ["a", "b", "c"].slice(0, index + 1),
     );
     equal((await restored.search()).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, index + 1));

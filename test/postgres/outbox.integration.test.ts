@@ -1,5 +1,6 @@
 /** Jobs that an app enqueues inside its own database transactions. */
 
+import { listAll } from "../support/list-all.ts";
 import { deepStrictEqual } from "node:assert";
 import Module, { createRequire } from "node:module";
 import { equal, is, match, ok } from "uvu/assert";
@@ -399,7 +400,7 @@ test("jobs and timers created through a tenant belong to that tenant", async () 
   await untilEmpty(schema);
   is((await acme.finished("job")).outcome, "SUCCEEDED");
   equal(payloads, ["job"]);
-  equal([(await acme.list()).map(({ id }) => id).sort(), await kron.list()], [["job", "later"], []]);
+  equal([(await listAll(acme)).map(({ id }) => id).sort(), await listAll(kron)], [["job", "later"], []]);
   await kron.shutdown();
 });
 
@@ -472,7 +473,7 @@ test("a row can't take a reserved ID, and gets a valid one whatever its task is 
   is(await codeOf(() => kron.within(pool).enqueueMany([reserved])), "KRON_ID_INVALID");
   const rows = [reserved, { ...reserved, after: 0 }, { task: "n".repeat(200) }, { task: "kron" }];
   is((await insertAndGetErrors(pool, schema, rows)).length, 2);
-  is((await kron.list({ prefix: "job:" })).length, 2);
+  is((await listAll(kron, { prefix: "job:" })).length, 2);
   await kron.shutdown();
 });
 

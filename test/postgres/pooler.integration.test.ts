@@ -75,7 +75,7 @@ else {
     );
     await first?.checkpoint();
     await first?.shutdown();
-    is((await second?.list())?.length, 100);
+    is(await second?.jobs.count(), 100);
     await second?.shutdown();
     await pooler.stop();
     const strict = await startPooler(server, "statement");

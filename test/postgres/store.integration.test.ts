@@ -1,5 +1,6 @@
 /** Several Kron instances sharing one database. */
 
+import { listAll } from "../support/list-all.ts";
 import { setImmediate } from "node:timers/promises";
 import { promiseHooks, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -216,11 +217,11 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
     await first.checkpoint();
   }
   equal([await countRows("snapshot where part = -1"), await countRows("log where frames is not null")], [1, 1]);
-  const before = await first.list();
+  const before = await listAll(first);
   await first.shutdown();
   const second = make();
   await second.start();
-  equal(await second.list(), before);
+  equal(await listAll(second), before);
   is((await second.history("job-7"))[0]?.result, 7);
   await second.shutdown();
 });

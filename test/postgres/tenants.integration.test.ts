@@ -1,5 +1,6 @@
 /** Tenants on PostgreSQL. They all share one log, so limits and pauses apply across them. */
 
+import { listAll } from "../support/list-all.ts";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
@@ -26,14 +27,14 @@ test("every instance sees every tenant's timers, separately from timers with no 
     const job = await second.tenant(tenant).enqueue("greet", 7, { id: "job" });
     is((await job.finished()).result, `${tenant} 7`);
     equal(
-      (await first.tenant(tenant).list()).map(({ id }) => id),
+      (await listAll(first.tenant(tenant))).map(({ id }) => id),
       ["job"],
     );
   }
   const metrics = await second.metrics();
   match(metrics, /^kron_timers 10$/m);
   equal(metrics.match(/^kron_task_runs\{task="greet",state="running"\} 0$/gm)?.length, 1);
-  equal([(await second.list()).map(({ id }) => id), (await second.tenant("acme").list()).length], [["own"], 1]);
+  equal([(await listAll(second)).map(({ id }) => id), (await listAll(second.tenant("acme"))).length], [["own"], 1]);
   await Promise.all([first.shutdown(), second.shutdown()]);
 });
 
@@ -50,7 +51,7 @@ test("pauseAll() applies to all tenants, including new ones", async () => {
   const jobs = await Promise.all(
     [first, first.tenant(old), first.tenant(fresh)].map((instance) => instance.enqueue("mail")),
   );
-  match((await second.tenant(fresh).list())[0]?.delayedBy ?? "", "everything is paused");
+  match((await listAll(second.tenant(fresh)))[0]?.delayedBy ?? "", "everything is paused");
   equal(ran, [old]);
   is((await second.resumeAll()).runCount, 3);
   for (const job of jobs) await job.finished();

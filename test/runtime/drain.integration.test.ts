@@ -1,5 +1,6 @@
 /** Calls made by handlers and HTTP requests during a graceful shutdown. */
 
+import { listAll } from "../support/list-all.ts";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -176,7 +177,7 @@ test("a draining server accepts jobs over HTTP until its runs have finished", as
   await stopped;
   await rig.start();
   equal(
-    (await kron.list()).map(({ id }) => id),
+    (await listAll(kron)).map(({ id }) => id),
     ["from-client", "from-job", "held"],
   );
   await Promise.all([kron.shutdown(), client.close()]);

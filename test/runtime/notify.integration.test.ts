@@ -1,5 +1,6 @@
 /** End-to-end tests of notifications and `kron notify test`. */
 
+import { listAll } from "../support/list-all.ts";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -36,7 +37,7 @@ test("two replicas report a dead job once, using the attached replica's rules", 
     await kron.start({ attach: index === 1 });
   }
   await (await replicas[0].enqueue("charge", { order: 42 }, { id: "charge:42" })).finished();
-  const jobs = await replicas[1].list({ prefix: "kron:" });
+  const jobs = await listAll(replicas[1], { prefix: "kron:" });
   for (const { id } of jobs) await replicas[1].finished(id);
   assert.equal([jobs.length, hook.notifications.map(({ event }) => event)], [2, ["dead"]]);
   assert.equal(

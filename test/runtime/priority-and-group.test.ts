@@ -1,5 +1,6 @@
 /** `priority` and `group` are stored with a job, and reach its handler. The scheduler's tests cover their effect on ordering. */
 
+import { listAll } from "../support/list-all.ts";
 import { equal, is } from "uvu/assert";
 import type { RunContext } from "../../src/index.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
@@ -95,7 +96,7 @@ test("rejects invalid values without creating anything", async () => {
     );
   }
   is(await codeOf(() => kron.task("print", { group: "acme" } as never, noop)), "KRON_OPTION_INVALID");
-  is((await kron.list()).length, 1);
+  is((await listAll(kron)).length, 1);
   await kron.shutdown();
 });
 

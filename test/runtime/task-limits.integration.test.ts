@@ -1,5 +1,6 @@
 /** Task concurrency and rate limits across processes and restarts. */
 
+import { listAll } from "../support/list-all.ts";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
@@ -80,7 +81,7 @@ test("concurrency limits apply per process, and rate limits across processes", a
   await leader.enqueueMany(Array.from({ length: 9 }, () => ({ task: "encode" })));
   await until(() => finishers.length === 3, "three runs have started");
   for (const kron of [leader, attached]) {
-    const waitingJobs = (await kron.list()).filter(({ state }) => state === "waiting");
+    const waitingJobs = (await listAll(kron)).filter(({ state }) => state === "waiting");
     is((await kron.status(waitingJobs[0]?.id ?? ""))?.delayedBy, "concurrency");
   }
   // A task with no limits still gets a slot.

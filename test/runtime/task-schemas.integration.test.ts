@@ -1,5 +1,6 @@
 /** Payload schemas with popular validation libraries. Many of the checks are type checks, made by the compiler. */
 
+import { listAll } from "../support/list-all.ts";
 import { type } from "arktype";
 import * as assert from "uvu/assert";
 import * as v from "valibot";
@@ -69,7 +70,7 @@ for (const [name, define] of Object.entries(libraries)) {
       ],
     );
     assert.match(errors[0]?.message ?? "", /^Expected payload\.to to match the schema for task "remind": .*string/i);
-    assert.is((await kron.list()).length, 2);
+    assert.is((await listAll(kron)).length, 2);
     await kron.shutdown();
   });
 }

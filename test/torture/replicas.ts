@@ -4,6 +4,7 @@
  * by a restore or a failover. Finally, one more process waits for all runs to finish, and the results must be consistent.
  */
 
+import { listAll } from "../support/list-all.ts";
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -251,7 +252,7 @@ class Fleet {
       await kron.start();
       const found = new Set<string>();
       for (const tenant of [null, "acme", "globex"]) {
-        for (const { id } of await (tenant === null ? kron : kron.tenant(tenant)).list()) found.add(`${tenant}/${id}`);
+        for (const { id } of await listAll(tenant === null ? kron : kron.tenant(tenant))) found.add(`${tenant}/${id}`);
       }
       await kron.shutdown();
       for (const timer of expected)

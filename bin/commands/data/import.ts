@@ -90,10 +90,10 @@ async function importQueue(client: Caller, { pause, update }: ImportedQueue, now
 /** Creates or replaces one timer, and resolves to whether anything changed. */
 async function importTimer(
   client: Caller,
-  { id, options, fromMs, isPaused, runCount }: ImportedTimer,
+  { id, options, fromMs, isPaused, runCount, isScheduled }: ImportedTimer,
   exists: boolean,
 ): Promise<boolean> {
-  const imported = { fromMs, isPaused, runCount };
+  const imported = { fromMs, isPaused, runCount, isScheduled };
   const scheduled = client.call("timer.schedule", { id, options, isDeclared: true, imported });
   if (!exists) return (await scheduled).action !== "unchanged";
   // Send both calls together, so that the timer can't fire between them.

@@ -16,7 +16,7 @@ import { formatTimeParam, parseInput } from "./params.ts";
 
 /** Selects jobs. A job must match every property that you set. Wherever a filter is accepted, a string stands for `{ query }`. */
 export interface JobFilter {
-  /** Up to 10,000 IDs. An empty array matches nothing. */
+  /** Up to 10,000 IDs, or as many as fit in a URL for a `Client`'s reads. An empty array matches nothing. */
   readonly ids?: readonly string[] | undefined;
   /** Matches IDs that start with this prefix. */
   readonly prefix?: string | undefined;
@@ -136,7 +136,7 @@ export interface BulkChanges<State> {
   ): Promise<BulkResult>;
 }
 
-/** Changes timers in bulk. It only touches a task's jobs if you list them in `ids`. */
+/** Changes timers in bulk. It only touches enqueued jobs if you list them in `ids`. */
 export type Timers = BulkChanges<TimerState>;
 
 /** Reads and changes tasks' jobs, including the finished ones that are still in the history. It never touches a recurring timer. */
@@ -201,10 +201,10 @@ export function createJobsHandle(call: JobCaller, task?: string): Jobs {
 
 function createBulkChanges(call: JobCaller, name: "job.change" | "timer.change", task?: string): Timers {
   const change = async (action: BulkAction, filter: unknown = {}, options: unknown = {}): Promise<BulkResult> => {
-    const fields = parseFilter(filter, "all", "asOf", "dryRun");
-    const { dryRun = fields.dryRun, ...others } = validateOptions(options, `the ${action}() options`, "", optionNames);
+    const fields = parseFilter(filter, "all", "asOf");
+    const validOptions = validateOptions(options, `the ${action}() options`, "", optionNames);
     requireCondition(fields);
-    return call(name, parseInput(name, { ...withTask(fields, task), ...others, dryRun, action }));
+    return call(name, parseInput(name, { ...withTask(fields, task), ...validOptions, action }));
   };
   const methods = bulkActions.map((action) => [
     action,
@@ -225,11 +225,19 @@ export function requireCondition(filter: RawOptions): void {
   );
 }
 
+/** Throws `KRON_OPTION_INVALID` for a list that could mean either everything or nothing. */
+export function rejectEmptyLists({ state, tags, text }: RawOptions): void {
+  for (const [name, list] of Object.entries({ state, tags, text })) {
+    if (Array.isArray(list) && list.length === 0) throw optionError(name, `Expected ${name} to have at least one item, got an empty array`);
+  }
+}
+
 function parseFilter(filter: unknown, ...otherNames: readonly string[]): RawOptions {
   if (typeof filter === "string") return { query: filter };
   const fields = validateOptions(filter, "the filter", "", new Set([...Object.keys(filterFields), ...otherNames]));
 
   // Treating these as omitted would silently widen the selection.
+  rejectEmptyLists(fields);
   for (const name of Object.keys(filterFields)) {
     if (fields[name] === null) throw optionError(name, `Expected ${name} to have a value, got null`);
   }

@@ -54,6 +54,7 @@ export const jobRouteSchemas = {
     query: without(operations["job.list"].input, "tenant", "isDeclared"),
     response: object({ items: array(jobView), cursor: optional(string("Absent on the last page")) }) as Schema<JobList>,
   },
+  "job.act": { id: "changeJob" },
   "job.count": { id: "countJobs" },
   "job.change": { id: "changeJobs" },
   "timer.change": { id: "changeTimers" },

@@ -325,6 +325,7 @@ export const operations = {
         object({
           fromMs: optional(integer("The instant that the schedule is anchored to. Defaults to now")),
           isPaused: boolean("Create the timer in the paused state"),
+          isScheduled: optional(boolean("For a task's job, false if it was enqueued")),
           runCount: optional(integer("How many of its `times` the timer has already run", 0)),
         }),
       ),
@@ -437,7 +438,7 @@ export const operations = {
   "timer.change": {
     ...change,
     summary:
-      "Pause, resume, cancel, trigger, retry, dismiss or remove all matching timers. Tasks' jobs only match by ID",
+      "Pause, resume, cancel, trigger, retry, dismiss or remove all matching timers. Enqueued jobs only match by ID",
     input: object({
       ...bulkChange,
       state: optional(array(oneOf([...timerStates, "failed"]), "Defaults to unfinished timers", 100)),
@@ -674,6 +675,13 @@ export const operations = {
     input: object(bulkChange),
     output: bulkResult,
     http: "POST /v1/job-changes",
+  },
+  "job.act": {
+    ...change,
+    summary: "Change one job. The action is retry, cancel, promote, pause, resume, prioritize, trigger, dismiss or remove",
+    input: object({ id, action: bulkChange.action, abort: bulkChange.abort, priority: bulkChange.priority, by, requestId }),
+    output: bulkItem,
+    http: "POST /v1/jobs/:id/:action",
   },
   "job.table": {
     ...read,

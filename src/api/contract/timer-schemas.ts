@@ -247,6 +247,7 @@ export const timerRouteSchemas = {
       ),
       since: optional(string("Only timers created at or after this time. Same format as in `search`")),
       allTenants,
+      omitJobs: optional(boolean("Leave out enqueued jobs")),
       payloads: optional(boolean("Include payloads larger than 4 KiB")),
     }),
     response: array(timer),

@@ -6,6 +6,7 @@
  * slices.
  */
 
+import { isEnqueued } from "../../core/model/definition.ts";
 import type { HistoryGaps, HistorySource } from "../../core/model/history.ts";
 import { hasPrefix, splitScopedId } from "../../core/model/ids.ts";
 import { finishedStates } from "../../core/model/outcome.ts";
@@ -190,6 +191,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
   const { data, scheduler } = engine;
   const { timers } = data;
   const matches = (timerIndex: number): boolean =>
+    !(input.omitJobs === true && data.isEnqueued(timerIndex)) &&
     (task === undefined || scheduler.tasks.taskOf(timerIndex) === task) &&
     (since === undefined || timers.createdAtMs.get(timerIndex) >= since) &&
     (tags === undefined || hasTags(data.tagsOf(timerIndex), tags)) &&
@@ -249,7 +251,7 @@ const evictedOverheadBytes = 512;
  */
 async function* findEvicted(
   { engine: { data }, history }: QueryContext,
-  { tenant, state, prefix, task, tags, since }: InputOf<"timer.list"> & { readonly since: number | undefined },
+  { tenant, state, prefix, task, tags, since, omitJobs }: InputOf<"timer.list"> & { readonly since: number | undefined },
   isWanted: (id: string) => boolean,
   ids: string[],
 ): AsyncGenerator<Chunk<never>, ReadonlyMap<string, EvictedTimer>> {
@@ -263,6 +265,7 @@ async function* findEvicted(
   for await (const rows of lastRowsOf(data, history, states, filter)) {
     for (const [row, tombstone] of rows) {
       if (!isWanted(row.timerId) || row.createdAtMs < (since ?? 0)) continue;
+      if (omitJobs === true && row.definition !== undefined && isEnqueued(row.definition)) continue;
       ids.push(row.timerId);
       const evicted =
         bytes < maxEvictedBytes && tombstone.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;

@@ -8,7 +8,7 @@
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
 import { lookupId, splitScopedId } from "../../core/model/ids.ts";
 import { Kind } from "../../core/model/record.ts";
-import { optionError } from "../../core/options/option-parser.ts";
+import { optionError, parseChoice } from "../../core/options/option-parser.ts";
 import type { ChangePlan } from "../../core/plan/change-plans.ts";
 import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
 import { type TimerRow, type TimerState, timerStates } from "../../core/views/views.ts";
@@ -20,7 +20,7 @@ import { KronError } from "../../primitives/errors.ts";
 import { yieldToEventLoop } from "../../system/system.ts";
 import { type BulkItem, type BulkResult, requireCondition } from "../contract/job-handle.ts";
 import type { JobState } from "../contract/job-views.ts";
-import type { InputOf } from "../contract/operations.ts";
+import { bulkActions, type InputOf } from "../contract/operations.ts";
 import type { QueueClearResult } from "../contract/queue-schemas.ts";
 import { cached } from "../dashboard/aggregates.ts";
 import type { QueryContext } from "../handlers/reads.ts";
@@ -66,6 +66,18 @@ export async function changeInBulk(
     throw error;
   });
   return request.response;
+}
+
+/** Changes a single job. Unlike a bulk change, it rejects if the job doesn't exist, or if the action doesn't apply to it. */
+export async function changeJob(context: QueryContext, { id, ...options }: InputOf<"job.act">, requestId: string | undefined): Promise<BulkItem> {
+  const { tenant, name } = splitScopedId(id);
+  // Over HTTP, it comes from the path, which no schema checks.
+  const action = parseChoice(options.action, "action", bulkActions);
+  const input = { ...options, action, ids: [name], tenant: tenant ?? "" };
+
+  const item = (await changeInBulk(context, { scope: "jobs", input, requestId })).items[0] as BulkItem;
+  if (item.code !== undefined) throw new KronError(item.code as KronError["code"], String(item.reason));
+  return item;
 }
 
 /** Cancels a queue's pending and paused jobs, or removes its dead ones. Without a tenant, it covers all tenants. */

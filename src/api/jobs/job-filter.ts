@@ -5,6 +5,8 @@
  * matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
+import { rejectEmptyLists } from "../contract/job-handle.ts";
+import { isEnqueued } from "../../core/model/definition.ts";
 import { isOneTimeSchedule } from "../../core/model/definition.ts";
 import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
@@ -29,7 +31,7 @@ import { Matcher, parseSearchFilter } from "../handlers/search.ts";
 export type Conditions = Pick<InputOf<"timer.change">, keyof typeof filterFields | "tenant">;
 
 /**
- * What a filter chooses from: tasks' `jobs`, the other `timers`, or everything that's `queued`, which adds the tasks' recurring timers to
+ * What a filter chooses from: tasks' `jobs`, scheduled `timers`, or everything that's `queued`, which adds the tasks' recurring timers to
  * their jobs. With `ids`, `jobs` covers anything that runs once, and `timers` covers everything.
  */
 export type Scope = "jobs" | "timers" | "queued";
@@ -61,6 +63,7 @@ export class JobMatcher {
   readonly hasTerms: boolean;
   readonly #context: QueryContext;
   readonly #scope: Scope;
+  readonly #omitsEnqueued: boolean;
   readonly #queue: string | undefined;
   readonly #terms: Matcher;
 
@@ -72,9 +75,7 @@ export class JobMatcher {
     defaultStates = timerStates,
   ): Promise<JobMatcher> {
     const { queue, tenant, state, query, timezone, prefix, task, group, tags, error, text, since, until } = input;
-    for (const [name, list] of Object.entries({ state, tags, text })) {
-      if (list?.length === 0) throw optionError(name, `Expected ${name} to have at least one item, got an empty array`);
-    }
+    rejectEmptyLists(input);
 
     const filter = parseSearchFilter(
       { query, timezone, prefix, task, group, tags, error, text, since, until },
@@ -104,6 +105,7 @@ export class JobMatcher {
     this.hasTerms = Object.keys(terms.filter).length > 0;
     this.#context = context;
     this.#scope = scope;
+    this.#omitsEnqueued = scope === "timers" && ids === undefined;
     this.#queue = queue;
     this.#terms = terms;
   }
@@ -111,6 +113,8 @@ export class JobMatcher {
   /** Returns the status of a job that's in memory, if it meets every condition besides `ids`. */
   match(timerIndex: number, nowMs: number): TimerStatus | undefined {
     const { engine } = this.#context;
+    if (this.#omitsEnqueued && engine.data.isEnqueued(timerIndex)) return undefined;
+
     const { schedule, target } = engine.data.definitionOf(timerIndex);
     const task = target.kind === "task" ? target.task : undefined;
     const isJob = isOneTimeSchedule(schedule);
@@ -208,6 +212,7 @@ export class JobMatcher {
     const { timers, tombstones } = this.#context.engine.data;
     const { timerId, task } = row;
     if (!row.isOneShot || !this.#covers(task, true, tenantOf(timerId))) return undefined;
+    if (this.#omitsEnqueued && row.definition !== undefined && isEnqueued(row.definition)) return undefined;
 
     const tombstone = tombstones.get(timerId);
     if (tombstone?.lastRow !== row.seq || timers.indexOf(timerId) !== undefined) return undefined;
@@ -226,8 +231,7 @@ export class JobMatcher {
       return false;
 
     if (this.#scope === "queued") return task !== undefined;
-    if (this.ids !== undefined) return isJob || this.#scope === "timers";
-    return this.#scope === (isJob && task !== undefined ? "jobs" : "timers");
+    return this.#scope === "timers" || (isJob && (task ?? this.ids) !== undefined);
   }
 
   #matchesTerms(timerIndex: number, task: string | undefined, atMs: number): boolean {

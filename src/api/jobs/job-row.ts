@@ -1,5 +1,6 @@
 /** Reads one job, from memory or the history, into the shapes that operations return. */
 
+import { redactValue } from "../../core/views/redact.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
@@ -140,7 +141,7 @@ export function readEvictedJob(engine: Engine, row: FinishedRun, state: JobState
 
 function previewOf(payload: EncodedValue | undefined): string | undefined {
   if (payload === undefined || payload.length > maxPreviewBytes) return undefined;
-  const json = stringifyJson(decodeValue(payload), "plain");
+  const json = stringifyJson(redactValue(decodeValue(payload)), "plain");
   return json.length <= maxPreviewChars ? json : `${wellFormed(json.slice(0, maxPreviewChars - 1))}…`;
 }
 

@@ -33,7 +33,8 @@ const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after"
 const fieldCount = 16;
 /** The position of `notification` among the optional fields. The list always extends at least this far. */
 const notificationIndex = 3;
-const maxOptionalFields = 1 + Math.max(notificationIndex, ...optionalPolicies.map(({ logIndex }) => logIndex));
+const isScheduledIndex = 7;
+const maxOptionalFields = 1 + Math.max(isScheduledIndex, ...optionalPolicies.map(({ logIndex }) => logIndex));
 
 /** Returns a string that's equal for two definitions if and only if they're equal. Used for interning, and never persisted. */
 export function definitionKey(definition: TimerDefinition): string {
@@ -45,7 +46,7 @@ export function definitionKey(definition: TimerDefinition): string {
   return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
 }
 
-/** Strips the options inherited from the task, since those can change whenever a process restarts. */
+/** Strips the options inherited from the task, since those can change whenever a process restarts, and `isScheduled`, which isn't one. */
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   const { target } = definition;
   if (target.kind !== "task") return definition;
@@ -59,6 +60,7 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   for (const policy of optionalPolicies) {
     if (isInherited(definition, policy)) delete stripped[policy.field];
   }
+  delete stripped.isScheduled;
   if (!isInherited(definition, policyOptions.history)) return stripped;
 
   const { history: _, inheritedOptions: bits = 0, ...own } = stripped;
@@ -147,6 +149,7 @@ function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefine
   const { notification } = definition;
   const values: unknown[] = [];
   if (notification !== undefined) values[notificationIndex] = notificationFormats.indexOf(notification);
+  if (definition.isScheduled) values[isScheduledIndex] = 1;
   for (const { field, logIndex } of optionalPolicies) {
     if (definition[field] !== undefined) values[logIndex] = definition[field];
   }
@@ -165,6 +168,11 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
     if (logIndex >= values.length || values[logIndex] === null) continue;
     if (sinceFormat > format) throw notUpgradedError(`The ${name} option`, sinceFormat);
     fields[field] = type.decode(values[logIndex], field);
+  }
+
+  if ((values[isScheduledIndex] ?? null) !== null) {
+    if (format < 2) throw notUpgradedError("A scheduled job", 2);
+    if (asOneOf(values[isScheduledIndex], [false, true], "isScheduled")) fields.isScheduled = true;
   }
 
   const notification = values[notificationIndex];

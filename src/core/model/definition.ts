@@ -61,6 +61,13 @@ export type JitterMode = "stable" | "random";
 export interface TimerDefinition extends FixedFields, OptionalFields {
   /** Set only on notification jobs: the format of the webhook body. Such a job's target is treated as a secret. */
   readonly notification?: NotificationFormat;
+  /** Set on a task's job if `schedule` created it, rather than `enqueue`. It's then listed as a timer too. */
+  readonly isScheduled?: true;
+}
+
+/** Whether this is an enqueued job, which lists and filters of timers leave out. */
+export function isEnqueued({ schedule, target, isScheduled, notification }: TimerDefinition): boolean {
+  return target.kind === "task" && isOneTimeSchedule(schedule) && (isScheduled ?? notification) === undefined;
 }
 
 /** The fields that have a position in every encoded definition. The options table declares the rest, such as `expectMs` and `onDead`. */

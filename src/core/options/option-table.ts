@@ -135,7 +135,7 @@ export const policyOptions = {
     sinceFormat: 1,
     inheritBit: 16,
   },
-  // logIndex 3 is taken by `notification`, which isn't an option.
+  // logIndex 3 and 7 are taken by `notification` and `isScheduled`, which aren't options.
   priority: {
     type: integer(-(2 ** 31), 2 ** 31 - 1),
     help: "the order within the queue; lower runs first (default: 0)",

@@ -341,6 +341,7 @@ export function withTaskOptions(
   const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor: identityLabel };
   const filled = {
     ...withTaskHistory(ownDefinition(definition), options),
+    ...(definition.isScheduled && { isScheduled: definition.isScheduled }),
     ...(target.kind === "task" && {
       target: { kind: target.kind, task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
     }),

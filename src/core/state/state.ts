@@ -1,5 +1,6 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
+import { isEnqueued } from "../model/definition.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
@@ -119,6 +120,11 @@ export class State {
   /** Whether the timer runs once, rather than on a recurring schedule. */
   isJob(timerIndex: number): boolean {
     return isOneTimeSchedule(this.definitionOf(timerIndex).schedule);
+  }
+
+  /** Whether the timer is an enqueued job. Format 1 has no `isScheduled`, so only its declarations are known to come from `schedule`. */
+  isEnqueued(timerIndex: number): boolean {
+    return isEnqueued(this.definitionOf(timerIndex)) && this.timers.declaredTime.get(timerIndex) === 0;
   }
 
   /** Returns how many more runs the timer's schedule may create, which is Infinity without `times`. */

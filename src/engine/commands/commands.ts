@@ -1,8 +1,9 @@
 /** Turns API calls such as `schedule`, `cancel`, and `trigger` into log records. */
 
+import { isEnqueued } from "../../core/model/definition.ts";
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
 import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
-import { encodeDefinition } from "../../core/model/definition-codec.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
 import { Status } from "../../core/model/outcome.ts";
@@ -212,7 +213,7 @@ export class Commands {
     const isNew = timerIndex === undefined || (intent === undefined && data.isIdFree(timerIndex));
     const requestId = dedupeKeyOf(registration);
     const isDuplicate = requestId !== undefined && data.requests.get(requestId) !== undefined;
-    const filled = taskDefaults.fill(registration, tenantOf(id));
+    const filled = taskDefaults.fill(this.#markScheduled(registration, timerIndex), tenantOf(id));
     // Refer to a shared definition by number, which is shorter.
     const definition = data.definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
     let plan: SchedulePlan | undefined;
@@ -300,6 +301,16 @@ export class Commands {
       logWriter.inSameEntry(requestId, propose);
     });
     return true;
+  }
+
+  /** Sets `isScheduled` on a task's job. Updating or importing an enqueued job doesn't turn it into a timer. */
+  #markScheduled(registration: Registration, timerIndex: number | undefined): Registration {
+    const { intent, imported } = registration;
+    const wasEnqueued = intent !== undefined && timerIndex !== undefined && this.#engine.data.isEnqueued(timerIndex);
+    if (!isEnqueued(registration.definition) || wasEnqueued || imported?.isScheduled === false) return registration;
+
+    const definition = { ...registration.definition, isScheduled: true } as const;
+    return { ...registration, definition, key: definitionKey(definition) };
   }
 
   /** Warns about a timer that will never run. `nextAtMs` is 0 if it has no further occurrences. */

@@ -1,5 +1,6 @@
 /** `pauseAll` over HTTP, from an attached process, through the CLI, and offline. */
 
+import { listAll } from "../../support/list-all.ts";
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { Client, Worker } from "../../../src/client.ts";
@@ -31,7 +32,7 @@ test("a global pause is visible on every transport, blocks workers, and can be l
   equal((await acme.resumeAll()).pause, pause);
   is(await codeOf(() => root.pauseAll({ reasons: "" } as object)), "KRON_OPTION_INVALID");
   await acme.enqueue("mail", null, { id: "job" });
-  is((await acme.list())[0]?.delayedBy, "everything is paused until 2090-01-01T00:00:00.000Z: move");
+  is((await listAll(acme))[0]?.delayedBy, "everything is paused until 2090-01-01T00:00:00.000Z: move");
   const pauseNotice = /everything is paused until 2090-01-01 .*: move/;
   match((await kron("timer", "list")).stderr, pauseNotice);
   match((await kron("runtime", "status")).stdout, pauseNotice);

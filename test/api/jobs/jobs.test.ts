@@ -234,7 +234,7 @@ test("bulk changes recheck each job, and leave recurring timers alone", async ()
   is((await shop.change("prioritize", { state: ["waiting"], ids: ["second"] })).changedCount, 1);
   equal(await shop.ids("waiting"), ["second", "urgent"]);
   const promoted = await shop.change("promote", { state: ["scheduled"] });
-  equal([promoted.changedCount, promoted.skippedCount], [1, 1]);
+  equal([promoted.changedCount, promoted.skippedCount], [1, 0]);
   is((await shop.change("cancel", { state: ["scheduled"] })).changedCount, 0);
   is((await shop.change("retry", { state: ["retrying"] })).changedCount, 1);
   await shop.rig.clock.advance(1);
@@ -371,7 +371,7 @@ test("a repeated selection excludes a timer or job that has finished a run since
   await shop.rig.clock.advance(hour);
   const { asOfMs: asOf } = await shop.list("scheduled");
   await shop.rig.clock.advance(1);
-  for (const changedCount of [1, 0]) is((await shop.change("retry", { asOf })).changedCount, changedCount);
+  for (const changedCount of [1, 0]) is((await shop.call("timer.change", { action: "retry", queue: "mail", asOf })).changedCount, changedCount);
   await shop.rig.clock.advance(hour);
   await shop.enqueue("job", { at: shop.rig.clock.nowMs() + hour, unique: "waiting" });
   is((await shop.change("cancel", { state: ["scheduled"], asOf })).changedCount, 0);

@@ -14,7 +14,8 @@ const isCorrupt = (error: unknown): boolean => isKronError(error, "KRON_JOURNAL_
 
 test("no two options share a position in the log", () => {
   const notificationIndex = 3;
-  const indexes = [notificationIndex, ...optionalPolicies.map(({ logIndex }) => logIndex)];
+  const isScheduledIndex = 7;
+  const indexes = [notificationIndex, isScheduledIndex, ...optionalPolicies.map(({ logIndex }) => logIndex)];
   assert.equal(
     indexes.toSorted((a, b) => a - b),
     [...indexes.keys()],
@@ -54,7 +55,7 @@ test("an unknown option, or one that's newer than the format, is a version error
     Array.from({ length: Math.max(4, logIndex + 1) }, (_, at) => (at === logIndex ? 1 : null)),
   ];
 
-  assert.throws(() => decodeDefinition(withFieldAt(optionalPolicies.length + 1)), isVersionError);
+  assert.throws(() => decodeDefinition(withFieldAt(optionalPolicies.length + 2)), isVersionError);
   for (const { logIndex, sinceFormat } of optionalPolicies)
     assert.throws(() => decodeDefinition(withFieldAt(logIndex), sinceFormat - 1), isVersionError);
 });

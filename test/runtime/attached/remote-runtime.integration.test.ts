@@ -1,5 +1,6 @@
 /** Two instances on one data directory: the leader, and an app attached to it over the socket. */
 
+import { listAll } from "../../support/list-all.ts";
 import { deepStrictEqual } from "node:assert";
 import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -24,7 +25,7 @@ test("deeply nested error details don't break reads over the socket", async () =
   for (let depth = 1; depth <= maxValueDepth; depth++) {
     details = { details };
     await (await leader.enqueue("fail", details as object)).finished();
-    assert.is((await attached.list()).length, depth);
+    assert.is((await listAll(attached)).length, depth);
     assert.is((await attached.search({ outcome: ["DEAD"] })).items.length, depth);
   }
   await close(attached, leader);
@@ -44,7 +45,7 @@ test("deeply nested, large and empty values read the same over the socket as in 
     deepStrictEqual(await attached.finished(id), await leader.finished(id));
     deepStrictEqual(await attached.history(id), await leader.history(id));
   }
-  deepStrictEqual(await attached.list(), await leader.list());
+  deepStrictEqual(await listAll(attached), await listAll(leader));
   deepStrictEqual((await attached.search({})).items, (await leader.search({})).items);
   await close(attached, leader);
 });
@@ -275,7 +276,7 @@ test("registers tasks that are defined at any point while connecting or reconnec
   const runEveryTask = async (): Promise<void> => {
     proxy.onRequest = undefined;
     for (const task of tasks) await leader.enqueue(task);
-    const isFinished = async () => (await leader.list()).every(({ state }) => state === "completed");
+    const isFinished = async () => (await listAll(leader)).every(({ state }) => state === "completed");
     await until(isFinished, "every task has run");
   };
   defineTask();

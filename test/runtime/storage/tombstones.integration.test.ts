@@ -40,7 +40,7 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   const again = await kron.enqueue("mail", 7, { id: "mail:7" });
   equal([again.action, (await again.finished()).result], ["unchanged", 7]);
   equal([(await kron.status("mail:7"))?.state, (await kron.status("refund:42"))?.state], ["completed", "dead"]);
-  is((await kron.list({ state: "completed" })).length, 12_000);
+  is(await kron.jobs.count({ state: "completed" }), 12_000);
   is((await kron.runtime()).timers < 11_500, true);
   await clock.advance("2d");
   await (await kron.enqueue("mail")).finished();
