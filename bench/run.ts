@@ -8,7 +8,6 @@
  * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
  */
 
-import { workload as jobs } from "./workloads/jobs.ts";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -29,6 +28,7 @@ import { workload as drain } from "./workloads/drain.ts";
 import { workload as enqueue } from "./workloads/enqueue.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as idleCluster } from "./workloads/idle-cluster.ts";
+import { workload as jobs } from "./workloads/jobs.ts";
 import { workload as latency } from "./workloads/latency.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";

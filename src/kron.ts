@@ -842,7 +842,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #listFor(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
     const rows = await this.#lifecycle.read("timer.list", {
       ...parseFilter("timer.list", filter),
- omitJobs: true,
+      omitJobs: true,
       tenant: tenant ?? "",
     });
     return rows.map(({ timer }) => timer);

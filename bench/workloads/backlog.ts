@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { createPayload } from "../peers/peer.ts";
 import { openPeer } from "../peers/peers.ts";
-import { median } from "../stats.ts";
 import { type Context, medianMs, rssMb, type Sample, timeMs, type Workload } from "../workload.ts";
 import { measureEnqueue } from "./enqueue.ts";
 import { startWithBacklog } from "./queues.ts";
@@ -58,4 +57,3 @@ async function measureFullGroup(context: Context, count: number): Promise<Sample
   const counts = await medianMs(21, () => queue.counts());
   return { roundTrip, counts, ...(count > 0 && { clear: await timeMs(() => queue.clear()) }) };
 }
-

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Kron, type QueueOptions } from "../../test/support/shipped.ts";
 import { type Context, timeMs, type Workload } from "../workload.ts";
 
-type JobOptions = (n: number) => { readonly priority?: number; readonly group?: string };
+type JobOptions = (n: number) => { readonly id?: string; readonly priority?: number; readonly group?: string };
 
 const slots = 64;
 const plain: JobOptions = () => ({});

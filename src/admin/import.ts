@@ -1,6 +1,5 @@
 /** Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the first. */
 
-import { parseBoolean } from "../core/options/option-parser.ts";
 import type { InputOf } from "../api/contract/operations.ts";
 import { parseInput } from "../api/contract/params.ts";
 import { parseNote } from "../api/handlers/pause-all.ts";
@@ -9,6 +8,7 @@ import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/
 import {
   isPlainObject,
   optionError,
+  parseBoolean,
   parseInteger,
   type RawOptions,
   validateOptions,

@@ -207,10 +207,16 @@ test("jobs are read, paged and changed in the same way on every transport, apart
     await api.schedule("once", { task: "idle", after: "1h" });
     await api.schedule("hourly", { task: "idle", every: "1h" });
     for (const id of ["a", "once"]) await api.update(id, { priority: 1 });
-    equal((await api.list()).map(({ id }) => id), ["hourly", "once"]);
+    equal(
+      (await api.list()).map(({ id }) => id),
+      ["hourly", "once"],
+    );
 
     const job = await api.jobs.get("b");
-    equal([job?.state, job?.payload, job?.queue, await api.jobs.get("hourly")], ["waiting", payload, "idle", undefined]);
+    equal(
+      [job?.state, job?.payload, job?.queue, await api.jobs.get("hourly")],
+      ["waiting", payload, "idle", undefined],
+    );
     equal((await api.jobs.list({ ids: ["b"] })).items, [job]);
     equal([await api.jobs.count({ ids: [] }), (await api.jobs.list({ ids: [] })).items], [0, []]);
     is(await codeOf(() => api.jobs.count({ state: [] })), "KRON_OPTION_INVALID");
@@ -226,7 +232,8 @@ test("jobs are read, paged and changed in the same way on every transport, apart
     for (const filter of ["cancelled", { state: "cancelled" }] as const) {
       equal([await api.jobs.count(filter), (await api.jobs.remove(filter, { dryRun: true })).changedCount], [4, 4]);
     }
-    for (const filter of [" ", '""', { task: undefined }]) is(await codeOf(() => api.jobs.remove(filter)), "KRON_OPTION_INVALID");
+    for (const filter of [" ", '""', { task: undefined }])
+      is(await codeOf(() => api.jobs.remove(filter)), "KRON_OPTION_INVALID");
   }
   await embedded.shutdown();
 

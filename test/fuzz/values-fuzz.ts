@@ -6,7 +6,6 @@
  * and a restart must show the same timers and history.
  */
 
-import { listAll } from "../support/list-all.ts";
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -22,6 +21,7 @@ import { isKronError } from "../../src/primitives/errors.ts";
 import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 import { adminToken } from "../client/server-rig.ts";
+import { listAll } from "../support/list-all.ts";
 import { quiet } from "../support/quiet.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { Step } from "./sandbox.ts";

@@ -1,6 +1,13 @@
 /** Translates a sequence's calls to Kron's public API, and Kron's responses to the model's terms. */
 
-import { type Client, isKronError, type JobState, type Kron, type RunOutcome, type ScheduleOptions } from "../../src/index.ts";
+import {
+  type Client,
+  isKronError,
+  type JobState,
+  type Kron,
+  type RunOutcome,
+  type ScheduleOptions,
+} from "../../src/index.ts";
 import { type Ledger, tickMs } from "./ledger.ts";
 import type { BoundCall } from "./model.ts";
 import { ids, isRecurring, type Settings, type When } from "./sequence.ts";

@@ -1,6 +1,5 @@
 /** Dumps, restores, and long-running transactions. */
 
-import { listAll } from "../support/list-all.ts";
 import { equal, is, match, ok } from "uvu/assert";
 import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
@@ -8,6 +7,7 @@ import { Database } from "../../src/postgres/database.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
+import { listAll } from "../support/list-all.ts";
 import { type OpenSnapshot, PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

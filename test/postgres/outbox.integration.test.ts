@@ -1,6 +1,5 @@
 /** Jobs that an app enqueues inside its own database transactions. */
 
-import { listAll } from "../support/list-all.ts";
 import { deepStrictEqual } from "node:assert";
 import Module, { createRequire } from "node:module";
 import { equal, is, match, ok } from "uvu/assert";
@@ -16,6 +15,7 @@ import type { Runtime } from "../../src/runtime/runtime.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
+import { listAll } from "../support/list-all.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";

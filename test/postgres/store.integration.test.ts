@@ -1,6 +1,5 @@
 /** Several Kron instances sharing one database. */
 
-import { listAll } from "../support/list-all.ts";
 import { setImmediate } from "node:timers/promises";
 import { promiseHooks, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -12,6 +11,7 @@ import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { startHeldJob } from "../runtime/held-job.ts";
 import { until } from "../support/deadline.ts";
+import { listAll } from "../support/list-all.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, createKron as makeLocal } from "../support/runtimes.ts";

@@ -1,8 +1,8 @@
 /** Tenants on PostgreSQL. They all share one log, so limits and pauses apply across them. */
 
-import { listAll } from "../support/list-all.ts";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../support/deadline.ts";
+import { listAll } from "../support/list-all.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

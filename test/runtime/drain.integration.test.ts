@@ -1,6 +1,5 @@
 /** Calls made by handlers and HTTP requests during a graceful shutdown. */
 
-import { listAll } from "../support/list-all.ts";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -14,6 +13,7 @@ import type { Disk } from "../../src/ports.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
+import { listAll } from "../support/list-all.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

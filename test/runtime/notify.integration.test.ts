@@ -1,6 +1,5 @@
 /** End-to-end tests of notifications and `kron notify test`. */
 
-import { listAll } from "../support/list-all.ts";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -9,6 +8,7 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
+import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { NonRetriableError } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

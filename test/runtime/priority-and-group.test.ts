@@ -1,8 +1,8 @@
 /** `priority` and `group` are stored with a job, and reach its handler. The scheduler's tests cover their effect on ordering. */
 
-import { listAll } from "../support/list-all.ts";
 import { equal, is } from "uvu/assert";
 import type { RunContext } from "../../src/index.ts";
+import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

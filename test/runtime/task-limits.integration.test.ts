@@ -1,12 +1,12 @@
 /** Task concurrency and rate limits across processes and restarts. */
 
-import { listAll } from "../support/list-all.ts";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { equal, is, ok, throws } from "uvu/assert";
 import type { Callback } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
+import { listAll } from "../support/list-all.ts";
 import { quiet } from "../support/quiet.ts";
 import { createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

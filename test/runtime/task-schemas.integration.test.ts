@@ -1,12 +1,12 @@
 /** Payload schemas with popular validation libraries. Many of the checks are type checks, made by the compiler. */
 
-import { listAll } from "../support/list-all.ts";
 import { type } from "arktype";
 import * as assert from "uvu/assert";
 import * as v from "valibot";
 import { z } from "zod";
 import type { Kron, KronError, RunResult } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
+import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,6 +1,5 @@
 /** `kron.tenant()` gives each tenant its own timers, on the leader and in attached apps. */
 
-import { listAll } from "../support/list-all.ts";
 import * as assert from "uvu/assert";
 import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";

@@ -1,7 +1,10 @@
 import type { Kron, TimersFilter, TimerView } from "../../src/index.ts";
 
 /** Like `list()`, but includes enqueued jobs. */
-export async function listAll(api: Pick<Kron, "list" | "jobs" | "status">, filter: Omit<TimersFilter, "state"> = {}): Promise<TimerView[]> {
+export async function listAll(
+  api: Pick<Kron, "list" | "jobs" | "status">,
+  filter: Omit<TimersFilter, "state"> = {},
+): Promise<TimerView[]> {
   const views = new Map((await api.list(filter)).map((timer) => [timer.id, timer]));
   let cursor: string | undefined;
   do {

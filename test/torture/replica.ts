@@ -3,10 +3,10 @@
  * each acknowledged change to its parent. `replicas.ts` starts it as `node replica.js <plan as JSON>`.
  */
 
-import { listAll } from "../support/list-all.ts";
 import { isKronError, Kron, type RunContext, type TenantTimers } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { poolWith } from "../postgres/pools.ts";
+import { listAll } from "../support/list-all.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
@@ -270,14 +270,19 @@ async function drain(): Promise<void> {
       if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
     // Pausing a job also holds its retry, which would otherwise never finish.
-    for (const { id, state, options } of await timers.list( )) {
+    for (const { id, state, options } of await timers.list()) {
       const isHeld = state === "paused" && (options.after ?? options.at) !== undefined;
       if (isHeld && (await timers.runs()).some(({ timerId }) => timerId === id))
         await timers.resume(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
     // A job is `waiting` while its task is at its rate limit.
     const isPending = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
-    while ((await timers.runs()).length > 0 || (await timers.list( )).some(isPending) || (await timers.jobs.count("scheduled waiting")) > 0) await sleep(100);
+    while (
+      (await timers.runs()).length > 0 ||
+      (await timers.list()).some(isPending) ||
+      (await timers.jobs.count("scheduled waiting")) > 0
+    )
+      await sleep(100);
     const searchCounts = await countSearchResults(timers);
     for (const { id } of await listAll(timers)) {
       for (const { runId, outcome, result, scheduledAtMs, lastScheduledAtMs, startedAtMs } of await timers.history(id, {

@@ -4,7 +4,6 @@
  * by a restore or a failover. Finally, one more process waits for all runs to finish, and the results must be consistent.
  */
 
-import { listAll } from "../support/list-all.ts";
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,6 +16,7 @@ import { readHolder } from "../../src/journal/fs/lock.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
+import { listAll } from "../support/list-all.ts";
 import { type OpenSnapshot, PostgresServer } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { Seeded } from "../support/seeded.ts";

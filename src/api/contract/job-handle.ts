@@ -228,7 +228,8 @@ export function requireCondition(filter: RawOptions): void {
 /** Throws `KRON_OPTION_INVALID` for a list that could mean either everything or nothing. */
 export function rejectEmptyLists({ state, tags, text }: RawOptions): void {
   for (const [name, list] of Object.entries({ state, tags, text })) {
-    if (Array.isArray(list) && list.length === 0) throw optionError(name, `Expected ${name} to have at least one item, got an empty array`);
+    if (Array.isArray(list) && list.length === 0)
+      throw optionError(name, `Expected ${name} to have at least one item, got an empty array`);
   }
 }
 

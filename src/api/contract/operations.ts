@@ -678,8 +678,16 @@ export const operations = {
   },
   "job.act": {
     ...change,
-    summary: "Change one job. The action is retry, cancel, promote, pause, resume, prioritize, trigger, dismiss or remove",
-    input: object({ id, action: bulkChange.action, abort: bulkChange.abort, priority: bulkChange.priority, by, requestId }),
+    summary:
+      "Change one job. The action is retry, cancel, promote, pause, resume, prioritize, trigger, dismiss or remove",
+    input: object({
+      id,
+      action: bulkChange.action,
+      abort: bulkChange.abort,
+      priority: bulkChange.priority,
+      by,
+      requestId,
+    }),
     output: bulkItem,
     http: "POST /v1/jobs/:id/:action",
   },

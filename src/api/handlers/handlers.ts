@@ -78,7 +78,8 @@ export const handlers = {
     runCommands(context).retry(id, timerRequestKey("retry", id, requestId), by),
   "timer.change": bulkChange("timers"),
   "job.change": bulkChange("jobs"),
-  "job.act": async (context, input) => (await loadChangeJobs()).changeJob(context, input, timerRequestKey(input.action, input.id, input.requestId)),
+  "job.act": async (context, input) =>
+    (await loadChangeJobs()).changeJob(context, input, timerRequestKey(input.action, input.id, input.requestId)),
   "job.get": async (context, input) => (await loadJobs()).getJob(context, input),
   "job.list": async (context, input, signal) => (await loadJobs()).listJobs(context, input, signal),
   "job.count": async (context, input, signal) => (await loadJobs()).countJobs(context, input, signal),

@@ -72,7 +72,13 @@ interface Leadership {
 /** Errors decided from local state alone. Nothing was written, so the caller can safely retry on another node. */
 const localStateErrors: readonly KronErrorCode[] = [
   ...(["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_CONFLICT"] as const),
-  ...(["KRON_JOB_NOT_FOUND", "KRON_RUN_NOT_FOUND", "KRON_QUEUE_FULL", "KRON_QUEUE_NOT_FOUND", "KRON_WORKERS_FULL"] as const),
+  ...([
+    "KRON_JOB_NOT_FOUND",
+    "KRON_RUN_NOT_FOUND",
+    "KRON_QUEUE_FULL",
+    "KRON_QUEUE_NOT_FOUND",
+    "KRON_WORKERS_FULL",
+  ] as const),
 ];
 
 /** Whether the result, or every result in an array, was written to the log. A dry run is only detected if it reports `isDryRun`. */

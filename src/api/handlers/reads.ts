@@ -251,7 +251,15 @@ const evictedOverheadBytes = 512;
  */
 async function* findEvicted(
   { engine: { data }, history }: QueryContext,
-  { tenant, state, prefix, task, tags, since, omitJobs }: InputOf<"timer.list"> & { readonly since: number | undefined },
+  {
+    tenant,
+    state,
+    prefix,
+    task,
+    tags,
+    since,
+    omitJobs,
+  }: InputOf<"timer.list"> & { readonly since: number | undefined },
   isWanted: (id: string) => boolean,
   ids: string[],
 ): AsyncGenerator<Chunk<never>, ReadonlyMap<string, EvictedTimer>> {

@@ -69,7 +69,11 @@ export async function changeInBulk(
 }
 
 /** Changes a single job. Unlike a bulk change, it rejects if the job doesn't exist, or if the action doesn't apply to it. */
-export async function changeJob(context: QueryContext, { id, ...options }: InputOf<"job.act">, requestId: string | undefined): Promise<BulkItem> {
+export async function changeJob(
+  context: QueryContext,
+  { id, ...options }: InputOf<"job.act">,
+  requestId: string | undefined,
+): Promise<BulkItem> {
   const { tenant, name } = splitScopedId(id);
   // Over HTTP, it comes from the path, which no schema checks.
   const action = parseChoice(options.action, "action", bulkActions);

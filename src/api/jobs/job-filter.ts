@@ -5,9 +5,7 @@
  * matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
-import { rejectEmptyLists } from "../contract/job-handle.ts";
-import { isEnqueued } from "../../core/model/definition.ts";
-import { isOneTimeSchedule } from "../../core/model/definition.ts";
+import { isEnqueued, isOneTimeSchedule } from "../../core/model/definition.ts";
 import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/outcome.ts";
@@ -21,6 +19,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { liveStatusOf, timerStateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
+import { rejectEmptyLists } from "../contract/job-handle.ts";
 import type { JobState } from "../contract/job-views.ts";
 import type { filterFields, InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/reads.ts";

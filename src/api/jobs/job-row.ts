@@ -1,6 +1,5 @@
 /** Reads one job, from memory or the history, into the shapes that operations return. */
 
-import { redactValue } from "../../core/views/redact.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
@@ -10,6 +9,7 @@ import { attemptLimitOf } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { stringifyJson } from "../../core/values/json.ts";
+import { redactValue } from "../../core/views/redact.ts";
 import { currentRunOf, isFinishedState, lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { ErrorInfo, RunView } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";

@@ -62,7 +62,12 @@ export interface TimerRequest {
   readonly intent?: "edit" | "move" | "coalesce" | undefined;
   /** Set for an imported timer. Its schedule counts from `fromMs`, and the one-day cutoff for a declared `at` doesn't apply. */
   readonly imported?:
-    | { readonly fromMs?: number | undefined; readonly isPaused: boolean; readonly runCount?: number | undefined; readonly isScheduled?: boolean | undefined }
+    | {
+        readonly fromMs?: number | undefined;
+        readonly isPaused: boolean;
+        readonly runCount?: number | undefined;
+        readonly isScheduled?: boolean | undefined;
+      }
     | undefined;
 }
 

@@ -1,8 +1,7 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
-import { isEnqueued } from "../model/definition.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import { isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
+import { isEnqueued, isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";

@@ -1,12 +1,12 @@
 /** `pauseAll` over HTTP, from an attached process, through the CLI, and offline. */
 
-import { listAll } from "../../support/list-all.ts";
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { Client, Worker } from "../../../src/client.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { until } from "../../support/deadline.ts";
+import { listAll } from "../../support/list-all.ts";
 import { quiet } from "../../support/quiet.ts";
 import { codeOf, createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";

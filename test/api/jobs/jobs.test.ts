@@ -371,7 +371,8 @@ test("a repeated selection excludes a timer or job that has finished a run since
   await shop.rig.clock.advance(hour);
   const { asOfMs: asOf } = await shop.list("scheduled");
   await shop.rig.clock.advance(1);
-  for (const changedCount of [1, 0]) is((await shop.call("timer.change", { action: "retry", queue: "mail", asOf })).changedCount, changedCount);
+  for (const changedCount of [1, 0])
+    is((await shop.call("timer.change", { action: "retry", queue: "mail", asOf })).changedCount, changedCount);
   await shop.rig.clock.advance(hour);
   await shop.enqueue("job", { at: shop.rig.clock.nowMs() + hour, unique: "waiting" });
   is((await shop.change("cancel", { state: ["scheduled"], asOf })).changedCount, 0);

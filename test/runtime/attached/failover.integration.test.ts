@@ -1,6 +1,5 @@
 /** When the leader is killed, attached apps keep their finished work and don't miss events. */
 
-import { listAll } from "../../support/list-all.ts";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync, rmSync } from "node:fs";

@@ -1,6 +1,5 @@
 /** Two instances on one data directory: the leader, and an app attached to it over the socket. */
 
-import { listAll } from "../../support/list-all.ts";
 import { deepStrictEqual } from "node:assert";
 import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -10,6 +9,7 @@ import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-d
 import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { until } from "../../support/deadline.ts";
+import { listAll } from "../../support/list-all.ts";
 import { quiet } from "../../support/quiet.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
