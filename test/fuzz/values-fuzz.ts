@@ -77,7 +77,18 @@ await once(echoServer, "listening");
 /** The methods that the fuzzer calls. Both `Kron` and `Client` have them. */
 type Api = Pick<
   Kron,
-  "enqueue" | "cancel" | "schedule" | "update" | "trigger" | "pauseAll" | "resumeAll" | "finished" | "list" | "search"
+  | "enqueue"
+  | "cancel"
+  | "schedule"
+  | "update"
+  | "trigger"
+  | "pauseAll"
+  | "resumeAll"
+  | "finished"
+  | "list"
+  | "search"
+  | "jobs"
+  | "status"
 >;
 
 interface Deployment {

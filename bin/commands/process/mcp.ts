@@ -59,6 +59,7 @@ const excludedOperations: readonly string[] = [
   "timeline",
   "timer.table",
   "job.table",
+  "job.act",
   "job.states",
   "runtime.metrics",
 ];

@@ -297,7 +297,9 @@ class UnfinishedSearch {
     const { data } = this.#engine;
     if (run === undefined ? data.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
     // A job keeps its position when it becomes a run, unless that run is cancelled, since a follow-up may then take the position.
-    const usesTimerPosition = run === undefined || (!run.isManual && run.cancellation === undefined && isOneShot(data.definitionOf(timerIndex)));
+    const usesTimerPosition =
+      run === undefined ||
+      (!run.isManual && run.cancellation === undefined && isOneShot(data.definitionOf(timerIndex)));
     const position: Position = usesTimerPosition
       ? [data.timers.createdAtMs.get(timerIndex), timerIndex, 0]
       : [run.dueAtMs, timerIndex, run.id];

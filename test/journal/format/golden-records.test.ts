@@ -53,6 +53,7 @@ const errorWithDetails = [
 
 const bounded = [[1, 1_000], [0], ...policies, ...unset, [null, null, null, null, null, 9_000, 3]];
 const oneShot = [[3], [0], ...policies, ...unset];
+const scheduledJob = [[3], [4, "mail"], ...policies, ...unset, [null, null, null, null, null, null, null, 1]];
 
 const entries: Entry[] = [
   [1_000, [Kind.RUNTIME_STARTED, "boot"], [Kind.CLOCK_STEPPED, -5]],
@@ -264,6 +265,7 @@ const entries: Entry[] = [
   // Format 2.
   [5_000, [Kind.FORMAT_RAISED, 2], [Kind.RUNTIME_STARTED, "upgraded"]],
   [5_001, [Kind.TIMER_CREATED, "encoded", bounded, 5_001, 9_000, Buffer.from("81a26174d6ff00000005", "hex")]],
+  [5_002, [Kind.TIMER_CREATED, "scheduled job", scheduledJob, 9_000, 9_000, null]],
 ];
 
 async function write(): Promise<SimDisk> {
