@@ -9,6 +9,7 @@
  *     await worker.run();
  */
 
+export { defineTask, type JobInput, type TaskDefinition } from "./api/contract/define-task.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
   BulkAction,
@@ -57,7 +58,7 @@ export type {
 } from "./core/health/health.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
-export type { JobInput, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
+export type { JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type { QueueChanges, QueueLimitOptions } from "./core/options/queue-options.ts";
 export type { QueuePause } from "./core/policy/queue.ts";

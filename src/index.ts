@@ -10,6 +10,13 @@
 import { Kron } from "./kron.ts";
 import { checkNodeVersion } from "./system/version.ts";
 
+export {
+  defineTask,
+  type JobInput,
+  type TaskDefinition,
+  type TaskJobInput,
+  type TaskTimerOptions,
+} from "./api/contract/define-task.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
   HistoryQuery,
@@ -53,7 +60,7 @@ export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/m
 export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
-export type { JobInput, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
+export type { JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-parser.ts";
 export type {
@@ -121,7 +128,7 @@ export type { Middleware } from "./runners/middleware.ts";
 export type { Received } from "./runners/received.ts";
 export type { ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
 export type { Transaction, WithinTransaction } from "./runtime/modes/outbox.ts";
-export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";
+export type { Task } from "./runtime/tasks.ts";
 
 checkNodeVersion();
 

@@ -4,6 +4,18 @@
  */
 
 import { EventEmitter } from "node:events";
+import type {
+  DefinedCallback,
+  DefinedTimerOptions,
+  EnqueueArguments,
+  EnqueuedJobs,
+  JobInput,
+  JobInputs,
+  PayloadOf,
+  ResultOf,
+  TaskDefinition,
+  TaskList,
+} from "./api/contract/define-task.ts";
 import {
   type EnqueuedJob,
   type FinishedOptions,
@@ -42,15 +54,15 @@ import type { QueueView } from "./api/contract/queue-schemas.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
-import { extractCallback, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
+import { extractCallback, type TaskChoice, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
 import type { Health } from "./core/health/health.ts";
 import { lookupId, parseName, scopeToTenant, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import { encodePayload } from "./core/model/payload.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload-schema.ts";
 import {
   type EnqueueCall,
+  extractSchema,
   hasOnlyGeneratedIds,
-  type JobInput,
   type JobOptions,
   type TaskOptions,
 } from "./core/options/job-options.ts";
@@ -88,7 +100,7 @@ import { Lifecycle } from "./runtime/lifecycle.ts";
 import { createListenerSink } from "./runtime/listener-sink.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./runtime/modes/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
-import { type Task, Tasks } from "./runtime/tasks.ts";
+import { bindToTask, type Task, Tasks } from "./runtime/tasks.ts";
 import { FailureLog, ScheduleWarnings } from "./runtime/warnings.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { withLinkedSignal } from "./system/link-signals.ts";
@@ -248,6 +260,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * await kron.schedule("remind:bob", { task: "remind", after: "2d", payload: { to: "bob" } });
    * ```
    */
+  schedule<Definition extends TaskDefinition>(
+    id: string,
+    options: DefinedTimerOptions<Definition>,
+  ): Promise<ScheduleResult>;
+  // Identical to a transaction's signature, so that `(tx ? kron.within(tx) : kron).schedule(…)` compiles.
+  schedule<Payload = unknown>(id: string, options: ScheduleOptions<Payload> & TaskChoice): Promise<ScheduleResult>;
   schedule<Payload = unknown>(
     id: string,
     options: ScheduleOptions<Payload>,
@@ -263,7 +281,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #scheduleFor(tenant: Tenant, id: string, options: object, callback?: Callback): Promise<ScheduleResult> {
     try {
-      const extracted = extractCallback(options, callback, this.#settings.middleware);
+      const { options: named, schema } = extractSchema(options);
+      const extracted = extractCallback(named, callback, this.#settings.middleware);
       const withZone = withDefaultZone(extracted.options, this.#settings.timezone);
       this.#warnings.checkZone(id, withZone);
       const isDeclared = this.#lifecycle.isDeclaring;
@@ -271,7 +290,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const parsed = parseRegistration(id, withZone, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
       const registration = withActiveTrace(scopeToTenant(tenant, parsed));
       const checked = checkCallback(registration, extracted.callback);
-      const checking = this.#tasks.check(registration);
+      const checking = this.#tasks.check(registration, schema);
       return checking === undefined
         ? this.#schedule(registration, checked)
         : checking.then(() => this.#schedule(registration, checked));
@@ -298,13 +317,22 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    *
    * @example
    * ```ts
-   * const remind = kron.task<{ to: string }>("remind", { timeout: "30s" }, async ({ payload, signal }) => {
+   * const remind = kron.task("remind", { timeout: "30s" }, async ({ payload, signal }: RunContext<{ to: string }>) => {
    *   await sendReminder(payload.to, { signal });
    * });
    * await kron.start();
    * await remind.enqueue({ to: "ada" });
    * ```
    */
+  task<Payload, Declared, Parsed, Result>(
+    definition: TaskDefinition<Payload, Declared, Parsed>,
+    callback: DefinedCallback<Parsed, Declared, Result>,
+  ): Task<Payload, Received<unknown extends Declared ? Awaited<Result> : Declared>>;
+  task<Payload, Declared, Parsed, Result>(
+    definition: TaskDefinition<Payload, Declared, Parsed>,
+    options: Omit<TaskOptions, "schema">,
+    callback: DefinedCallback<Parsed, Declared, Result>,
+  ): Task<Payload, Received<unknown extends Declared ? Awaited<Result> : Declared>>;
   task<Schema extends StandardSchema, Result = unknown>(
     name: string,
     options: Omit<TaskOptions, "schema"> & { readonly schema: Schema },
@@ -319,21 +347,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     name: string,
     callback: Callback<Received<Payload>, Result>,
   ): Task<Payload, Received<Awaited<Result>>>;
-  task(name: string, ...args: readonly unknown[]): Task {
-    const task = this.#tasks.add(name, args, this.#lifecycle.runtime);
+  task(name: unknown, ...args: readonly unknown[]): Task {
+    const { task, schema, queue } = this.#tasks.add(name, args, this.#lifecycle.runtime);
     return withCallerStacks<Task>({
       name: task,
       jobs: createJobsHandle(this.#jobCallerFor(null), task),
-      enqueue: (payload, options) => this.enqueue(task, payload, options),
-      schedule: (id, options) => this.schedule(id, { ...options, task }),
+      schema,
+      queue: this.#queueFor(undefined, queue),
+      ...bindToTask(this, task),
       finished: (id, options) => this.finished(id, options),
-      within: (transaction) => {
-        const within = this.within(transaction);
-        return withCallerStacks<ReturnType<Task["within"]>>({
-          enqueue: (payload, options) => within.enqueue(task, payload, options),
-          schedule: (id, options) => within.schedule(id, { ...options, task }),
-        });
-      },
+      within: (transaction) => withCallerStacks(bindToTask(this.within(transaction), task)),
     });
   }
 
@@ -375,15 +398,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /**
    * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is durable, not when it
    * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled, removed, or pruned from
-   * the history, or you pass `unique: "waiting"`. Pass `after` or `at` to run the job later.
+   * the history, or you pass `unique: "waiting"`. Pass `after` or `at` to run the job later. `task` is a name, or a
+   * definition from `defineTask`, which types the payload and result.
    *
    * @throws The same errors as `schedule`.
    * @example
    * ```ts
    * const job = await kron.enqueue("ship", { order: 42 }, { id: "ship:42" });
-   * const { outcome, result } = await job.finished();
+   * const receipt = await job.result();
    * ```
    */
+  enqueue<Definition extends TaskDefinition>(
+    task: Definition,
+    ...args: EnqueueArguments<PayloadOf<Definition>>
+  ): Promise<EnqueuedJob<Received<ResultOf<Definition>>>>;
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
     payload?: Payload & Storable<Payload>,
@@ -403,7 +431,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * await kron.enqueueMany([42, 43].map((order) => ({ task: "ship", payload: { order } })));
    * ```
    */
-  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]>;
+  enqueueMany<Tasks extends TaskList>(jobs: JobInputs<Tasks>): Promise<EnqueuedJobs<Tasks>>;
   async enqueueMany(jobs: readonly JobInput[], options?: unknown): Promise<readonly EnqueuedJob[]> {
     rejectOptions(options);
     return this.#enqueueFor(null, { jobs }, this.#onJobsEnqueued);
@@ -425,7 +453,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
         this.#lifecycle.calls.begin();
         return submitted.then(onEnqueued, this.#onEnqueueFailed);
       };
-      const ready = this.#tasks.checkAll(jobs)?.then(() => this.#lifecycle.starting) ?? this.#lifecycle.starting;
+      const ready = this.#tasks.checkAll(jobs, call)?.then(() => this.#lifecycle.starting) ?? this.#lifecycle.starting;
       return ready === undefined ? submit() : ready.then(submit);
     } catch (error) {
       return Promise.reject(error);
@@ -678,7 +706,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @example
    * ```ts
    * const run = await kron.trigger("daily-report", { by: "ada" });
-   * const { outcome } = await run.finished();
+   * const { state } = await run.finished();
    * ```
    */
   async trigger<Payload = unknown, Result = unknown>(
@@ -699,7 +727,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Waits for a run to finish in any process, and resolves immediately if it already has. It doesn't reject when the run fails, so check
-   * `outcome`. `id` is a run ID or a timer ID. With a timer ID, it waits until a job has finished, or a recurring timer has no due or
+   * `state`. `id` is a run ID or a timer ID. With a timer ID, it waits until a job has finished, or a recurring timer has no due or
    * unfinished run, then returns the most recent result. A handler that's waiting here doesn't count toward the process's `concurrency`,
    * but it still counts toward its queue's limits.
    *
@@ -707,7 +735,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * if `signal` is aborted.
    * @example
    * ```ts
-   * const { outcome, result, error } = await kron.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
+   * const { state, result, error } = await kron.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
    * ```
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Received<Result>>> {

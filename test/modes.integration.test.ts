@@ -17,7 +17,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
   async "a job runs once per ID, and can be found by its tags"({ kron }) {
     kron.task("echo", ({ payload }) => payload);
     const job = await kron.enqueue("echo", { bed: 7 }, { id: "echo-1", tags: ["bed:north"] });
-    assert.deepEqual((await job.finished()).result, { bed: 7 });
+    assert.deepEqual(await job.result(), { bed: 7 });
     assert.equal((await kron.enqueue("echo", 1, { id: "echo-1" })).action, "unchanged");
     assert.deepEqual(
       (await kron.search("tag:bed:north")).items.map(({ timerId }) => timerId),

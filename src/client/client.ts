@@ -1,5 +1,16 @@
 /** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
 
+import type {
+  DefinedTimerOptions,
+  EnqueueArguments,
+  EnqueuedJobs,
+  JobInput,
+  JobInputs,
+  PayloadOf,
+  ResultOf,
+  TaskDefinition,
+  TaskList,
+} from "../api/contract/define-task.ts";
 import {
   type EnqueuedJob,
   type FinishedOptions,
@@ -49,7 +60,14 @@ import type { WorkerInfo } from "../api/contract/work-api.ts";
 import type { Health } from "../core/health/health.ts";
 import { maxTimerIdBytes, parseTimerId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
-import { type EnqueueCall, type JobInput, type JobOptions, parseEnqueueCall } from "../core/options/job-options.ts";
+import { parsePayload } from "../core/model/payload-schema.ts";
+import {
+  type EnqueueCall,
+  extractSchema,
+  type JobOptions,
+  parseEnqueueCall,
+  schemaOfJob,
+} from "../core/options/job-options.ts";
 import {
   parseBoolean,
   parseNonEmptyString,
@@ -177,9 +195,19 @@ export class Client implements Disposable {
    * Unless you pass `declare: true`, `after` restarts its countdown. With `ifAbsent`, rejects with `KRON_CONFLICT` if the timer already
    * exists.
    */
-  async schedule<Payload = unknown>(
+  schedule<Definition extends TaskDefinition>(
+    id: string,
+    options: DefinedTimerOptions<Definition>,
+    flags?: { readonly ifAbsent?: boolean | undefined },
+  ): Promise<Scheduled>;
+  schedule<Payload = unknown>(
     id: string,
     options: ScheduleOptions<Payload>,
+    flags?: { readonly ifAbsent?: boolean | undefined },
+  ): Promise<Scheduled>;
+  async schedule(
+    id: string,
+    options: object,
     flags: { readonly ifAbsent?: boolean | undefined } = {},
   ): Promise<Scheduled> {
     const { ifAbsent: ifAbsentOption = false } = validateOptions(
@@ -189,9 +217,14 @@ export class Client implements Disposable {
       scheduleFlagNames,
     );
     const ifAbsent = parseBoolean(ifAbsentOption, "ifAbsent") || undefined;
+
+    const { options: named, schema } = extractSchema(options);
+    const body = toPlainOptions(named);
+    if (schema !== undefined) await parsePayload(schema, copyPayload(body.payload), String(body.task));
+
     // Without a request ID, a retry would restart the countdown or create a second run.
-    const requestId = (options?.after ?? options?.at) === undefined ? undefined : randomId(this.#random);
-    const input = withActiveTrace({ ...toPlainOptions(options), id: validateId(id), ifAbsent, requestId });
+    const requestId = (body.after ?? body.at) === undefined ? undefined : randomId(this.#random);
+    const input = withActiveTrace({ ...body, id: validateId(id), ifAbsent, requestId });
     // With `ifAbsent`, a retry would conflict with the timer that the first request created.
     const response = await this.#call("timer.define", input, { isRepeatable: ifAbsent === undefined });
     return { timerId: response.id, action: response.action ?? "updated", timer: toTimerView(response) };
@@ -201,6 +234,10 @@ export class Client implements Disposable {
    * Enqueues a job, which runs once it's due and a worker that handles its task is free. Resolves once the job is durable. The
    * client's own retries never create duplicates.
    */
+  enqueue<Definition extends TaskDefinition>(
+    task: Definition,
+    ...args: EnqueueArguments<PayloadOf<Definition>>
+  ): Promise<EnqueuedJob<Received<ResultOf<Definition>>>>;
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
     payload?: Payload & Storable<Payload>,
@@ -212,7 +249,7 @@ export class Client implements Disposable {
   }
 
   /** Enqueues up to 10,000 jobs atomically, like `kron.enqueueMany()`, and returns them in the same order. */
-  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]>;
+  enqueueMany<Tasks extends TaskList>(jobs: JobInputs<Tasks>): Promise<EnqueuedJobs<Tasks>>;
   async enqueueMany(jobs: readonly JobInput[], options?: unknown): Promise<readonly EnqueuedJob[]> {
     rejectOptions(options);
     return this.#enqueue({ jobs });
@@ -225,6 +262,12 @@ export class Client implements Disposable {
       id: parseTimerId(id),
       task: options.task,
     }));
+
+    for (const [index, job] of sent.entries()) {
+      const schema = schemaOfJob(call, index);
+      if (schema !== undefined) await parsePayload(schema, copyPayload((job as JobInput).payload), job.task);
+    }
+
     const requestId = randomId(this.#random);
     const response = await this.#call(
       "job.enqueue",

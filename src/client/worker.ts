@@ -1,6 +1,7 @@
 /** The public `Worker`, which runs a remote server's jobs. */
 
 import { hostname } from "node:os";
+import type { DefinedCallback, TaskDefinition } from "../api/contract/define-task.ts";
 import type { Claim } from "../api/contract/work-api.ts";
 import { logFieldsOf } from "../core/model/attempt-info.ts";
 import { lookupId } from "../core/model/ids.ts";
@@ -144,7 +145,16 @@ export class Worker implements AsyncDisposable {
     return this;
   }
 
-  /** Registers the handler for the task `name`. Call this before `run()`. */
+  /** Registers the handler for a task, given its name or definition. Call this before `run()`. */
+  task<Declared, Parsed>(
+    definition: TaskDefinition<unknown, Declared, Parsed>,
+    callback: DefinedCallback<Parsed, Declared>,
+  ): this;
+  task<Declared, Parsed>(
+    definition: TaskDefinition<unknown, Declared, Parsed>,
+    options: Omit<WorkerTaskOptions, "schema">,
+    callback: DefinedCallback<Parsed, Declared>,
+  ): this;
   task<Schema extends StandardSchema>(
     name: string,
     options: Omit<WorkerTaskOptions, "schema"> & { readonly schema: Schema },
@@ -152,7 +162,7 @@ export class Worker implements AsyncDisposable {
   ): this;
   task<Payload = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Received<Payload>>): this;
   task<Payload = unknown>(name: string, callback: Callback<Received<Payload>>): this;
-  task(name: string, ...args: readonly unknown[]): this {
+  task(name: unknown, ...args: readonly unknown[]): this {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     if (this.#opening !== undefined) {
       throw new KronError("KRON_ALREADY_STARTED", `Cannot add task "${task}" after the worker has started`);

@@ -13,6 +13,9 @@ type Targets = Pick<TargetOptions, "module" | "command" | "http" | "task">;
 /** Exactly one of `module`, `command`, `http`, or `task`. */
 export type TargetChoice = OneOf<Targets>;
 
+/** A `task`, and no other target. */
+export type TaskChoice = Extract<TargetChoice, { readonly task: string }>;
+
 /** Exactly one of `fn`, `module`, `command`, `http`, or `task`. */
 export type WorkChoice<Payload> = OneOf<Targets & { readonly fn: Callback<Received<Payload>> }>;
 

@@ -215,6 +215,12 @@ export const ERROR_CODES = {
    */
   KRON_IPC_VERSION: "the two processes have no protocol version in common",
   /**
+   * - **When**: You await `result()`, and the job or triggered run ends up dead, cancelled, or missed. `details` has its `id` and `state`.
+   *   If it's dead, `cause` is the last attempt's error.
+   * - **What to do**: Fix the cause, then call `kron.retry(id)`. To wait without an exception, use `finished()`.
+   */
+  KRON_JOB_FAILED: "the job finished without completing",
+  /**
    * - **When**: At startup, or when a command reads the files. `details` identifies the segment, offset, and entries. A torn write from a
    *   crash doesn't cause this error, because the next start removes it. Neither does damage to entries that the snapshot already covers.
    * - **What to do**: Run `kron doctor`, then restore a backup with `kron restore`. If you have no backup, `kron journal repair
@@ -332,6 +338,11 @@ export const ERROR_CODES = {
    * - **What to do**: Check the spelling. `kron.queues()` and `kron queue list` show every queue.
    */
   KRON_QUEUE_NOT_FOUND: "no queue has this name",
+  /**
+   * - **When**: You await `result()`, and the handler returned more than 256 KiB, or a value that can't be stored. The job did complete.
+   * - **What to do**: Store the data elsewhere and return its ID, or use `finished()` if you don't need the result.
+   */
+  KRON_RESULT_OMITTED: "the job completed, but its result couldn't be stored",
   /**
    * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron run cancel` has finished or never existed. Calls that also accept a
    *   finished run, such as `finished()`, report this if the run isn't in the history.

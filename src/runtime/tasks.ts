@@ -1,20 +1,28 @@
 /** Queues, tasks, and their jobs: the implementation behind `kron.queue`, `kron.task`, and `kron.enqueue`. */
 
+import type {
+  EnqueueArguments,
+  JobInput,
+  TaskDefinition,
+  TaskJobInput,
+  TaskTimerOptions,
+} from "../api/contract/define-task.ts";
 import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { Jobs } from "../api/contract/job-handle.ts";
+import type { Queue } from "../api/contract/queue-handle.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { parsePayload } from "../core/model/payload-schema.ts";
+import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
 import {
   type EnqueueCall,
-  type JobOptions,
   parseEnqueueCall,
   parseTaskArguments,
   parseTaskOptions,
+  schemaOfJob,
   type TaskSettings,
 } from "../core/options/job-options.ts";
-import { parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
+import { isPlainObject, optionError } from "../core/options/option-parser.ts";
+import { parseScheduleOptions } from "../core/options/options.ts";
 import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/options/queue-options.ts";
-import type { Storable } from "../core/options/storable.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import { parseJobRegistration } from "../engine/commands/jobs.ts";
@@ -27,36 +35,52 @@ import { withMiddleware } from "../runners/middleware.ts";
 import type { Received } from "../runners/received.ts";
 import { extractRetryWhen } from "../runners/retry-when.ts";
 import { isThenable } from "../system/waiting.ts";
-import type { Transaction } from "./modes/outbox.ts";
+import type { Transaction, WithinTransaction } from "./modes/outbox.ts";
 import type { Runtime, TaskHandler } from "./runtime.ts";
 
 /** A task returned by `kron.task`. Use it to enqueue jobs and schedule timers with a typed payload and result. */
-export interface Task<Payload = unknown, Result = unknown> {
-  readonly name: string;
-  /** Enqueues a job, and resolves once it's durable: `await remind.enqueue({ to: "ada" }, { id: "remind:ada" })`. */
-  readonly enqueue: Enqueue<Payload, Result>;
+export interface Task<Payload = unknown, Result = unknown> extends TaskDefinition<Payload, Result> {
   /** Like `kron.jobs`, for this task's jobs only, with typed payloads and results. */
   readonly jobs: Jobs<Received<Payload>, Result>;
-  /** Like `kron.schedule`, for this task. */
+  /** The queue that the task's jobs wait in. Pausing or clearing it also affects any other tasks that share it. */
+  readonly queue: Queue;
+  /** Enqueues a job, and resolves once it's durable: `await remind.enqueue({ to: "ada" }, { id: "remind:ada" })`. */
+  readonly enqueue: (...args: EnqueueArguments<Payload>) => Promise<EnqueuedJob<Result>>;
+  /** Enqueues up to 10,000 jobs atomically, and returns them in order: `await remind.enqueueMany([{ payload: { to: "ada" } }])`. */
+  enqueueMany(jobs: readonly TaskJobInput<Payload>[]): Promise<readonly EnqueuedJob<Result>[]>;
+  /** Like `kron.schedule`, for this task. The timer's ID defaults to the task's name. */
+  schedule(options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
   schedule(id: string, options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
   /** Like `kron.finished`, with a typed result. */
   finished(id: string, options?: FinishedOptions): Promise<RunResult<Result>>;
   /** Like `kron.within`: `await remind.within(tx).enqueue({ to: "ada" })`. */
-  within(transaction: Transaction): Pick<Task<Payload, Result>, "enqueue" | "schedule">;
+  within(transaction: Transaction): Pick<Task<Payload, Result>, "enqueue" | "enqueueMany" | "schedule">;
 }
 
-/** A task's `enqueue` method. The payload is optional if the task accepts `undefined`. */
-type Enqueue<Payload, Result> = undefined extends Payload
-  ? (payload?: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>
-  : (payload: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>;
+/** Returns the methods of a task's handle that create jobs and timers, through a `Kron` or a transaction. */
+export function bindToTask(target: WithinTransaction, task: string): ReturnType<Task["within"]> {
+  // Malformed arguments are passed along for `target` to reject.
+  const withTask = <Options>(options: Options) => {
+    if (!isPlainObject(options)) return options as never;
+    if ((options.task ?? task) === task) return { ...options, task };
+    throw optionError("task", `The handle for task "${task}" can't be used for another task`, "Remove the task option");
+  };
 
-/** Resolves to just `Payload` if it can be stored, which keeps editor tooltips readable. */
-type Checked<Payload> = [Payload] extends [Storable<Payload>] ? Payload : Payload & Storable<Payload>;
+  return {
+    enqueue: (payload, options) => target.enqueue(task, payload, options),
+    enqueueMany: async (jobs) => target.enqueueMany((Array.isArray(jobs) ? jobs.map(withTask) : jobs) as JobInput[]),
+    schedule: async (first: string | TaskTimerOptions<unknown>, second?: TaskTimerOptions<unknown>) => {
+      const [id, options] = second === undefined ? [task, first] : [first, second];
+      return target.schedule(id as string, withTask(options as TaskTimerOptions<unknown>));
+    },
+  };
+}
 
-/** Options for a task's `schedule`: the usual timer options, with `payload` required if the task needs one. */
-export type TaskTimerOptions<Payload> = ScheduleOptions<Payload> & {
-  readonly [Other in "module" | "command" | "http"]?: undefined;
-} & (undefined extends Payload ? unknown : { readonly payload: Payload });
+interface AddedTask {
+  readonly task: string;
+  readonly schema: StandardSchema | undefined;
+  readonly queue: string;
+}
 
 type TaskRuntime = Pick<Runtime, "queue" | "task">;
 
@@ -97,10 +121,10 @@ export class Tasks {
   }
 
   /**
-   * Adds a task from `[callback]` or `[options, callback]`, registers it with `runtime` if there is one, and returns its name. Throws
+   * Adds a task from `[callback]` or `[options, callback]`, and registers it with `runtime` if there is one. Throws
    * `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
    */
-  add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): string {
+  add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): AddedTask {
     try {
       return this.#add(name, args, runtime);
     } catch (error) {
@@ -108,7 +132,7 @@ export class Tasks {
     }
   }
 
-  #add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): string {
+  #add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): AddedTask {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     const settings = parseTaskOptions(options);
     const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
@@ -121,7 +145,7 @@ export class Tasks {
     this.#tasks.set(task, entry);
     if (declaration !== undefined) runtime?.queue(declaration);
     runtime?.task(task, entry);
-    return task;
+    return { task, schema: settings.schema, queue: settings.placement.queue ?? task };
   }
 
   /** Whether any task has a payload schema. */
@@ -132,22 +156,23 @@ export class Tasks {
   /**
    * Validates a payload against its task's schema, returning a promise only if the schema is async. Throws or rejects with
    * `KRON_PAYLOAD_INVALID`. The parsed value may not be plain data, so it's discarded, and each run parses the payload again.
+   * `definedSchema` comes from a `TaskDefinition`, for a task that may have no handler in this process.
    */
-  check({
-    definition: { target },
-    payload,
-  }: Pick<Registration, "definition" | "payload">): Promise<unknown> | undefined {
-    const schema = target.kind === "task" ? this.#tasks.get(target.task)?.schema : undefined;
+  check(
+    { definition: { target }, payload }: Pick<Registration, "definition" | "payload">,
+    definedSchema?: StandardSchema,
+  ): Promise<unknown> | undefined {
+    const schema = target.kind === "task" ? (this.#tasks.get(target.task)?.schema ?? definedSchema) : undefined;
     if (target.kind !== "task" || schema === undefined) return undefined;
     const parsed = parsePayload(schema, decodeValue(payload), target.task);
     return isThenable(parsed) ? Promise.resolve(parsed) : undefined;
   }
 
   /** Calls `check` for each job in turn, starting at index `from`. */
-  checkAll(jobs: readonly Registration[], from = 0): Promise<unknown> | undefined {
+  checkAll(jobs: readonly Registration[], call: EnqueueCall, from = 0): Promise<unknown> | undefined {
     for (let index = from; index < jobs.length; index++) {
-      const checking = this.check(jobs[index] as Registration);
-      if (checking !== undefined) return checking.then(() => this.checkAll(jobs, index + 1));
+      const checking = this.check(jobs[index] as Registration, schemaOfJob(call, index));
+      if (checking !== undefined) return checking.then(() => this.checkAll(jobs, call, index + 1));
     }
     return undefined;
   }

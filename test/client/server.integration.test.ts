@@ -1,11 +1,20 @@
 /** `Client` and `Worker` against a real server. */
 
 import { deepStrictEqual } from "node:assert";
+import { rejects } from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { z } from "zod";
-import { Client, isKronError, type RunContext, SnoozeError, Worker, type WorkerOptions } from "../../src/client.ts";
+import {
+  Client,
+  defineTask,
+  isKronError,
+  type RunContext,
+  SnoozeError,
+  Worker,
+  type WorkerOptions,
+} from "../../src/client.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -212,6 +221,21 @@ test("a worker executes the jobs of its registered tasks", async () => {
   assert.is((await client.enqueue("double", 1, { id: "one" })).action, "unchanged");
 });
 
+test("a client and a worker share a task's definition", async () => {
+  const square = defineTask("square", { schema: z.number().positive() });
+  void createWorker()
+    .task(square, ({ payload }) => payload ** 2)
+    .run();
+
+  assert.is(await (await client.enqueue(square, 3)).result(), 9);
+  await client.schedule("square", { task: square, after: 0, payload: 4 });
+  assert.is((await client.finished("square")).result, 16);
+
+  await rejects(client.enqueueMany([{ task: square, payload: -1 }]), { code: "KRON_PAYLOAD_INVALID" });
+  await rejects(client.schedule("square", { task: square, after: 0, payload: -1 }), { code: "KRON_PAYLOAD_INVALID" });
+  await rejects((await client.enqueue("square", -1)).result(), { code: "KRON_JOB_FAILED" });
+});
+
 test("a worker's tasks enforce their concurrency limits, rate limits and payload schemas", async () => {
   const worker = createWorker();
   const schema = z.object({ size: z.number() });
@@ -320,7 +344,7 @@ test("finished() waits for a job or run, even across a server restart", async ()
   void createWorker()
     .task("greet", ({ payload }) => `Hello ${payload}`)
     .run();
-  assert.equal(await finished, { outcome: "SUCCEEDED", result: "Hello ada", error: undefined });
+  assert.equal(await finished, { state: "completed", outcome: "SUCCEEDED", result: "Hello ada", error: undefined });
   const { runId } = await client.trigger(job.id, { payload: "eve" });
   assert.is((await client.finished(runId)).result, "Hello eve");
   assert.is((await client.finished(job.id, { runId })).result, "Hello eve");

@@ -67,10 +67,30 @@ worker.task("valibot", valibotOptions, ({ payload }) => payload.to.length);
 worker.task("arktype", arktypeOptions, ({ payload }) => payload.to.length);
 `;
 
+const useDefinitions = (producer: string): string => `{
+  const producer = ${producer};
+  typeOf(await (await producer.enqueue(print, { size: 1 })).result()).is<Arrived>(true);
+  const [printed, counted] = await producer.enqueueMany([{ task: print, payload: { size: 1 } }, { task: count, payload: "a" }, { task: "a" }]);
+  typeOf(await printed.result()).is<Arrived>(true);
+  typeOf(await counted.result()).is<number>(true);
+  for (const job of await producer.enqueueMany(["a"].map((payload) => ({ task: count, payload })))) typeOf(await job.result()).is<number>(true);
+  await producer.schedule("a", { task: count, every: 1, payload: "a" });
+  // @ts-expect-error: the wrong payload
+  await producer.enqueue(count, 5);
+  // @ts-expect-error: no payload
+  await producer.enqueue(print);
+  // @ts-expect-error: another task's payload
+  await producer.enqueueMany([{ task: print, payload: "a" }, { task: count, payload: "a" }]);
+  // @ts-expect-error: the wrong payload
+  await producer.schedule("a", { task: count, every: 1, payload: 5 });
+}
+`;
+
 /** What payloads and results may be, and what they arrive as. */
 const values = `
-import { type Callback, type DeadJob, Kron, type Received, type RunContext, type Task, type Transaction } from "kron-scheduler";
+import { type Callback, type DeadJob, defineTask, Kron, type Received, type RunContext, type Task, type Transaction } from "kron-scheduler";
 import type { Client, Worker } from "kron-scheduler/client";
+import { z } from "zod";
 
 type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 declare function typeOf<Actual>(value: Actual): { is<Expected>(isEqual: Equal<Actual, Expected>): void };
@@ -117,6 +137,40 @@ await client.enqueue("a", everything);
 await kron.trigger("a", { payload: everything });
 await kron.update("a", { payload: everything });
 
+const shipped = await ship.enqueue({ to: "a" });
+typeOf(await shipped.result()).is<Arrived>(true);
+const ending = await shipped.finished();
+if (ending.state === "completed") typeOf(ending.result).is<Arrived>(true);
+if (ending.state === "dead") typeOf(ending.error.message).is<string>(true);
+for (const job of await ship.enqueueMany([{ payload: { to: "a" }, after: 1 }])) typeOf(await job.result()).is<Arrived>(true);
+typeOf(await (await kron.tenant("a").enqueue(ship, { to: "a" })).result()).is<Arrived>(true);
+typeOf((await ship.jobs.get("a"))?.result).is<Arrived | undefined>(true);
+for (const job of (await ship.jobs.list({ state: "failed" })).items) typeOf(job.payload).is<{ to: string }>(true);
+// @ts-expect-error: not a job's state
+await ship.jobs.count({ state: "SUCCEEDED" });
+await ship.schedule({ every: 1, payload: { to: "a" } });
+
+const schema = z.object({ size: z.number(), copies: z.number().default(1) });
+const print = defineTask<typeof schema, Order>("print", { schema });
+const count = defineTask<string, number>("count");
+const inferred = kron.task(defineTask("a", { schema }), async ({ payload }) => payload.copies);
+typeOf(await (await inferred.enqueue({ size: 1 })).result()).is<number>(true);
+typeOf(kron.task(count, { timeout: 1 }, async ({ payload }) => payload.length)).is<Task<string, number>>(true);
+worker.task(count, ({ payload }) => payload.length);
+worker.task(defineTask<void, { status: "sent" }>("a"), async () => ({ status: "sent" }));
+${["kron", "client", 'kron.tenant("a")', "kron.within(tx)"].map(useDefinitions).join("")}
+// @ts-expect-error: the wrong result
+kron.task(count, async () => "many");
+// @ts-expect-error: the wrong result
+worker.task(count, {}, () => "many");
+// @ts-expect-error: the wrong payload
+worker.task(count, ({ payload }: RunContext<number>) => payload);
+// @ts-expect-error: the wrong payload
+await ship.enqueueMany([{ payload: { to: 5 } }]);
+// @ts-expect-error: no payload
+await ship.within(tx).enqueueMany([{ id: "a" }]);
+// @ts-expect-error: the job may not have completed
+ending.result.id;
 // @ts-expect-error: methods don't arrive
 kron.task<Order>("a", ({ payload }) => payload.total());
 // @ts-expect-error: nor can a handler declare that they do

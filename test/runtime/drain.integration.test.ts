@@ -110,7 +110,7 @@ test("a job runs elsewhere, even without retries, if its process shuts down whil
   // This write commits after the job's start.
   await leader.enqueue("other");
   leader.task("charge", ({ attempt }) => attempt);
-  equal(await job.finished(), { outcome: "SUCCEEDED", result: 1, error: undefined });
+  equal(await job.finished(), { state: "completed", outcome: "SUCCEEDED", result: 1, error: undefined });
   await leader.shutdown();
 });
 

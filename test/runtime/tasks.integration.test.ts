@@ -211,7 +211,7 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   });
   await kron.start();
   const job = await kron.enqueue("double", 21, { id: "answer" });
-  assert.equal(await job.finished(), { outcome: "SUCCEEDED", result: 42, error: undefined });
+  assert.equal(await job.finished(), { state: "completed", outcome: "SUCCEEDED", result: 42, error: undefined });
   const { outcome, error } = await (await kron.enqueue("fail")).finished();
   assert.equal([outcome, error?.name, error?.message], ["DEAD", "TypeError", "boom"]);
 
@@ -264,7 +264,12 @@ test("drops undefined properties, and finished() explains a result that couldn't
   kron.task("row", () => ({ roles: new Set() }));
   await kron.start();
   const echoed = await kron.enqueue("echo", { to: "ada", cc: undefined });
-  assert.equal(await echoed.finished(), { outcome: "SUCCEEDED", result: { to: "ada" }, error: undefined });
+  assert.equal(await echoed.finished(), {
+    state: "completed",
+    outcome: "SUCCEEDED",
+    result: { to: "ada" },
+    error: undefined,
+  });
   const row = await (await kron.enqueue("row")).finished();
   assert.is(row.result, undefined);
   assert.is(row.resultOmittedReason, "Expected result.roles to be plain data, got a Set");

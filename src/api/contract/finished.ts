@@ -1,23 +1,29 @@
-/** The options and result of `finished()`, shared by `Kron` and `Client`. */
+/** The handles that `enqueue` and `trigger` return, and the result of `finished()`, shared by `Kron` and `Client`. */
 
 import { splitScopedId } from "../../core/model/ids.ts";
-import type { RunOutcome } from "../../core/model/outcome.ts";
 import { optionError, parseNonEmptyString, validateOptions } from "../../core/options/option-parser.ts";
 import type { ErrorInfo, HistoryEntry } from "../../core/views/views.ts";
 import type { ScheduleResult, TriggerResult } from "../../engine/commands/commands.ts";
 import { describe } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
 
-/** The result of a finished run. */
-export interface RunResult<Result = unknown> {
-  /** `"SUCCEEDED"`, `"DEAD"` if the last attempt failed, `"CANCELLED"`, or the reason the occurrence never ran. */
-  readonly outcome: RunOutcome;
-  /** The handler's return value, up to 256 KiB. */
-  readonly result: Result | undefined;
-  /** Explains why `result` is missing, if it couldn't be stored. */
-  readonly resultOmittedReason?: string;
-  /** The error of the last failed attempt, if the run is dead. */
-  readonly error: ErrorInfo | undefined;
-}
+/**
+ * How a job or a timer's run ended. Check `state` to narrow it. `outcome` is what the run's history entry says.
+ *
+ * - `completed` has the handler's `result`, of up to 256 KiB. If that couldn't be stored, it's undefined and `resultOmittedReason` says why.
+ * - `dead` has the last attempt's `error`.
+ * - `cancelled` and `missed` have neither.
+ */
+export type RunResult<Result = unknown> = { readonly resultOmittedReason?: string } & (
+  | { readonly state: "completed"; readonly outcome: "SUCCEEDED"; readonly result: Result; readonly error: undefined }
+  | { readonly state: "dead"; readonly outcome: "DEAD"; readonly result: undefined; readonly error: ErrorInfo }
+  | {
+      readonly state: "cancelled" | "missed";
+      readonly outcome: "CANCELLED" | "MISSED" | "SKIPPED_OVERLAP";
+      readonly result: undefined;
+      readonly error: undefined;
+    }
+);
 
 /** Options for `finished()`. */
 export interface FinishedOptions {
@@ -37,18 +43,38 @@ export interface EnqueueResult {
 
 /** The job that `enqueue` returns. */
 export interface EnqueuedJob<Result = unknown> extends EnqueueResult {
+  /**
+   * Waits for the job to complete, and returns its handler's result.
+   *
+   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as `kron.finished`.
+   */
+  result(options?: Pick<FinishedOptions, "signal">): Promise<Result>;
   /** Resolves when the job finishes, whatever the outcome. */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
 }
 
 /** The result of `trigger`. */
 export interface TriggeredRun<Result = unknown> extends TriggerResult {
+  /**
+   * Waits for the run to complete, and returns its handler's result.
+   *
+   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as `kron.finished`.
+   */
+  result(options?: Pick<FinishedOptions, "signal">): Promise<Result>;
   /** Resolves when the run finishes, whatever the outcome. */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
 }
 
 const optionNames: ReadonlySet<string> = new Set(["runId", "signal"]);
 const maxRunIdChars = 100;
+const stateByOutcome = {
+  SUCCEEDED: "completed",
+  DEAD: "dead",
+  CANCELLED: "cancelled",
+  MISSED: "missed",
+  SKIPPED_OVERLAP: "missed",
+} as const;
+const unrecordedError: ErrorInfo = { name: "Error", message: "No error was recorded" };
 
 /** Checks that `id` is a plausible run ID. Throws `KRON_OPTION_INVALID` otherwise. */
 export function validateRunId(id: unknown): string {
@@ -74,8 +100,30 @@ export function toRunResult({
   resultOmittedReason,
   failures,
 }: Omit<HistoryEntry, "timerId">): RunResult {
-  const error = outcome === "DEAD" ? failures.at(-1)?.error : undefined;
-  return { outcome, result, ...(resultOmittedReason !== undefined && { resultOmittedReason }), error };
+  const error = outcome === "DEAD" ? (failures.at(-1)?.error ?? unrecordedError) : undefined;
+  return {
+    state: stateByOutcome[outcome],
+    outcome,
+    result,
+    ...(resultOmittedReason !== undefined && { resultOmittedReason }),
+    error,
+  } as RunResult;
+}
+
+function requireResult(id: string, { state, result, resultOmittedReason, error }: RunResult): unknown {
+  const details = { id, state };
+  if (state === "dead") {
+    const cause = Object.assign(new Error(error.message), error);
+    throw new KronError("KRON_JOB_FAILED", `Job "${id}" is dead: ${error.message}`, { cause, details });
+  }
+  if (state !== "completed") throw new KronError("KRON_JOB_FAILED", `Job "${id}" was ${state}`, { details });
+  if (resultOmittedReason === undefined) return result;
+
+  throw new KronError(
+    "KRON_RESULT_OMITTED",
+    `Job "${id}" completed, but its result wasn't stored: ${resultOmittedReason}`,
+    { hint: "Call finished() if you don't need the result", details },
+  );
 }
 
 /** Returns the handle for a job. `scopedId` is the ID to pass to `waitForResult`, and may include a tenant. */
@@ -87,7 +135,7 @@ export function toEnqueuedJob(
   return new JobHandle(scopedId, action, waitForResult);
 }
 
-/** Adds `finished()` to the result of `trigger`. */
+/** Adds `result()` and `finished()` to the result of `trigger`. */
 export function toTriggeredRun(run: TriggerResult, waitForResult: WaitForResult): TriggeredRun {
   // A promoted run may be queued behind the active one and have no run ID yet.
   const runId = run.action === undefined ? run.runId : undefined;
@@ -110,7 +158,14 @@ class RunHandle {
   }
 
   get finished(): EnqueuedJob["finished"] {
-    return (options = {}) => this.#waitForResult(this.#scopedId, { runId: this.#runId, signal: options.signal });
+    return async (options = {}) => {
+      const { signal, runId = this.#runId } = parseFinishedOptions(options);
+      return await this.#waitForResult(this.#scopedId, { runId, signal });
+    };
+  }
+
+  get result(): EnqueuedJob["result"] {
+    return async (options) => requireResult(splitScopedId(this.#scopedId).name, await this.finished(options));
   }
 }
 

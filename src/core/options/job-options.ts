@@ -9,7 +9,6 @@ import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptio
 import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";
 import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./options.ts";
 import { parseQueueLimits, parseQueueName, type TaskPlacement } from "./queue-options.ts";
-import type { Storable } from "./storable.ts";
 
 import { parseTaskName } from "./target-options.ts";
 
@@ -66,16 +65,10 @@ export interface JobOptions extends AttemptOptions {
   readonly group?: string | undefined;
 }
 
-/** One job in `enqueueMany`. */
-export interface JobInput<Payload = unknown> extends JobOptions {
-  readonly task: string;
-  readonly payload?: (Payload & Storable<Payload>) | undefined;
-}
-
 /** The unvalidated arguments of `enqueue` or `enqueueMany`. */
 export type EnqueueCall =
   | { readonly task: unknown; readonly payload?: unknown; readonly options?: JobOptions | undefined }
-  | { readonly jobs: readonly JobInput[] };
+  | { readonly jobs: readonly (JobOptions & { readonly task: unknown })[] };
 
 /** A request to create a job. The option values haven't been validated yet. */
 export interface JobRequest {
@@ -134,14 +127,14 @@ export function parseTaskOptions(options: unknown, isForWorker = false): TaskSet
 export function parseJob(task: unknown, payload: unknown, options: unknown, random: RandomBytes): JobRequest {
   // Fast path: most jobs have no options.
   if (options === undefined) {
-    const name = parseTaskName(task, "the task name");
+    const name = parseTaskName(nameOf(task), "the task name");
     return { id: generateId(name, random), options: { task: name, payload } };
   }
   return toJobRequest({ ...validateJobOptions(options, "the job options", optionNames), task, payload }, random);
 }
 
 /**
- * Parses the arguments of `task`: a name that isn't already in `registered`, an optional options object, and a handler. Throws
+ * Parses the arguments of `task`: a name or definition that isn't already in `registered`, an optional options object, and a handler. Throws
  * `KRON_OPTION_INVALID`.
  */
 export function parseTaskArguments(
@@ -150,12 +143,44 @@ export function parseTaskArguments(
   registered: ReadonlyMap<string, unknown>,
 ): { readonly task: string; readonly options: unknown; readonly callback: unknown } {
   const [options, callback] = args.length > 1 ? args : [{}, args[0]];
-  const task = parseTaskName(name, "the task name");
+  const task = parseTaskName(nameOf(name), "the task name");
   if (typeof callback !== "function") {
     throw optionError("task", `Expected the handler for task "${task}" to be a function, got ${describe(callback)}`);
   }
   if (registered.has(task)) throw optionError("task", `Task "${task}" already has a handler`);
-  return { task, options, callback };
+
+  const schema = schemaOf(name);
+  if (schema === undefined || !isPlainObject(options)) return { task, options, callback };
+  if (options.schema !== undefined)
+    throw optionError("schema", `Task "${task}" already has a schema in its definition`, "Remove the schema option");
+  return { task, options: { ...options, schema }, callback };
+}
+
+/** Whether `task` came from `defineTask` or `kron.task`, possibly in another copy of this package. */
+function isDefinition(task: unknown): task is { readonly name: unknown; readonly schema: StandardSchema | undefined } {
+  return typeof task === "object" && task !== null && "name" in task && "schema" in task;
+}
+
+function nameOf(task: unknown): unknown {
+  return isDefinition(task) ? task.name : task;
+}
+
+function schemaOf(task: unknown): StandardSchema | undefined {
+  return isDefinition(task) ? task.schema : undefined;
+}
+
+/** Returns the schema for a call's job, if its task was given as a definition that has one. */
+export function schemaOfJob(call: EnqueueCall, index: number): StandardSchema | undefined {
+  return schemaOf("jobs" in call ? call.jobs[index]?.task : call.task);
+}
+
+/** If the `task` in `schedule`'s options is a definition, replaces it with its name, and returns its schema too. */
+export function extractSchema(options: object): {
+  readonly options: object;
+  readonly schema?: StandardSchema | undefined;
+} {
+  if (!isPlainObject(options) || !isDefinition(options.task)) return { options };
+  return { options: { ...options, task: options.task.name }, schema: options.task.schema };
 }
 
 /** Parses the arguments of `enqueue` or `enqueueMany`. Throws `KRON_OPTION_INVALID`. */
@@ -199,7 +224,7 @@ export function requireIdIfUnique({ id = null, unique }: RawOptions): void {
 }
 
 function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {
-  const task = parseTaskName(options.task, "the task name");
+  const task = parseTaskName(nameOf(options.task), "the task name");
   return { id: id ?? generateId(task, random), options: { ...options, task } };
 }
 

@@ -10,19 +10,32 @@
  * request or callback, and can only modify that task's one-time timers. A rejected row doesn't block the others.
  */
 
+import type {
+  DefinedTimerOptions,
+  EnqueueArguments,
+  EnqueuedJobs,
+  JobInput,
+  JobInputs,
+  PayloadOf,
+  ResultOf,
+  TaskDefinition,
+  TaskList,
+} from "../../api/contract/define-task.ts";
 import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJob } from "../../api/contract/finished.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { type TargetChoice, withDefaultZone } from "../../config/schedule-call.ts";
+import { type TaskChoice, withDefaultZone } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { parseNewTimerId, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import type { StandardSchema } from "../../core/model/payload-schema.ts";
 import {
   type EnqueueCall,
-  type JobInput,
+  extractSchema,
   type JobOptions,
   jobIdPrefix,
   parseEnqueueCall,
   requireIdIfUnique,
+  schemaOfJob,
 } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
 import type { ScheduleOptions } from "../../core/options/options.ts";
@@ -66,29 +79,35 @@ import type { Runtime } from "../runtime.ts";
 
 /** Calls that take effect when your transaction commits. Their results have `action: "queued"`. */
 export interface WithinTransaction {
-  /** Like `kron.enqueue`. Don't call a job's `finished()` until after the commit. */
+  /** Like `kron.enqueue`. Don't call a job's `result()` or `finished()` until after the commit. */
+  enqueue<Definition extends TaskDefinition>(
+    task: Definition,
+    ...args: EnqueueArguments<PayloadOf<Definition>>
+  ): Promise<EnqueuedJob<Received<ResultOf<Definition>>>>;
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
     payload?: Payload & Storable<Payload>,
     options?: JobOptions,
   ): Promise<EnqueuedJob<Received<Result>>>;
   /** Like `kron.enqueueMany`. */
-  enqueueMany(jobs: readonly JobInput[]): Promise<readonly EnqueuedJob[]>;
+  enqueueMany<Tasks extends TaskList>(jobs: JobInputs<Tasks>): Promise<EnqueuedJobs<Tasks>>;
   /**
    * Like `kron.schedule` with a `task`. `after` counts from this call. The only existing timers it can change are that task's one-time
    * timers.
    */
+  schedule<Definition extends TaskDefinition>(
+    id: string,
+    options: DefinedTimerOptions<Definition>,
+  ): Promise<ScheduleResult>;
   schedule<Payload = unknown>(id: string, options: ScheduleOptions<Payload> & TaskChoice): Promise<ScheduleResult>;
 }
-
-type TaskChoice = Extract<TargetChoice, { readonly task: string }>;
 
 /** Dependencies for `Outbox`. */
 export interface OutboxDeps {
   readonly outbox: OutboxSettings;
   readonly settings: KronSettings;
   /** Validates a payload against its task's schema. */
-  readonly tasks: { check(timer: Registration): Promise<unknown> | undefined };
+  readonly tasks: { check(timer: Registration, definedSchema?: StandardSchema): Promise<unknown> | undefined };
   readonly recurrences: Recurrences;
   /** Makes a call on the runtime. */
   readonly call: <Result>(request: (runtime: Runtime) => Promise<Result>) => Promise<Result>;
@@ -152,10 +171,11 @@ export class Outbox {
     const write = async (
       rawJobs: readonly RawOptions[],
       timers: readonly Registration[],
+      schemas: readonly (StandardSchema | undefined)[],
     ): Promise<ScheduleResult[]> => {
       if (rawJobs.length === 0) return [];
       const jobs = rawJobs.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
-      for (const timer of timers) await tasks.check(timer);
+      for (const [index, timer] of timers.entries()) await tasks.check(timer, schemas[index]);
       const statement = insertIntoOutbox(
         outbox.schema,
         jobs.map((job, index) => toJson(job, timers[index]?.payload)),
@@ -177,19 +197,21 @@ export class Outbox {
       const existing = await this.#lookUp(withIds);
       rejectTakenIds(withIds, (id) => existing.get(id)?.definition);
 
-      await write(rawJobs, timers);
+      const schemas = timers.map((_, index) => schemaOfJob(call, index));
+      await write(rawJobs, timers, schemas);
       return timers.map(({ id }) => toEnqueuedJob(id, "queued", this.#deps.finished));
     };
     return {
       enqueue: (async (task: unknown, payload: unknown, options?: JobOptions) =>
         (await enqueue({ task, payload, options }))[0]) as WithinTransaction["enqueue"],
-      enqueueMany: (jobs) => enqueue({ jobs }),
-      schedule: async (id, options) => {
-        const rawJob = { ...options, id: parseNewTimerId(id) };
+      enqueueMany: ((jobs: readonly JobInput[]) => enqueue({ jobs })) as WithinTransaction["enqueueMany"],
+      schedule: async (id: string, options: object) => {
+        const { options: named, schema } = extractSchema(options);
+        const rawJob = { ...named, id: parseNewTimerId(id) };
         const timer = this.#parse(rawJob, tenant);
         const existing = (await this.#lookUp([timer])).get(timer.id);
         if (existing !== undefined) checkChange(existing.definition, timer);
-        const [written] = await write([rawJob], [timer]);
+        const [written] = await write([rawJob], [timer], [schema]);
         return written as ScheduleResult;
       },
     };
