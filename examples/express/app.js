@@ -37,7 +37,7 @@ app.post("/signups", express.json(), async (request, response) => {
 });
 
 app.get("/emails/:id", async (request, response) => {
-  const job = await kron.status(request.params.id);
+  const job = await sendEmail.jobs.get(request.params.id);
   if (job) response.json({ state: job.state });
   else response.sendStatus(404);
 });
