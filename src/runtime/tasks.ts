@@ -20,7 +20,7 @@ import {
   schemaOfJob,
   type TaskSettings,
 } from "../core/options/job-options.ts";
-import { isPlainObject, optionError } from "../core/options/option-parser.ts";
+import { isPlainObject, optionError, rejectOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/options/queue-options.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
@@ -68,7 +68,10 @@ export function bindToTask(target: WithinTransaction, task: string): ReturnType<
 
   return {
     enqueue: (payload, options) => target.enqueue(task, payload, options),
-    enqueueMany: async (jobs) => target.enqueueMany((Array.isArray(jobs) ? jobs.map(withTask) : jobs) as JobInput[]),
+    enqueueMany: async (jobs, options?: unknown) => {
+      rejectOptions(options);
+      return target.enqueueMany((Array.isArray(jobs) ? jobs.map(withTask) : jobs) as JobInput[]);
+    },
     schedule: async (first: string | TaskTimerOptions<unknown>, second?: TaskTimerOptions<unknown>) => {
       const [id, options] = second === undefined ? [task, first] : [first, second];
       return target.schedule(id as string, withTask(options as TaskTimerOptions<unknown>));

@@ -64,6 +64,7 @@ test("a task's handle enqueues batches, schedules under its name, and operates i
 
   for (const batch of [[1], [{ to: "ada" }], [{ task: "other" }], {}])
     await assert.rejects(echo.enqueueMany(batch as never), invalidOption);
+  await assert.rejects(Reflect.apply(echo.enqueueMany, echo, [[{}], { after: "1h" }]), invalidOption);
   await assert.rejects(kron.enqueue([{ task: "echo" }] as never), invalidOption);
   await kron.shutdown();
 });

@@ -37,7 +37,7 @@ import {
   requireIdIfUnique,
   schemaOfJob,
 } from "../../core/options/job-options.ts";
-import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
+import { isPlainObject, optionError, type RawOptions, rejectOptions } from "../../core/options/option-parser.ts";
 import type { ScheduleOptions } from "../../core/options/options.ts";
 import type { Storable } from "../../core/options/storable.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
@@ -204,7 +204,10 @@ export class Outbox {
     return {
       enqueue: (async (task: unknown, payload: unknown, options?: JobOptions) =>
         (await enqueue({ task, payload, options }))[0]) as WithinTransaction["enqueue"],
-      enqueueMany: ((jobs: readonly JobInput[]) => enqueue({ jobs })) as WithinTransaction["enqueueMany"],
+      enqueueMany: (async (jobs: readonly JobInput[], options?: unknown) => {
+        rejectOptions(options);
+        return enqueue({ jobs });
+      }) as WithinTransaction["enqueueMany"],
       schedule: async (id: string, options: object) => {
         const { options: named, schema } = extractSchema(options);
         const rawJob = { ...named, id: parseNewTimerId(id) };
