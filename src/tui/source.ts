@@ -127,7 +127,8 @@ export interface Forecast {
 
 /** Selects a page of a queue's jobs. */
 export interface JobsQuery {
-  readonly queue: string;
+  /** Undefined matches every queue. */
+  readonly queue: string | undefined;
   readonly state: JobState;
   /** Search terms, or an empty string. */
   readonly query: string;

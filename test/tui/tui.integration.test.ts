@@ -187,6 +187,8 @@ terminalTest("follows an issue to its jobs, and changes them individually and by
   await terminal.shows(/› .* m0 +dismissed/);
   terminal.press("Enter");
   await terminal.shows(/─ m0 ─.* dismissed/);
+  terminal.press("2", "a");
+  await terminal.shows(/─ All jobs ─[\s\S]*dismissed 1/);
   terminal.press("3");
   await terminal.shows(/No timers yet/);
 

@@ -89,11 +89,12 @@ export async function changeJobs(
   if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, changedCount);
   if (changedCount === 0) return `No ${state} jobs to change.`;
   const { title, description } = confirmJobAction(action, state, changedCount);
-  const scope = `All ${state} jobs in ${queue}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}.`;
+  const where = queue ?? "all queues";
+  const scope = `All ${state} jobs in ${where}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}.`;
   return {
     prompt: title,
     details: [scope, description],
-    ...(action === "cancel" && changedCount >= minCountForTypedConfirmation && { textToType: queue }),
+    ...(action === "cancel" && changedCount >= minCountForTypedConfirmation && { textToType: where }),
     action: { ...change, confirmedCount: changedCount },
   };
 }

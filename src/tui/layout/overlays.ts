@@ -79,7 +79,7 @@ function viewKeys(model: Model): readonly KeyHint[] {
     case "overview":
       return [...open, ...queueHints(model), ["-", "zoom out"], ["/", "search"]];
     case "queues":
-      return [...open, ...queueHints(model), ["/", "filter"]];
+      return [...open, ...queueHints(model), ["/", "filter"], ["a", "all jobs"]];
     case "queue": {
       const hints = jobHints(model);
       const bulk = (canCopyJob(model) ? [] : hints).map(
@@ -91,7 +91,7 @@ function viewKeys(model: Model): readonly KeyHint[] {
         ["/", "filter"],
         ...bulk,
         ...queueHints(model),
-        ["i", "details"],
+        ...(model.queue?.name === undefined ? [] : [["i", "details"] as const]),
         ["↵", "open"],
         ["Esc", "back"],
       ];

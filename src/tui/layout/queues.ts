@@ -140,7 +140,7 @@ export function queueRows(model: Model, columns: number, height: number): Row[] 
 
 function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
   const queue = selectedQueue(model);
-  if (queue === undefined) return [heading(pane.name, columns)];
+  if (queue === undefined) return [heading(pane.name ?? "All jobs", columns)];
   const status = queueStatus(queue, currentHealth(model));
   const { issue, severity } = status;
   const text = issue && describeIssue(issue, model.health?.data.asOfMs ?? model.nowMs);
@@ -249,6 +249,14 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
       shrinksTo: 10,
       minColumns: isNamedAfterTask ? 130 : 60,
       value: ({ task = "" }) => [task, "dim"],
+    },
+    {
+      title: "QUEUE",
+      isName: true,
+      shrinksTo: 10,
+      minColumns: 100,
+      isOptional: true,
+      value: ({ queue = "" }) => [pane.name === undefined ? queue : "", "dim"],
     },
     { title: "GROUP", shrinksTo: 8, isExpendable: true, isOptional: true, value: ({ group = "" }) => [group, "dim"] },
     {

@@ -110,7 +110,8 @@ export interface DetailPane {
 
 /** One queue's view. */
 export interface QueuePane {
-  readonly name: string;
+  /** Undefined lists the jobs of every queue. */
+  readonly name: string | undefined;
   /** The filter for its jobs. See `JobsQuery`. */
   readonly state: JobState;
   readonly query: string;

@@ -9,7 +9,13 @@ import {
   jobActions,
   jobStateText,
 } from "../../api/dashboard/job-text.ts";
-import { describePausing, describeResuming, formatLimits } from "../../api/dashboard/queue-text.ts";
+import {
+  defaultJobState,
+  describePausing,
+  describeResuming,
+  formatLimits,
+  sumCounts,
+} from "../../api/dashboard/queue-text.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
 import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
@@ -20,6 +26,7 @@ import {
   listedItems,
   moveJobCursor,
   moveSelection,
+  openQueue,
   openSelectedItem,
   openSelectedJob,
   selectedItem,
@@ -31,6 +38,10 @@ import {
 /** Handles a key in the Overview or Queues view. `delta` is how far the key scrolls. */
 export function handleItemsKey(model: Model, key: string, delta: number): UpdateResult {
   if (delta !== 0) return withoutEffects(moveSelection(model, delta));
+  if (key === "a") {
+    const state = defaultJobState(sumCounts(model.queues ?? []), undefined);
+    return withoutEffects(openQueue(model, { name: undefined, state }));
+  }
   if (key === "escape") return withoutEffects({ ...model, queueFilter: "" });
   return key === "enter" ? withoutEffects(openSelectedItem(model)) : handleQueueActionKey(model, key);
 }
@@ -58,7 +69,10 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
     case "backspace":
       return withoutEffects(switchView(model, queue.from));
     case "i":
-      return withoutEffects({ ...model, queue: { ...queue, showsDetails: !queue.showsDetails } });
+      return withoutEffects({
+        ...model,
+        queue: { ...queue, showsDetails: queue.name !== undefined && !queue.showsDetails },
+      });
     case "r":
     case "x":
       return actOnJob(model, key);

@@ -116,7 +116,7 @@ export function openQueue(
     ...firstPage,
     totals: undefined,
     details: undefined,
-    showsDetails: model.rows >= minRowsForDetails,
+    showsDetails: name !== undefined && model.rows >= minRowsForDetails,
     from: model.view === "overview" ? "overview" : "queues",
   };
   return { ...switchView(model, "queue"), queue };

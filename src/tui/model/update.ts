@@ -268,7 +268,7 @@ export function subscriptionsFor(model: Model): Subscriptions {
       return {
         ...queueSubscriptions(model),
         jobs: jobsQuery(queue),
-        ...(queue.showsDetails && { queueDetails: queue.name }),
+        ...(queue.showsDetails && queue.name !== undefined && { queueDetails: queue.name }),
       };
     }
     case "job":
