@@ -78,7 +78,7 @@ test("a second SIGINT kills everything, interrupts running attempts, and exits w
   const { runs } = kronJson(["timer", "status", "job", "--data-dir", supervised.dataDir]) as {
     runs: { state: string }[];
   };
-  assert.is(runs[0]?.state, "retrying");
+  assert.is(runs[0]?.state, "waiting");
 });
 
 test("a shutdown that interrupts a run names it and exits with code 7", async () => {

@@ -242,9 +242,6 @@ function parseFilter(filter: unknown, ...otherNames: readonly string[]): RawOpti
   for (const name of Object.keys(filterFields)) {
     if (fields[name] === null) throw optionError(name, `Expected ${name} to have a value, got null`);
   }
-  if (Array.isArray(fields.state) && fields.state.length === 0) {
-    throw optionError("state", "Expected at least one state, got an empty array");
-  }
 
   const { state, text, since, until } = fields as JobFilter;
   return {

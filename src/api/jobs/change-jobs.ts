@@ -233,7 +233,8 @@ class BulkChange {
   }
 
   async #flush(): Promise<void> {
-    const batch = this.#batch;
+    // The history is read newest first, but retried jobs should run in their original order.
+    const batch = this.#batch.sort((a, b) => (a.evicted?.row.seq ?? 0) - (b.evicted?.row.seq ?? 0));
     this.#batch = [];
     this.#batchBytes = 0;
     if (batch.length === 0) return;

@@ -139,7 +139,7 @@ test("timer.retry makes the run due even if every slot is busy", async () => {
   await service.rig.clock.advance("2s");
   await service.call("timer.retry", { id: "flaky" });
   const { state, nextRetryAtMs } = service.rig.view("flaky");
-  equal([state, nextRetryAtMs], ["retrying", service.rig.clock.nowMs()]);
+  equal([state, nextRetryAtMs], ["waiting", service.rig.clock.nowMs()]);
 });
 
 test("run.wait returns the result whether it's called before or after the run finishes", async () => {

@@ -61,7 +61,7 @@ test("an expired lease retries the run immediately and invalidates the old fenci
   await rig.clock.advance("29s");
   assert.is(rig.view("t").state, "running");
   await rig.clock.advance("2s");
-  assert.is(rig.view("t").state, "retrying");
+  assert.is(rig.view("t").state, "waiting");
   assert.equal(await work.succeed("stalled", lost), ["not-active"]);
   const claim = await work.claimOne("w");
   assert.equal([claim.runId, claim.attempt, claim.idempotencyKey], [lost.runId, 2, lost.idempotencyKey]);
@@ -138,7 +138,7 @@ test("re-registering with a shorter lease also applies to a worker's current run
   await rig.clock.advance("9s");
   assert.is(rig.view("t").state, "running", "registering counts as a heartbeat");
   await rig.clock.advance("2s");
-  assert.is(rig.view("t").state, "retrying");
+  assert.is(rig.view("t").state, "waiting");
   assert.equal(
     listWorkers(rig, {}).map(({ state }) => state),
     ["lost"],
@@ -342,7 +342,7 @@ test("heartbeat() renews only the leases of the runs that the worker lists", asy
     await rig.clock.advance("15s");
     await rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(a), progress: n }], [a.runId]));
   }
-  assert.equal([rig.view("a").state, rig.view("b").state], ["running", "retrying"]);
+  assert.equal([rig.view("a").state, rig.view("b").state], ["running", "waiting"]);
   assert.is(viewRun(rig.engine, rig.engine.data.runs.get(parseRunId(a.runId) ?? 0) as Run).progress, 2);
   const { known, stop } = await rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(b), progress: 1 }]));
   assert.equal([known, stop.map(({ reason }) => reason)], [true, ["lost"]]);

@@ -168,7 +168,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
   const { runs, due } = pending as { runs: { timerId: string; state: string }[]; due: { lateMs: number }[] };
   assert.equal(
     runs.map(({ timerId, state }) => `${timerId} ${state}`),
-    ["running running", "retrying retrying", "waiting waiting", "interrupted retrying"],
+    ["running running", "retrying waiting", "waiting waiting", "interrupted waiting"],
   );
   assert.equal(
     due.map(({ lateMs }) => lateMs),

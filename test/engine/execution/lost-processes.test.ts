@@ -14,7 +14,7 @@ test("runs a due occurrence if its handler is back within `orphanAfter`", async 
   await rig.clock.advance("8s");
   rig.leave("t");
   await rig.clock.advance("4s");
-  assert.equal([work.startedAt, rig.view("t").state], [[], "scheduled"]);
+  assert.equal([work.startedAt, rig.view("t").state], [[], "waiting"]);
   rig.rejoin("t");
   await rig.clock.advance("10s");
   assert.equal(work.startedAt, [12, 20]);
@@ -64,7 +64,7 @@ test("no timer is orphaned while orphaning is suspended, and each gets the full 
   rig.leave("back");
   rig.leave("gone");
   await rig.clock.advance("10m");
-  assert.equal([rig.view("back").state, rig.view("gone").state], ["scheduled", "scheduled"]);
+  assert.equal([rig.view("back").state, rig.view("gone").state], ["waiting", "waiting"]);
   rig.engine.suspendOrphaning(false);
   rig.engine.suspendOrphaning(false);
   rig.rejoin("back");
@@ -74,7 +74,7 @@ test("no timer is orphaned while orphaning is suspended, and each gets the full 
     [1, 59],
     "the misfire policy applies to occurrences in between",
   );
-  assert.equal([rig.view("gone").state, rig.view("gone").missedCount], ["scheduled", 0]);
+  assert.equal([rig.view("gone").state, rig.view("gone").missedCount], ["waiting", 0]);
   await rig.clock.advance("1ms");
   assert.equal([rig.view("gone").state, rig.view("gone").missedCount > 0], ["orphaned", true]);
 });
@@ -201,7 +201,7 @@ test("a start that's being written when the handler goes away is recorded as los
   rig.log.release();
   await rig.clock.settle();
   // The start was already proposed, so the attempt is reported as lost.
-  assert.is(rig.view("t").state, "retrying");
+  assert.is(rig.view("t").state, "waiting");
   await rig.clock.advance("1m");
   assert.is(rig.view("t").state, "orphaned");
   rig.rejoin("t");

@@ -273,7 +273,7 @@ test("a selection retries evicted dead jobs, and its dry run writes nothing", as
   is((await shop.call("job.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
   is((await shop.call("job.change", selection)).changedCount, 7);
   // A selection yields on the real clock, so its runs may start after `call` resolves.
-  await shop.rig.clock.settle();
+  await shop.rig.clock.advance(0);
   equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
 });
 

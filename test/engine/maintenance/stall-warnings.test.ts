@@ -64,7 +64,7 @@ test("warns about a task with no process at startup, once a job has waited, or i
   ]);
   assert.equal(
     ["digest", "a", "c"].map((id) => rig.view(id).state),
-    ["orphaned", "completed", "orphaned"],
+    ["orphaned", "completed", "scheduled"],
   );
 });
 

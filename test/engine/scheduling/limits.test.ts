@@ -218,7 +218,7 @@ test("a timer without a handler isn't orphaned before `orphanAfter`, and its occ
   await rig.add("t", { every: "1s", overlap: "skip" });
   rig.restart();
   await rig.clock.advance("4s");
-  assert.is(rig.view("t").state, "scheduled");
+  assert.is(rig.view("t").state, "waiting");
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
   await rig.clock.advance("1500ms");

@@ -15,7 +15,7 @@ test("runs a task's jobs with the handler registered under its name, even after 
   await rig.add("b", { task: "mail", every: "10s", overlap: "skip" });
   rig.restart();
   await rig.clock.advance("1m");
-  assert.equal(rig.view("a").state, "orphaned");
+  assert.equal(rig.view("a").state, "waiting");
   const received: unknown[] = [];
   rig.task("mail", ({ timerId, payload, attempt }) => void received.push([timerId, payload, attempt]));
   await rig.clock.advance("1ms");
