@@ -2,6 +2,7 @@
 
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import type { TimerDefinition } from "../model/definition.ts";
+import { ownDefinition } from "../model/definition-codec.ts";
 import { inheritRetry } from "../model/retry.ts";
 import { inheritedPolicies, isInherited } from "./option-table.ts";
 
@@ -32,6 +33,7 @@ function mergeDefinitions(earlier: TimerDefinition, later: TimerDefinition): Tim
     ...later,
     ...Object.fromEntries(keptFields),
     retry: inheritRetry(later.retry, earlier.retry, later.inheritedOptions),
+    history: later.history ?? ownDefinition(earlier).history,
     inheritedOptions: (earlier.inheritedOptions ?? 0) & (later.inheritedOptions ?? 0) || undefined,
   }) as unknown as TimerDefinition;
 }
