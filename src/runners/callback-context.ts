@@ -247,7 +247,9 @@ export class CallbackContext implements RunContext, AttemptHandle {
     if (controller !== undefined) runInRootContext(() => controller.abort(reason));
   }
 
-  #line(level: LogLevel, message: string, fields: object | undefined): void {
+  #line(level: LogLevel, first: string, second: object | undefined): void {
+    // JavaScript callers often use pino's order, with the fields first.
+    const [message, fields] = isPlainObject(first) && typeof second === "string" ? [second, first] : [first, second];
     this.#output.line(this.#spec, level, message, fields, this.#clock.nowMs());
   }
 }

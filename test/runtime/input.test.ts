@@ -56,7 +56,7 @@ for (const role of ["leader", "attached"] as const) {
 
     const calls: JobOptions[] = [
       { group: "acme", timeout: "1m", retry: { base: "5s" }, priority: 7 },
-      { tags: ["a"], misfire: { within: "2h" }, onDead: "bury" },
+      { tags: ["a"], misfire: { within: "2h" }, onDead: "bury", history: { age: "1d" } },
       { maxAttempts: 9, timeout: "2m" },
       {},
     ];
@@ -92,12 +92,37 @@ test("rejects input that would be misread or ignored", async () => {
     () => kron.enqueueMany([{ task: "sync", unique: "ever" }]),
     () => kron.schedule("seconds", { task: "sync", every: "1h", starts: 1_900_000_000 }),
     () => kron.update("timer", { declare: true } as never),
+    () => kron.update("timer", { timout: null } as never),
+    () => kron.update("timer", { retry: { bse: null } } as never),
+    () => kron.jobs.cancel({ task: "sync", state: [] }),
+    () => Reflect.apply(kron.pause, kron, ["timer", { for: "1h" }]),
+    () => Reflect.apply(kron.enqueueMany, kron, [[{ task: "sync" }], { after: "1h" }]),
+    () => Reflect.apply(client.queue, client, ["mail", { concurrency: 1 }]),
     () => client.enqueue("sync", 1, { unique: "waiting" }),
   ];
   for (const call of calls) is(await codeOf(call), "KRON_OPTION_INVALID", String(call));
 
   client.close();
   await kron.shutdown();
+});
+
+test("an empty list in a client's filter matches nothing", async () => {
+  const client = new Client("127.0.0.1:1", { deadline: 1 });
+  equal((await client.jobs.list({ ids: [] })).items, []);
+  is(await client.jobs.count({ ids: [] }), 0);
+  equal((await client.search({ state: [] })).items, []);
+});
+
+test("a handler's logger accepts the fields first", async () => {
+  const kron = createKron({ dataDir: freshDirectory() });
+  const lines: unknown[] = [];
+  kron.on("log", ({ message, fields }) => lines.push([message, fields]));
+  const task = kron.task("log", ({ log }) => Reflect.apply(log.info, log, [{ page: 7 }, "Indexed"]));
+
+  await kron.start();
+  await (await task.enqueue()).finished();
+  await kron.shutdown();
+  equal(lines, [["Indexed", { page: 7 }]]);
 });
 
 test.run();

@@ -83,6 +83,9 @@ export async function fillPage(
   fetchPage: (input: InputOf<"search">) => Promise<SearchPage>,
   { limit = 100, ...input }: InputOf<"search">,
 ): Promise<SearchPage> {
+  // These match nothing, but a query string can't express an empty list.
+  if (input.state?.length === 0 || input.outcome?.length === 0) return { items: [] };
+
   const items: SearchItem[] = [];
   let reached: Pick<SearchPage, "searchedToMs"> = {};
   for (let { cursor } = input; ; ) {
