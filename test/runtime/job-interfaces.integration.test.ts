@@ -36,7 +36,7 @@ for (const mode of ["embedded", "attached"] as const) {
     equal((await kron.metrics()).match(/^kron_\w+\{.*state="retrying".*\} [1-9]/gm), null);
     is((await kron.jobs.promote({ task: "index" })).changedCount, 1);
     await kron.finished("page");
-    const [{ outcome, failures } = {}] = await kron.history("page");
+    const [{ outcome, failures, runId } = {}] = await kron.history("page");
     equal([outcome, failures, keys.size, warnings], ["SUCCEEDED", [], 1, []]);
     equal(calls, [
       [2, 1, 0],
@@ -45,6 +45,8 @@ for (const mode of ["embedded", "attached"] as const) {
     is(await codeOf(() => kron.promote("page")), "KRON_TIMER_STATE");
     await kron.remove("page");
     is(await kron.status("page"), undefined);
+    equal((await kron.search("page")).items, []);
+    is(await codeOf(() => kron.finished(runId ?? "")), "KRON_RUN_NOT_FOUND");
     await close();
   });
 }

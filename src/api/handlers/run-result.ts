@@ -10,7 +10,7 @@ import type { HistoryEntry } from "../../core/views/views.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
-import { lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
+import { isRowOfRemovedJob, lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
 import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "./reads.ts";
@@ -115,10 +115,10 @@ function resolveRun(
 }
 
 /** Looks up a finished run by its run ID. */
-async function findResultByRunId({ history }: WaitContext, id: string, run: number): Promise<HistoryEntry> {
+async function findResultByRunId({ engine, history }: WaitContext, id: string, run: number): Promise<HistoryEntry> {
   const { name, tenant } = splitScopedId(id);
   const row = await newestRun(history, { run, tenant: tenant ?? undefined });
-  if (row !== undefined && run !== 0) return toResultEntry(row);
+  if (row !== undefined && run !== 0 && !isRowOfRemovedJob(engine.data, row)) return toResultEntry(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `Run "${name}" not found`, {
     hint: "It may have been pruned from the history",
   });

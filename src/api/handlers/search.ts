@@ -23,6 +23,7 @@ import { mergeFilters, parseSearchQuery, type SearchFilter } from "../../core/vi
 import { currentRunOf, occurrenceStatusOf, runStatusOf } from "../../core/views/timer-status.ts";
 import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { isRowOfRemovedJob } from "../../engine/maintenance/evicted-timers.ts";
 import { liveStatusOf, viewRow, viewRun } from "../../engine/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
@@ -99,7 +100,8 @@ export async function search(
   for await (const chunk of context.history.read({ ...historyFilter, below })) {
     for (const row of chunk.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
-      if (isNew && matcher.matchesRow(row) && addAndCheckFull(finishedItem(row))) {
+      const isMatch = isNew && matcher.matchesRow(row) && !isRowOfRemovedJob(context.engine.data, row);
+      if (isMatch && addAndCheckFull(finishedItem(row))) {
         return withGaps({ items, next: `f${row.seq}`, searchedToMs: row.finishedAtMs });
       }
       if (timeSlice.isOver) await yieldToEventLoop();
