@@ -349,7 +349,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Task<Payload, Received<Awaited<Result>>>;
   task(name: unknown, ...args: readonly unknown[]): Task {
     const { task, schema, queue } = this.#tasks.add(name, args, this.#lifecycle.runtime);
-    return withCallerStacks<Task>({
+    const handle = withCallerStacks<Task>({
       name: task,
       jobs: createJobsHandle(this.#jobCallerFor(null), task),
       schema,
@@ -358,6 +358,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       finished: (id, options) => this.finished(id, options),
       within: (transaction) => withCallerStacks(bindToTask(this.within(transaction), task)),
     });
+    this.#tasks.registerHandle(handle);
+    return handle;
   }
 
   /**

@@ -1,5 +1,6 @@
 /**
- * `kron-scheduler/testing`: a virtual clock, so that tests can skip ahead instead of sleeping.
+ * `kron-scheduler/testing`: `createTestKron` for a disposable scheduler, `runTask` for a single handler, and a virtual clock, so that
+ * tests can skip ahead instead of sleeping.
  *
  * ```ts
  * const clock = new VirtualClock("2026-03-29T00:00:00Z");
@@ -15,15 +16,169 @@
  */
 
 import { AsyncResource, asyncWrapProviders, createHook, executionAsyncResource } from "node:async_hooks";
+import { mkdtempSync, rmSync } from "node:fs";
 import { Socket } from "node:net";
-import { parseInteger, validateOptions } from "./core/options/option-parser.ts";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { KronOptions } from "./config/kron-options.ts";
+import { optionError, parseBoolean, parseInteger, validateOptions } from "./core/options/option-parser.ts";
 import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
+import type { Kron } from "./kron.ts";
 import type { CancelWait, Clock } from "./ports.ts";
 import { assert } from "./primitives/assert.ts";
 import { KronError } from "./primitives/errors.ts";
+import type { RunContext } from "./runners/callback-context.ts";
+import type { Received } from "./runners/received.ts";
+import { runStandalone } from "./runners/run-task.ts";
+import type { Task } from "./runtime/tasks.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { maxWaitMs, systemClock, yieldToEventLoop } from "./system/system.ts";
+
+/** The options for `createTestKron`: those of `Kron`, except for where the data lives. */
+export interface TestKronOptions extends Omit<KronOptions, "dataDir" | "store" | "cluster" | "clock"> {
+  /** Defaults to a new clock that's set to 2026-01-01T00:00Z. */
+  readonly clock?: VirtualClock | undefined;
+}
+
+/** A started `Kron` for one test. Its `shutdown()` aborts running attempts unless you pass `drain`, and deletes its data. */
+export interface TestKron extends Kron {
+  readonly clock: VirtualClock;
+  /**
+   * Resolves once the jobs that are due have run, including any that they enqueue. It doesn't reject if a job fails, and doesn't wait for
+   * jobs that are paused, rate limited, or without a handler.
+   *
+   * With `delayed: true`, it also advances the clock through delays, retries, and snoozes. Timers that come due on the way run
+   * too. Rejects with `KRON_CONFLICT` if jobs are still delayed after 1,000 steps, as when a job always enqueues another.
+   */
+  drain(options?: { readonly delayed?: boolean | undefined }): Promise<void>;
+}
+
+/**
+ * Starts a real scheduler with its own temporary directory and a virtual clock. Call `shutdown()` at the end of the test. See
+ * [Testing](docs/guide/testing.md).
+ *
+ * @throws `KRON_OPTION_INVALID`
+ * @example
+ * ```ts
+ * const kron = await createTestKron();
+ * await kron.task("remind", () => console.log("Sent")).enqueue(undefined, { after: "3d" });
+ * await kron.drain({ delayed: true });
+ * await kron.shutdown();
+ * ```
+ */
+export async function createTestKron(options: TestKronOptions = {}): Promise<TestKron> {
+  // A test that only needs the clock or `runTask` shouldn't have to load the scheduler.
+  const { Kron } = await import("./kron.ts");
+  const clock = parseTestClock(options);
+
+  const dataDir = mkdtempSync(join(tmpdir(), "kron-test-"));
+  const deleteData = (): void => rmSync(dataDir, { recursive: true, force: true });
+  let kron: Kron;
+  try {
+    kron = new Kron({
+      ipc: false,
+      keepAlive: false,
+      snapshot: "file",
+      segmentSize: "64KiB",
+      ...options,
+      clock,
+      dataDir,
+    });
+    await kron.start();
+  } catch (error) {
+    deleteData();
+    throw error;
+  }
+
+  const shutdown = kron.shutdown.bind(kron);
+  return Object.assign<Kron, Pick<TestKron, "clock" | "drain" | "shutdown">>(kron, {
+    clock,
+    drain: (drainOptions = {}) => drain(kron, clock, drainOptions),
+    shutdown: (shutdownOptions = { drain: 0 }) => shutdown(shutdownOptions).finally(deleteData),
+  });
+}
+
+/**
+ * Calls a task's handler once, through its schema and middleware, and resolves to its result or rejects with its error. Nothing is stored,
+ * retried, or timed out, and Kron doesn't have to be started. `task` can also be a plain handler, such as a module's or a `Worker`'s.
+ *
+ * `context` replaces properties of the handler's context, such as `attempt`, `signal`, or `progress`.
+ *
+ * @throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` if the payload fails the schema, or it or the result can't be stored
+ * @example
+ * ```ts
+ * const receipt = await runTask(charge, { cents: 500 }, { attempt: 3 });
+ * ```
+ */
+export async function runTask<Payload, Result>(
+  task: Task<Payload, Result> | ((context: RunContext<Payload>) => Result),
+  ...args: undefined extends Payload
+    ? [payload?: NoInfer<Payload>, context?: ContextOverrides]
+    : [payload: NoInfer<Payload>, context?: ContextOverrides]
+): Promise<Received<Awaited<Result>>> {
+  const [payload, context = {}] = args;
+  return (await runStandalone(task, payload, context)) as Received<Awaited<Result>>;
+}
+
+/** The properties of a handler's context that `runTask` can replace. */
+export type ContextOverrides = Partial<Omit<RunContext, "payload">>;
+
+const maxDrainSteps = 1_000;
+
+/** Returns the clock to use. Rejects the options that could point a test at real data, and leaves the rest for `Kron` to validate. */
+function parseTestClock(options: TestKronOptions): VirtualClock {
+  if (typeof options !== "object" || options === null)
+    throw optionError("options", "Expected the options to be an object");
+
+  const storage = ["dataDir", "store", "cluster"].find((name) => name in options);
+  if (storage !== undefined) {
+    const hint = "To choose the storage, pass a VirtualClock to new Kron()";
+    throw optionError(storage, `createTestKron() uses a temporary directory, so it doesn't take ${storage}`, hint);
+  }
+
+  const { clock = new VirtualClock() } = options;
+  if (!(clock instanceof VirtualClock)) throw optionError("clock", "Expected clock to be a VirtualClock");
+  return clock;
+}
+
+async function drain(kron: Kron, clock: VirtualClock, options: unknown): Promise<void> {
+  const { delayed = false } = validateOptions(options, "the drain options", "", new Set(["delayed"]));
+  const includesDelayed = parseBoolean(delayed, "delayed");
+
+  await clock.advance(0);
+  if (!includesDelayed) return;
+
+  for (let step = 0; step < maxDrainSteps; step++) {
+    const delayMs = await longestDelayMs(kron, clock.nowMs());
+    if (delayMs === 0) return;
+    await clock.advance(delayMs);
+  }
+  throw new KronError("KRON_CONFLICT", `Jobs are still delayed after advancing the clock ${maxDrainSteps} times`, {
+    hint: "A job may keep snoozing or enqueuing itself. Use clock.advance() instead",
+  });
+}
+
+/** Returns the longest that any job is known to be waiting for the clock, or 0 if none is. */
+async function longestDelayMs(kron: Kron, nowMs: number): Promise<number> {
+  // `kron.jobs` only covers one tenant.
+  const { execute } = (await import("./kron.ts")).dashboardContextOf(kron);
+
+  let untilMs = nowMs;
+  let cursor: string | undefined;
+  do {
+    const page = await execute("job.list", {
+      state: ["scheduled", "retrying"],
+      allTenants: true,
+      limit: 1_000,
+      cursor,
+    });
+    for (const { dueAtMs = 0 } of page.items) untilMs = Math.max(untilMs, dueAtMs);
+    cursor = page.cursor;
+  } while (cursor !== undefined);
+
+  return untilMs - nowMs;
+}
 
 /**
  * Reports whether the program is idle. Return `true` if it is, `false` to be polled again on the next event loop iteration, or a promise to

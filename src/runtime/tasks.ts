@@ -34,6 +34,7 @@ import type { Callback } from "../runners/callback-context.ts";
 import { withMiddleware } from "../runners/middleware.ts";
 import type { Received } from "../runners/received.ts";
 import { extractRetryWhen } from "../runners/retry-when.ts";
+import { type StandaloneTask, standaloneTasks } from "../runners/run-task.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { Transaction, WithinTransaction } from "./modes/outbox.ts";
 import type { Runtime, TaskHandler } from "./runtime.ts";
@@ -91,6 +92,7 @@ type TaskRuntime = Pick<Runtime, "queue" | "task">;
 export class Tasks {
   readonly queues = new QueueDefinitions();
   readonly #tasks = new Map<string, TaskHandler & TaskSettings>();
+  readonly #standalone = new Map<string, StandaloneTask>();
   readonly #settings: Pick<KronSettings, "clock" | "random" | "middleware">;
   readonly #recurrences: Recurrences;
 
@@ -142,13 +144,24 @@ export class Tasks {
     const handler = withMiddleware(this.#settings.middleware, callback as Callback);
     const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);
     // Validate them as timer options now, so that errors point at this call.
-    parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
+    const { definition } = parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
     const entry = { ...settings, defaults, callback: withSchema(settings.schema, task, withRetry) };
     const declaration = this.queues.addTask(task, settings.placement);
     this.#tasks.set(task, entry);
+    this.#standalone.set(task, {
+      task,
+      queue: settings.placement.queue ?? task,
+      handler: withSchema(settings.schema, task, handler),
+      maxAttempts: definition.retry.maxAttempts,
+    });
     if (declaration !== undefined) runtime?.queue(declaration);
     runtime?.task(task, entry);
     return { task, schema: settings.schema, queue: settings.placement.queue ?? task };
+  }
+
+  /** Lets `runTask` find the handler behind a task's handle. */
+  registerHandle(handle: { readonly name: string }): void {
+    standaloneTasks.set(handle, this.#standalone.get(handle.name) as StandaloneTask);
   }
 
   /** Whether any task has a payload schema. */

@@ -116,9 +116,24 @@ test("the sample test passes in Jest and Vitest", () => {
 test("the sample test passes in Jest as CommonJS", () => {
   const [, code = ""] = /^```js file=timers\.test\.js\n([\s\S]*?)^```$/m.exec(page) ?? [];
   const required = code.replace(/^import (.*) from (.*);$/gm, "const $1 = require($2);");
-  assert.match(required, 'const { Kron } = require("kron-scheduler");');
+  assert.match(required, 'const { createTestKron } = require("kron-scheduler/testing");');
   writeFileSync(join(directory, "required.test.cjs"), required);
   run("npx jest required");
+  run(`npx jest required --config '{ "fakeTimers": { "enableGlobally": true } }'`);
+});
+
+test("the testing guide passes in Jest and Vitest, with fake timers", () => {
+  const [tasks = "", tests = ""] = blocksOf(readFileSync(repositoryPath("docs/guide/testing.md"), "utf8"), "js");
+  writeFileSync(join(directory, "tasks.js"), tasks);
+
+  for (const [module, api, command] of [
+    ["@jest/globals", "jest", "NODE_OPTIONS=--experimental-vm-modules npx jest"],
+    ["vitest", "vi", "npx vitest run"],
+  ] as const) {
+    const fakeTimers = `import { ${api} } from "${module}";\n${api}.useFakeTimers();\n`;
+    writeFileSync(join(directory, "tasks.test.js"), fakeTimers + tests.replace("node:test", module));
+    run(`${command} tasks.test`);
+  }
 });
 
 if (process.getuid?.() === 0) {
