@@ -221,7 +221,7 @@ function JobTable(props: {
           )}
           <th class="id">Job</th>
           {showsTasks && <th class="medium name">Task</th>}
-          {showsQueues && <th class="wide name">Queue</th>}
+          {showsQueues && <th class="wide group">Queue</th>}
           {hasGroups && <th class="wide group">Group</th>}
           <th class="medium right number">{showsAttempts ? "Attempts" : "Priority"}</th>
           <th class="medium gap">{detail}</th>
@@ -273,8 +273,8 @@ function JobTable(props: {
               )}
               {hasGroups && <td class="wide soft truncate">{job.group}</td>}
               <td class="medium right soft">{showsAttempts ? `${job.attempt} of ${job.maxAttempts}` : job.priority}</td>
-              <td class="medium gap soft truncate" title={what}>
-                <bdi>{what}</bdi>
+              <td class="medium gap soft" title={what}>
+                <bdi class="clamped">{what}</bdi>
               </td>
               <td class="right soft time">{when}</td>
             </tr>
