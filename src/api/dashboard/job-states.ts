@@ -24,7 +24,7 @@ export async function getJobStates(
     if (row === null || !hasJobPage(row)) continue;
 
     const state = row.timer.state as JobState;
-    jobs.push({ id, state, finishedAtMs: isFinishedState(state) ? row.timer.lastFinishedAtMs : undefined });
+    jobs.push({ id, state, finishedAtMs: isFinishedState(state) ? (row.timer.lastFinishedAtMs ?? 0) : undefined });
   }
   return jobs;
 }

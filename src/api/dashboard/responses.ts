@@ -326,7 +326,7 @@ export interface JobSummary {
   /** As given in the request. */
   readonly id: string;
   readonly state: JobState;
-  /** When its latest run finished. Absent while the job is unfinished. */
+  /** When its latest run finished, or 0 if it never ran. Absent while the job is unfinished. */
   readonly finishedAtMs?: number | undefined;
 }
 
