@@ -63,7 +63,7 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
   return failures.map(({ attempt, outcome, endedAtMs, durationMs, error }) =>
     row(
       [`  ${dayTime(endedAtMs, zone)}  ${cell(`#${attempt}`, 4)}`, "dim"],
-      [cell(outcome, 10), toneOf(outcome)],
+      [cell(outcome.toLowerCase().replace("_", " "), 10), toneOf(outcome)],
       [cell(formatDurationLabel(durationMs), 7, "right"), "dim"],
       `  ${error.message || error.name}`,
     ),
