@@ -58,7 +58,9 @@ export function toPythonError({ status, body, headers }: HttpError): HttpError {
 
 /** Returns the timer fields that are added or overridden for Kron for Python clients. */
 export function pythonFields(row: TimerRow): Pick<TimerResponse, "state" | "target" | "lastStatus"> {
-  return { state: toPythonState(row.timer.state), target: toPythonTarget(row), lastStatus: latestEvent(row) };
+  // In Kron for Python, a timer is retrying until its next attempt starts.
+  const state = row.timer.state === "waiting" && row.timer.nextRetryAtMs !== undefined ? "retrying" : row.timer.state;
+  return { state: toPythonState(state), target: toPythonTarget(row), lastStatus: latestEvent(row, state) };
 }
 
 /** Kron for Python has no waiting, completed, missed, or dismissed state, so map those to the closest one. */
@@ -88,7 +90,7 @@ function toPythonState(state: TimerState): TimerResponse["state"] {
 }
 
 /** Infers the type of the timer's most recent event. */
-function latestEvent({ definition, timer: { state, runningCount, lastOutcome } }: TimerRow): string {
+function latestEvent({ definition, timer: { runningCount, lastOutcome } }: TimerRow, state: TimerState): string {
   if (runningCount > 0) return definition.target.kind === "task" ? "RUN_CLAIMED" : "RUN_STARTED";
   if (state === "retrying") return "RUN_RETRYING";
   if (state === "cancelled") return "TIMER_CANCELLED";
