@@ -150,9 +150,10 @@ export class KronCommand extends Command {
 
   /** Runs `handler` and sets the process's exit code. Flushes buffered output even if `handler` throws. */
   async #run(handler: (context: CommandContext) => Promise<unknown>): Promise<void> {
-    // Internal: `replayInChildProcess` passes `--store` this way, to keep the URL out of `ps`.
-    const replayStore = process.env.KRON_REPLAY_STORE;
-    const options: GlobalOptions = { ...(replayStore && { store: replayStore }), ...this.optsWithGlobals() };
+    const flags = this.optsWithGlobals<GlobalOptions>();
+    // Either flag overrides the environment.
+    const defaultStore = flags.dataDir === undefined ? process.env.KRON_STORE || undefined : undefined;
+    const options: GlobalOptions = { ...(defaultStore && { store: defaultStore }), ...flags };
     const isPythonCompatible = this.parent?.parent?.args[0] === "job";
     let context: CommandContext = { ...createContext(options, this.path.replace(/^kron /, "")), isPythonCompatible };
     const { output, store } = context;
@@ -170,7 +171,8 @@ export class KronCommand extends Command {
         );
       }
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
-        throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`);
+        const hint = flags.store === undefined ? "Unset KRON_STORE, or override it with --data-dir" : undefined;
+        throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`, hint);
       }
       const exitCode = await handler(context);
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;

@@ -36,7 +36,7 @@ export interface CommandContext {
   readonly isPythonCompatible?: boolean;
   /** Ignored if `store` is set. */
   readonly dataDir: string;
-  /** The PostgreSQL URL from `--store`. */
+  /** The PostgreSQL URL from `--store` or `KRON_STORE`. */
   readonly store?: string | undefined;
   readonly output: Output;
   /** The current time in epoch milliseconds. Call it after the response arrives, since a request can take seconds. */

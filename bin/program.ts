@@ -25,7 +25,10 @@ export function createProgram(): KronCommand {
   const program = new KronCommand("kron")
     .description("Durable cron and background jobs for Node.js.")
     .option("--data-dir <path>", "Data directory (default: $KRON_HOME, else .kron or an installed service's directory)")
-    .option("--store <url>", "Use PostgreSQL instead of a data directory")
+    .option(
+      "--store <url>",
+      "Use PostgreSQL instead of a data directory (default: $KRON_STORE, unless you pass --data-dir)",
+    )
     .option("--offline", "Read from disk even if Kron is running")
     .option("--json", "Print JSON")
     .option("--jsonl", "Print JSON Lines, one item per line")

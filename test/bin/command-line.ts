@@ -35,7 +35,7 @@ export function kron(args: readonly string[], env: Readonly<Record<string, strin
     batch ??= new KronBatch();
     return batch.runSync(args, env);
   }
-  const { KRON_HOME: _home, FORCE_COLOR: _force, NO_COLOR: _no, ...rest } = process.env;
+  const { KRON_HOME: _home, KRON_STORE: _store, FORCE_COLOR: _force, NO_COLOR: _no, ...rest } = process.env;
   const { path, variables } = programFor(args);
   const { status, stdout, stderr } = spawnSync(process.execPath, [path, ...args], {
     encoding: "utf8",

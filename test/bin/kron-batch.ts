@@ -96,7 +96,7 @@ export class KronBatch {
   }
 
   #start(): { readonly requests: number; readonly responses: number } {
-    const { KRON_HOME: _home, FORCE_COLOR: _force, NO_COLOR: _no, ...env } = process.env;
+    const { KRON_HOME: _home, KRON_STORE: _store, FORCE_COLOR: _force, NO_COLOR: _no, ...env } = process.env;
     const requests = this.#open("requests");
     const responses = this.#open("responses");
     const files = ["stdout", "stderr"].map((name) => openSync(this.#path(name), "a"));

@@ -94,6 +94,13 @@ process.on("exit", () => {
 });
 
 function environment(env: Environment): NodeJS.ProcessEnv {
-  const { KRON_HOME: _home, FORCE_COLOR: _force, NO_COLOR: _no, KRON_LOG_LEVEL: _level, ...rest } = process.env;
+  const {
+    KRON_HOME: _home,
+    KRON_STORE: _store,
+    FORCE_COLOR: _force,
+    NO_COLOR: _no,
+    KRON_LOG_LEVEL: _level,
+    ...rest
+  } = process.env;
   return { ...rest, TZ: "UTC", ...env };
 }

@@ -90,7 +90,7 @@ export async function startRuntime(dataDir: string, timers = 0): Promise<LivePro
 
 /** Starts `kron` in the background. */
 export function spawnKron(args: readonly string[]): LiveProcess {
-  const { KRON_HOME: _home, FORCE_COLOR: _force, ...env } = process.env;
+  const { KRON_HOME: _home, KRON_STORE: _store, FORCE_COLOR: _force, ...env } = process.env;
   const { path, variables } = programFor(args);
   return new LiveProcess(
     spawn(process.execPath, [path, ...args], {

@@ -99,7 +99,7 @@ test.run();
 
 /** Starts `examples/<name>/app.js` in an empty working directory. */
 function startExample(name: string, args: readonly string[], env: Readonly<Record<string, string>>) {
-  const { KRON_HOME: _home, ...inherited } = process.env;
+  const { KRON_HOME: _home, KRON_STORE: _store, ...inherited } = process.env;
   const child = spawn(process.execPath, [repositoryPath(`examples/${name}/app.js`), ...args], {
     cwd: scratchDirectory(),
     env: { ...inherited, ...env },

@@ -118,7 +118,7 @@ export class Scratch {
   }
 
   #spawn(script: string): ChildProcess {
-    const { KRON_HOME: _home, FORCE_COLOR: _force, KRON_LOG_LEVEL: _level, ...rest } = process.env;
+    const { KRON_HOME: _home, KRON_STORE: _store, FORCE_COLOR: _force, KRON_LOG_LEVEL: _level, ...rest } = process.env;
     const child = spawn("/bin/sh", ["-c", script], {
       cwd: this.directory,
       detached: true,

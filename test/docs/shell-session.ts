@@ -54,7 +54,7 @@ export class ShellSession {
   #text = "";
 
   constructor(directory: string, env: Readonly<Record<string, string>>) {
-    const { KRON_HOME: _home, FORCE_COLOR: _color, ...rest } = process.env;
+    const { KRON_HOME: _home, KRON_STORE: _store, FORCE_COLOR: _color, ...rest } = process.env;
     this.#shell = spawn("/bin/bash", ["-s"], {
       cwd: directory,
       env: { ...rest, TZ: "UTC", ...env },

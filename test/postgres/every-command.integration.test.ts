@@ -143,6 +143,14 @@ test("this file covers every command", () => {
   );
 });
 
+test("KRON_STORE stands in for --store, unless a flag overrides it", () => {
+  const withStore = { ...env, KRON_STORE: server.url };
+  is(kron(["store", "migrate"], withStore).exitCode, OK);
+  is(JSON.parse(kron(["timer", "list", "--json"], withStore).stdout).dataDir, null);
+  is(kron(["timer", "list", "--data-dir", join(scratch, "missing")], withStore).exitCode, NOT_FOUND);
+  is(kron(["journal", "compact"], withStore).exitCode, USAGE);
+});
+
 test("commands that don't support --store reject it", () => {
   for (const line of unsupported) {
     const { exitCode, stderr } = kron(["--store", server.url, ...line.split(" ")], env);

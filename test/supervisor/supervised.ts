@@ -49,7 +49,7 @@ export class Supervised {
   ) {
     this.dataDir = join(directory, "data");
     this.file = join(directory, "attempts");
-    const { KRON_HOME: _home, FORCE_COLOR: _color, ...environment } = process.env;
+    const { KRON_HOME: _home, KRON_STORE: _store, FORCE_COLOR: _color, ...environment } = process.env;
     this.child = spawn(
       process.execPath,
       [program, "--data-dir", this.dataDir, "supervise", ...options, script, mode, this.file],

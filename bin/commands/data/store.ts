@@ -74,7 +74,7 @@ async function withDatabase<T>(
   work: (database: Database, settings: StoreSettings) => Promise<T>,
 ): Promise<T> {
   if (store === undefined) {
-    const hint = "Add --store postgres://user@host/database";
+    const hint = "Add --store postgres://user@host/database, or set KRON_STORE";
     throw new CommandError(ExitCode.USAGE, "This command requires --store", hint);
   }
   const settings = parseStore(store);

@@ -132,7 +132,7 @@ function commandOptions(log: LogLocation): {
   const url = new URL(log.url);
   url.searchParams.set("kron_schema", log.schema);
   // Other users on the machine can see a process's arguments, and the URL's parameters can hold secrets too.
-  return { flags: [], variables: { KRON_REPLAY_STORE: url.href } };
+  return { flags: [], variables: { KRON_STORE: url.href } };
 }
 
 /** Finds the `kron` program, in the package or next to the sources. */
