@@ -205,7 +205,7 @@ export class Membership {
     return [self.id, self.address, ...(await snapshots.offer(minIndex))];
   }
 
-  /** The label that `kron server nodes` shows. Numbers follow the join order, so node 2 may be named n3. */
+  /** The label that `kron cluster status` shows. Numbers follow the join order, so node 2 may be named n3. */
   #nameOf(id: number): string {
     return this.members.nodes.get(id)?.name ?? String(id);
   }

@@ -198,7 +198,7 @@ test("a cluster fails over, and a blank node catches up from a snapshot", async 
   const blank = startNode(id);
   const takeOver = async (): Promise<boolean> => {
     if ((await blank.ask({ kind: "isLeader" })) === 1) return true;
-    await kronAsync(["server", "transfer", id, "--data-dir", join(directory, id)]);
+    await kronAsync(["cluster", "transfer", id, "--data-dir", join(directory, id)]);
     return false;
   };
   await until(takeOver, "the blank node leads", timeoutMs);

@@ -45,7 +45,7 @@ test("nodes with the same CA form a cluster, and other nodes are rejected with a
   const second = await start("any", first.raft);
   await second.run.waitForStdout(/listening on (.+)\n/);
   await until(async () => {
-    const { stdout } = await kronAsync(["server", "nodes", "--data-dir", first.dataDir]);
+    const { stdout } = await kronAsync(["cluster", "status", "--data-dir", first.dataDir]);
     return /voter/.test(stdout) || undefined;
   }, "both nodes are voters");
 

@@ -54,7 +54,7 @@ let otherFollower: ServerProcess;
 const maxAttempts = 5;
 
 async function termAt(node: ServerProcess): Promise<number> {
-  return ((await node.command("server", "nodes")) as NodeList).cluster.term;
+  return ((await node.command("cluster", "status")) as NodeList).cluster.term;
 }
 
 /** Runs `check`, and retries a failure only if `node` saw an election during it. `prepare` runs before each attempt. */
@@ -143,7 +143,7 @@ test("a command timer stores no working directory unless --cwd is given", async 
 
 test("a follower shows data that only the leader has", async () => {
   await whileFirstNodeLeads(async () => {
-    const { cluster } = (await follower.command("server", "nodes")) as NodeList;
+    const { cluster } = (await follower.command("cluster", "status")) as NodeList;
     equal(
       cluster.nodes.map(({ id, lag }) => [id, lag]),
       [1, 2, 3].map((id) => [id, 0]),
@@ -187,13 +187,15 @@ test("a follower returns the same read results as the leader", async () => {
   client.close();
 });
 
-const liveViewTitle = "kron cluster shows the nodes live";
+const liveViewTitle = "kron tui shows the nodes live";
 if (!hasTmux()) test.skip(liveViewTitle, "tmux is not installed");
 else
   test(liveViewTitle, async () => {
     await whileFirstNodeLeads(async () => {
-      const terminal = new Terminal(["cluster", "--data-dir", follower.dataDir], { columns: 100 });
+      const terminal = new Terminal(["tui", "--data-dir", follower.dataDir], { columns: 100 });
       try {
+        await terminal.shows(/8 Cluster/);
+        terminal.press("8");
         // Stop waiting if another node leads, so that the check can be retried.
         const screen = await terminal.shows(/\[8 Cluster\][\s\S]*led by node (1[\s\S]* 3 .*voter +ok|[23])/);
         match(screen, /led by node 1/);

@@ -48,7 +48,7 @@ function create(id: Id, options: KronOptions = {}): Kron {
 }
 
 async function view(id: Id): Promise<ClusterView> {
-  const { stdout, stderr } = await kronAsync(["server", "nodes", "--json", "--data-dir", directories[id]]);
+  const { stdout, stderr } = await kronAsync(["cluster", "status", "--json", "--data-dir", directories[id]]);
   assert.notEqual(stdout, "", stderr);
   return JSON.parse(stdout).cluster;
 }
@@ -108,9 +108,9 @@ test("a new cluster waits for every node, and rejects one with the wrong secret 
   await waitForVoters("n1,n2,n3");
 });
 
-test("server nodes names the nodes that couldn't run a timer", async () => {
+test("cluster status names the nodes that couldn't run a timer", async () => {
   await nodes.n1.schedule("absent", { after: "1h", command: ["/no/such/program"] });
-  const { stdout } = await kronAsync(["server", "nodes", "--data-dir", directories.n1]);
+  const { stdout } = await kronAsync(["cluster", "status", "--data-dir", directories.n1]);
   await nodes.n1.cancel("absent");
   assert.match(stdout, /^Node n\d /m);
 });
@@ -120,7 +120,7 @@ test("any node shows the attached apps and a command's output, whichever node ra
   await nodes.n1.finished("echo");
   const ranOn = await leaderId();
   const run = async (id: Id, ...args: string[]) => (await kronAsync([...args, "--data-dir", directories[id]])).stdout;
-  const transferred = await run(ranOn, "server", "transfer");
+  const transferred = await run(ranOn, "cluster", "transfer");
   const leader = await leaderId((["n1", "n2", "n3"] as const).filter((id) => id !== ranOn));
   const other = (["n1", "n2", "n3"] as const).find((id) => id !== ranOn && id !== leader) as Id;
   assert.match(transferred, /^node n\d /);
@@ -181,8 +181,8 @@ test("a server can join as a fourth node, and a removed node fails", async () =>
   await waitForVoters("n1,n2,n3,n4");
   const failed = new Promise<KronError>((resolve) => nodes.n1.once("error", resolve));
   // A named node can't be removed by its internal number.
-  assert.equal((await kronAsync(["server", "leave", "2", "--data-dir", directories.n3])).exitCode, 2);
-  assert.equal((await kronAsync(["server", "leave", "n1", "--data-dir", directories.n3])).exitCode, 0);
+  assert.equal((await kronAsync(["cluster", "leave", "2", "--data-dir", directories.n3])).exitCode, 2);
+  assert.equal((await kronAsync(["cluster", "leave", "n1", "--data-dir", directories.n3])).exitCode, 0);
   assert.equal((await failed).code, "KRON_NODE_REPLACED");
   await nodes.n1.shutdown();
   assert.equal(await codeOf(() => create("n1").start()), "KRON_NODE_REPLACED");

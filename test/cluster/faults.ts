@@ -135,7 +135,7 @@ export const faults = {
     // Clients and workers only know the original nodes, so keep the first two.
     const leaving = lab.random.pick(lab.nodes.slice(2));
     const id = (await nodesOf(leader)).find(({ http }) => leaving.url.endsWith(http))?.id;
-    await lab.random.pick(lab.nodes).command("server", "leave", String(id));
+    await lab.random.pick(lab.nodes).command("cluster", "leave", String(id));
     lab.nodes = lab.nodes.filter((node) => node !== leaving);
     await waitForVoters(lab.nodes);
     await leaving.kill();

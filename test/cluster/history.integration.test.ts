@@ -40,7 +40,7 @@ test.after(async () => {
 
 test("a node that catches up from a snapshot has the full history when it becomes leader", async () => {
   const [first, second, lagging] = nodes as [ServerProcess, ServerProcess, ServerProcess];
-  const { cluster } = (await lagging.command("server", "nodes")) as { cluster: { nodeId: number } };
+  const { cluster } = (await lagging.command("cluster", "status")) as { cluster: { nodeId: number } };
   await lagging.kill();
   await (await client.enqueue("refund", { order: 42 }, { id: "refund:42", retry: false })).finished();
   // The state retains only the latest 10,000 finished jobs. The payloads fill the journal's first segment.
@@ -62,7 +62,7 @@ test("a node that catches up from a snapshot has the full history when it become
     const leader = await leaderOf(nodes);
     if (leader === lagging) return leader;
     // The transfer is rejected until the node has caught up.
-    await leader.command("server", "transfer", String(cluster.nodeId)).catch(() => undefined);
+    await leader.command("cluster", "transfer", String(cluster.nodeId)).catch(() => undefined);
     return undefined;
   }, "the restarted node is the leader");
   ok(/too far behind/.test(lagging.process.stderr), "the node fetched a snapshot");

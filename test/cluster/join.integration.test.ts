@@ -1,4 +1,4 @@
-/** `kron server join` both creates a node and restarts it. */
+/** `kron cluster join` both creates a node and restarts it. */
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { addTimer, type ServerProcess, startCluster, token, waitForTimer, waitForVoters } from "./server-cluster.ts";
 
-const test = suite("kron server join");
+const test = suite("kron cluster join");
 const directory = scratchDirectory();
 const freeAddress = async (): Promise<string> => `127.0.0.1:${await freePort()}`;
 

@@ -84,7 +84,7 @@ async function collectReadinessErrors({ url }: ServerProcess, signal: AbortSigna
 }
 
 async function nodesSeenBy(leader: ServerProcess): Promise<readonly { id: number; health: string; lag: number }[]> {
-  const { cluster } = (await leader.command("server", "nodes")) as {
+  const { cluster } = (await leader.command("cluster", "status")) as {
     readonly cluster: { readonly nodes: readonly { id: number; health: string; lag: number }[] };
   };
   return cluster.nodes;
@@ -94,7 +94,7 @@ async function checkCaughtUp(name: string, node: ServerProcess): Promise<void> {
   await waitForTimer(node, `${name}-19`);
   await waitForTimer(node, `${name}-0`);
   await until(async () => {
-    const { cluster } = (await node.command("server", "nodes")) as { cluster: { nodeId: number } };
+    const { cluster } = (await node.command("cluster", "status")) as { cluster: { nodeId: number } };
     const views = await nodesSeenBy(await leaderOf(nodes));
     return views.some(({ id, health, lag }) => id === cluster.nodeId && health === "ok" && lag === 0) || undefined;
   }, "the node is healthy and has no lag");

@@ -123,7 +123,7 @@ export async function ensureFirstNodeLeads(nodes: readonly ServerProcess[]): Pro
     const leader = await leaderOf(nodes);
     if (leader === nodes[0]) return leader;
     // If the transfer fails, the next poll tries again.
-    await leader.command("server", "transfer", String(bootstrapNodeId)).catch(() => undefined);
+    await leader.command("cluster", "transfer", String(bootstrapNodeId)).catch(() => undefined);
     return undefined;
   }, "the first node is the leader");
 }

@@ -173,9 +173,9 @@ export async function printWithServer(outputs: JsonOutputs, directory: string): 
   worker.child.kill();
   await worker.exited();
   await outputs.print(["server", "status", ...targetArgs]);
-  await outputs.print(["server", "nodes", ...targetArgs]);
-  await outputs.print(["server", "transfer", "1", ...targetArgs]);
-  await outputs.print(["server", "leave", "7", ...targetArgs]);
+  await outputs.print(["cluster", "status", ...targetArgs]);
+  await outputs.print(["cluster", "transfer", "1", ...targetArgs]);
+  await outputs.print(["cluster", "leave", "7", ...targetArgs]);
   await outputs.print(["server", "shutdown", ...targetArgs]);
   await server.exited();
 }

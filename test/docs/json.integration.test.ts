@@ -30,12 +30,11 @@ const commandsWithoutJson = [
   "kron tui",
   "kron mcp",
   "kron ui",
-  "kron cluster",
   "kron completion",
   "kron help",
   "kron runtime start",
   "kron server start",
-  "kron server join",
+  "kron cluster join",
   "kron supervise",
   "kron worker start",
 ];

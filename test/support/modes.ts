@@ -49,7 +49,7 @@ export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Dep
     await Promise.all(nodes.map((node) => node.start()));
     await until(async () => {
       if ((await isLeader(kron)) === (mode === "cluster leader")) return true;
-      await kronAsync(["server", "transfer", mode === "cluster leader" ? "n1" : "n2", ...cliFlags]);
+      await kronAsync(["cluster", "transfer", mode === "cluster leader" ? "n1" : "n2", ...cliFlags]);
       return false;
     }, `n1 is the ${mode}`);
     return { kron, cliFlags, close: () => stopAll(nodes) };

@@ -89,8 +89,8 @@ terminalTest("--offline doesn't report a running Kron as stopped", async () => {
   match(screen, /◌ offline/);
 });
 
-terminalTest("kron cluster reports when Kron isn't part of a cluster", async () => {
-  terminal = new Terminal(["cluster", "--data-dir", dataDir]);
+terminalTest("kron cluster status reports when Kron isn't part of a cluster", async () => {
+  terminal = new Terminal(["cluster", "status", "--data-dir", dataDir]);
   await terminal.shows(/isn't part of a cluster[\s\S]*exited with 1/);
 });
 

@@ -71,7 +71,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .description("Open the terminal dashboard (press ? for keys)")
     .example("kron tui", "Watch timers and jobs live")
     .example("kron tui --data-dir /var/lib/app/.kron --tz Europe/Riga", "Watch another data directory")
-    .handler(() => import("./tui.ts"), "tui", undefined);
+    .handler(() => import("./tui.ts"), "tui");
   program
     .command("ui")
     .description("Open the web dashboard")

@@ -1,4 +1,4 @@
-/** `kron tui` and `kron cluster`: the terminal dashboard. It restores the terminal however it exits. */
+/** `kron tui`: the terminal dashboard. It restores the terminal however it exits. */
 
 import { existsSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -6,8 +6,7 @@ import { findLockHolder } from "../../../src/admin/presence.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { Tui } from "../../../src/tui/app.ts";
 import { BlessedScreen } from "../../../src/tui/blessed-screen.ts";
-import type { ViewName } from "../../../src/tui/model/model.ts";
-import { connect, withConnection } from "../../connect/connect.ts";
+import { connect } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { displayZone } from "../../format/times.ts";
@@ -19,13 +18,12 @@ const niceness = 10;
 
 /**
  * Runs the dashboard until the user quits, showing stored data while no runtime is running. Exits with 4 if the data directory doesn't
- * exist. The `cluster` view needs a runtime (exit code 4) that is part of a cluster (exit code 1).
+ * exist.
  */
-export async function tui(context: CommandContext, view: ViewName | undefined): Promise<ExitCodeValue> {
+export async function tui(context: CommandContext): Promise<ExitCodeValue> {
   const { stdin, stdout, env } = process;
   if (!stdin.isTTY || !stdout.isTTY || env.TERM === "dumb") {
-    const alternatives =
-      view === "cluster" ? "`kron server nodes`" : "`kron runtime status`, `kron timer list`, or `kron events -f`";
+    const alternatives = "`kron status`, `kron timer list`, or `kron events -f`";
     if (!stdin.isTTY || !stdout.isTTY) {
       throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${alternatives}`);
     }
@@ -40,8 +38,6 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   }
   const { dataDir, store } = context;
   const zone = displayZone(context);
-  // Fail early if the runtime isn't part of a cluster.
-  if (view === "cluster") await withConnection(context, "runtime", ({ client }) => client.call("cluster.status"));
   const reconnect = async (): Promise<LiveSource> =>
     new LiveSource((await connect(context, "runtime")).client, context, zone);
   const hasData = store !== undefined || existsSync(dataDir);
@@ -55,7 +51,7 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   const screen = new BlessedScreen(stdin, stdout, clock, env, context.output.options.depth);
   const holder = (): number | undefined => (store !== undefined ? undefined : findLockHolder(dataDir));
   const suspend = process.platform === "win32" ? undefined : suspendProcess;
-  const app = new Tui({ clock, zone, screen, connect: reconnect, holder, isOffline: context.isOffline, view, suspend });
+  const app = new Tui({ clock, zone, screen, connect: reconnect, holder, isOffline: context.isOffline, suspend });
   const signalHandlers = restoreOnSignal(app);
   await app.run(new LiveSource(client, context, zone), via === "socket");
   signalHandlers.close();

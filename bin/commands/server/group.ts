@@ -12,50 +12,61 @@ const loadAudit = () => import("./audit.ts");
 
 /** Adds the server commands to `program`. */
 export function addServerCommands(program: KronCommand): void {
-  const server = program.command("server").withoutStore().description("Start or manage a server or cluster node");
-  addStartCommands(server);
+  const server = program.command("server").withoutStore().description("Start, inspect, or shut down a server");
+  addStartCommand(server);
   server
     .command("status")
     .description("Show the server's status")
     .example("kron server status --json", "Get the server's state and load as JSON")
     .handler(loadCluster, "serverStatus");
-  server
-    .command("nodes")
-    .description("List cluster nodes and their health")
-    .example("kron server nodes", "See each node's role and replication lag")
-    .handler(loadCluster, "serverNodes");
-  server
-    .command("transfer [node]")
-    .hiddenAlias("step-down")
-    .description("Transfer leadership to another node (default: the most up-to-date one)")
-    .example("kron server transfer 2", "Make node 2 the leader before doing maintenance on the current one")
-    .handler(loadCluster, "serverTransfer");
-  server
-    .command("leave [node]")
-    .description("Permanently remove a node from the cluster (default: this node)")
-    .example("kron server leave 3", "Remove a node that isn't coming back, as listed by kron server nodes")
-    .handler(loadCluster, "serverLeave");
   configureShutdown(server.command("shutdown"))
     .description("Shut down the server gracefully (runs on workers continue)")
     .example("kron server shutdown --drain 30s", "Give active runs 30 seconds to finish");
-  program
-    .command("cluster")
-    .withoutStore()
-    .description("Watch cluster nodes live")
-    .example("kron cluster", "Open the cluster tab of kron tui")
-    .handler(() => import("../process/tui.ts"), "tui", "cluster");
+
+  // Kron for Python has these two under `server`.
+  configureJoin(server.command("join <address...>", { hidden: true }));
+  configureLeave(server.command("leave [node]", { hidden: true }));
+
+  addClusterCommands(program);
   addTokenCommands(program);
   addAuditCommands(program);
 }
 
-function addStartCommands(server: KronCommand): void {
+function addClusterCommands(program: KronCommand): void {
+  const cluster = program
+    .command("cluster")
+    .withoutStore()
+    .description("Inspect a cluster, or change its nodes or leader");
+  cluster
+    .command("status")
+    .description("List cluster nodes and their health")
+    .example("kron cluster status", "See each node's role and replication lag")
+    .handler(loadCluster, "clusterStatus");
+  cluster
+    .command("transfer [node]")
+    .hiddenAlias("step-down")
+    .description("Transfer leadership to another node (default: the most up-to-date one)")
+    .example("kron cluster transfer 2", "Make node 2 the leader before doing maintenance on the current one")
+    .handler(loadCluster, "clusterTransfer");
+  configureJoin(cluster.command("join <address...>"));
+  configureLeave(cluster.command("leave [node]"));
+}
+
+function configureLeave(command: KronCommand): void {
+  command
+    .description("Permanently remove a node from the cluster (default: this node)")
+    .example("kron cluster leave 3", "Remove a node that isn't coming back, as listed by kron cluster status")
+    .handler(loadCluster, "clusterLeave");
+}
+
+function addStartCommand(server: KronCommand): void {
   addServerOptions(server.command("start"))
     .description("Start a server for remote clients and workers")
     .optionsGroup("Options:")
     .option("--peers <list>", "Run as a cluster node, given every node's ID and address: n1=10.0.0.1:7380,n2=…")
     .repeatableOption(
       "--join <address>",
-      "Join a cluster, like `kron server join`; useful in service files (repeatable)",
+      "Join a cluster, like `kron cluster join`; useful in service files (repeatable)",
     )
     .note(
       "The server prints its address on startup. Until you supply or create your own tokens, it also prints the path to the admin token. On SIGTERM or SIGINT, it finishes open requests and its own active runs (see --drain), then exits. A second signal exits immediately.",
@@ -73,25 +84,28 @@ function addStartCommands(server: KronCommand): void {
     )
     .withoutServiceDetection()
     .handler(loadServerStart, "serverStart");
-  addServerOptions(server.command("join <address...>"))
+}
+
+function configureJoin(command: KronCommand): void {
+  addServerOptions(command)
     .description("Start a node and join a cluster, given an existing node's --raft address")
     .note(
       "Accepts the same options as `kron server start`, except --peers and --join. The first time, the data directory must be empty and an existing node must be reachable. The new node becomes a voter once it has caught up. After that, the same command restarts the node, even if the others are down.",
     )
     .note("All nodes must share the same token, through --cluster-token-file or KRON_CLUSTER_TOKEN.")
     .example(
-      "kron server join 10.0.0.1:7380 --http 10.0.0.2:7379 --raft 10.0.0.2:7380 --tls-cert node.pem --tls-key node.key.pem",
+      "kron cluster join 10.0.0.1:7380 --http 10.0.0.2:7379 --raft 10.0.0.2:7380 --tls-cert node.pem --tls-key node.key.pem",
       "Join from another machine, at 10.0.0.2",
     )
     .example(
-      "kron server join 127.0.0.1:7380 --data-dir n2 --http 127.0.0.1:7389 --raft 127.0.0.1:7390",
+      "kron cluster join 127.0.0.1:7380 --data-dir n2 --http 127.0.0.1:7389 --raft 127.0.0.1:7390",
       "Try out a cluster on a single machine",
     )
     .withoutServiceDetection()
     .handler(loadServerStart, "serverJoin");
 }
 
-/** Adds the options shared by `server start` and `server join`. */
+/** Adds the options shared by `server start` and `cluster join`. */
 function addServerOptions(command: KronCommand): KronCommand {
   command
     .option("--node-id <name>", "Node name (default: n1, n<number> in a cluster, or the hostname with --peers)")

@@ -1,4 +1,4 @@
-/** `kron server status`, `nodes`, `transfer` and `leave`. They use the local socket, so they don't need a token. */
+/** `kron server status`, and `kron cluster status`, `transfer` and `leave`. They use the local socket, so they don't need a token. */
 
 import { type ClusterView, type NodeView, nodeLabel } from "../../../src/core/views/cluster-view.ts";
 import type { NodeStatus } from "../../../src/runtime/modes/server-node.ts";
@@ -44,7 +44,7 @@ function printStatus(context: CommandContext, status: NodeStatus): void {
 }
 
 /** Prints the cluster's members and their replication lag, then any timers that a node would be unable to run. */
-export function serverNodes(context: CommandContext): Promise<void> {
+export function clusterStatus(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ client }) => {
     const { output } = context;
     const cluster = await client.call("cluster.status");
@@ -87,7 +87,7 @@ function printNodes(output: CommandContext["output"], { nodeId, nodes }: Cluster
 }
 
 /** Transfers leadership to the given node, or to the most up-to-date one. */
-export function serverTransfer(context: CommandContext, node?: string): Promise<void> {
+export function clusterTransfer(context: CommandContext, node?: string): Promise<void> {
   return withConnection(context, "runtime", async ({ client }) => {
     const cluster = await client.call("cluster.status");
     const request = node === undefined ? {} : { node: findNodeId(cluster, node) };
@@ -99,7 +99,7 @@ export function serverTransfer(context: CommandContext, node?: string): Promise<
 }
 
 /** Permanently removes the given node, or this one, from the cluster. */
-export function serverLeave(context: CommandContext, node?: string): Promise<void> {
+export function clusterLeave(context: CommandContext, node?: string): Promise<void> {
   return withConnection(context, "runtime", async ({ client }) => {
     const cluster = await client.call("cluster.status");
     const nodeId = node === undefined ? cluster.nodeId : findNodeId(cluster, node);
@@ -119,5 +119,5 @@ function findNodeId({ nodes }: ClusterView, text: string): number {
   const hasName = nodes.some((node) => node.id === id && node.name !== undefined);
   if (Number.isSafeInteger(id) && id > 0 && !hasName) return id;
   const message = `The cluster has no node named ${printable(text)}`;
-  throw new CommandError(ExitCode.USAGE, message, "Run `kron server nodes` to list the nodes");
+  throw new CommandError(ExitCode.USAGE, message, "Run `kron cluster status` to list the nodes");
 }

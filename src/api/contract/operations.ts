@@ -1124,7 +1124,7 @@ export const operations = {
     ...change,
     role: "admin",
     scope: "server",
-    summary: "Not supported. Run `kron server join` on the new node instead",
+    summary: "Not supported. Run `kron cluster join` on the new node instead",
     http: "POST /v1/cluster/join",
   },
   "cluster.leave": {

@@ -155,6 +155,6 @@ export function clusterOf(runtime: { readonly cluster?: () => ClusterControl | u
   const cluster = runtime.cluster?.();
   if (cluster !== undefined) return cluster;
   throw new KronError("KRON_CONFLICT", "This Kron instance isn't part of a cluster", {
-    hint: "Join a cluster with `kron server join`, or start one with `kron server start --raft`",
+    hint: "Join a cluster with `kron cluster join`, or start one with `kron server start --raft`",
   });
 }

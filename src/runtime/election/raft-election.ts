@@ -98,7 +98,7 @@ class RaftElection implements Election {
     const reason =
       this.#leader === undefined ? "The cluster has no leader" : `Cannot reach the leader at ${this.#leader.address}`;
     return new KronError("KRON_UNREACHABLE", reason, {
-      hint: "A majority of the nodes must be running and able to reach each other. Check with `kron server nodes`",
+      hint: "A majority of the nodes must be running and able to reach each other. Check with `kron cluster status`",
     });
   }
 

@@ -107,7 +107,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
     "cluster.join"() {
       // A node's identity is stored on its disk, so only the node itself can join.
       throw new KronError("KRON_CONFLICT", "Nodes can't be added through the API", {
-        hint: "Run `kron server join <address>` on the new node, with the address of any cluster member",
+        hint: "Run `kron cluster join <address>` on the new node, with the address of any cluster member",
       });
     },
     async "cluster.leave"({ input: { nodeId } }) {

@@ -70,7 +70,7 @@ test("removes the node with the given name, whatever its number", async () => {
   });
 });
 
-test("removes a node by its ID, and directs joins to kron server join", async () => {
+test("removes a node by its ID, and directs joins to kron cluster join", async () => {
   const rig = await startRig({ api: inner.api });
   await withRig(rig, async () => {
     const post = (path: string, body: object) => rig.send("POST", `/v1/cluster/${path}`, { token: "admin", body });
@@ -80,7 +80,7 @@ test("removes a node by its ID, and directs joins to kron server join", async ()
     assert.equal(rig.removed, [3]);
     const joining = await post("join", { node_id: "n4", http_addr: "10.0.0.4:7379", raft_addr: "10.0.0.4:7380" });
     assert.is(joining.status, 409);
-    assert.match(joining.text, /kron server join/);
+    assert.match(joining.text, /kron cluster join/);
   });
 });
 
