@@ -17,6 +17,7 @@ const minDescriptionWidth = 30;
 
 /** Suggestions for new users, at the top of `kron --help`. */
 const gettingStarted: readonly Example[] = [
+  { line: "kron status", caption: "Show processes, queues, and issues" },
   { line: "kron tui", caption: "Watch timers and jobs live" },
   { line: "kron timer list", caption: "List timers and their next run times" },
   { line: "kron history <timer>", caption: "Show a timer's recent runs" },
@@ -186,6 +187,7 @@ const commandSynonyms: Readonly<Record<string, readonly string[]>> = {
   get: ["status"],
   info: ["status"],
   describe: ["status"],
+  ps: ["status"],
   ls: ["list"],
   create: ["add"],
   new: ["add"],

@@ -12,8 +12,8 @@ import { helpLayout, installUsageErrors, isJsonRequested } from "./help.ts";
 /** The sections of the top-level help, in order. */
 const helpGroups: Readonly<Record<string, readonly string[]>> = {
   "Timers and jobs:": ["timer", "enqueue", "queue", "task", "run", "history", "search", "pause", "resume", "explain"],
-  "Monitoring:": ["health", "tui", "ui", "events", "notify", "mcp"],
-  "Processes:": ["supervise", "reload", "restart", "logs", "ps", "runtime", "install-service"],
+  "Monitoring:": ["status", "health", "tui", "ui", "events", "notify", "mcp"],
+  "Processes:": ["supervise", "reload", "restart", "logs", "runtime", "install-service"],
   "Configuration:": ["config", "sync"],
   "Servers and clusters:": ["server", "worker", "cluster", "token", "audit"],
   "Data:": ["doctor", "journal", "backup", "restore", "export", "import", "store"],

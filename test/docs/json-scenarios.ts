@@ -108,8 +108,7 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
   const events = new KronProcess(follow);
   await outputs.print(["runtime", "status", ...targetArgs]);
   await outputs.print(["runtime", "trust-clock", ...targetArgs]);
-  await outputs.print(["ps", ...targetArgs]);
-  await outputs.printLines(["ps", ...targetArgs]);
+  await outputs.print(["status", ...targetArgs]);
   for (const { verb, example } of timerChanges) {
     const [id, schedule] = verb === "promote" || verb === "remove" ? [verb, "--after"] : ["changed", "--every"];
     await outputs.print(["timer", "add", id, schedule, "1h", ...targetArgs, "--", "true"]);

@@ -91,7 +91,7 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["resume --all"],
   ["explain @daily"],
   ["events"],
-  ["ps", OK, UNREACHABLE],
+  ["status"],
   [`config print --config ${writeConfig("synced", { synced: yearly })}`],
   [`sync --config ${writeConfig("synced", { synced: yearly })}`],
   ["notify test", NOT_FOUND, NOT_FOUND],

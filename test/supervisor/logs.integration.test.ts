@@ -1,4 +1,4 @@
-/** `kron ps` and `kron logs` with a supervised app. */
+/** `kron status` and `kron logs` with a supervised app. */
 
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ test("ps lists the supervisor and its instances, and logs follows their output a
   const supervised = Supervised.start("x", [], { directory, script });
   const dataDirArgs = ["--data-dir", supervised.dataDir];
   await supervised.line(/line 29/);
-  const { processes } = kronJson(["ps", ...dataDirArgs]) as {
+  const { processes } = kronJson(["status", ...dataDirArgs]) as {
     processes: { name: string; pid: number; rssBytes: number }[];
   };
   assert.equal(
@@ -28,7 +28,10 @@ test("ps lists the supervisor and its instances, and logs follows their output a
       ["app-0", true],
     ],
   );
-  assert.match(kron(["ps", ...dataDirArgs]).stdout, /^NAME +PID +STATE .*\nsupervisor +\d+ +running .*\napp-0 +\d+ /);
+  assert.match(
+    kron(["status", ...dataDirArgs]).stdout,
+    /^NAME +PID +STATE .*\nsupervisor +\d+ +running .*\napp-0 +\d+ /,
+  );
   assert.is(kron(["logs", "-n", "2", ...dataDirArgs]).stdout, "line 28\nline 29\n");
   const path = join(supervised.dataDir, "logs", "app.log");
   const follower = new KronProcess(["logs", "-f", "-n", "1", ...dataDirArgs]);

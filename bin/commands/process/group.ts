@@ -28,6 +28,12 @@ const eventTypeChoices = [...eventTypeNames, ...new Set(Object.values(eventTypes
 /** Adds the process and monitoring commands to `program`. */
 export function addRuntimeCommands(program: KronCommand): void {
   program
+    .command("status")
+    .description("Show processes, the busiest queues, and open issues")
+    .note("Issues don't affect the exit code. In a monitoring script, use `kron health`.")
+    .example("kron status", "See how Kron is doing")
+    .handler(() => import("./status.ts"), "status");
+  program
     .command("health")
     .description("Check for dead jobs, backlogs, hung runs, and other issues")
     .option("--tenant <name>", "Check only this tenant's timers and jobs")
@@ -194,11 +200,6 @@ function addSuperviseCommands(program: KronCommand): void {
     .description("Stop a supervised app, then start it again")
     .example("kron restart", "Use this instead of reload if the old and new processes can't overlap")
     .handler(loadProcesses, "reloadOrRestart", "restart");
-  program
-    .command("ps")
-    .description("List Kron's process and its app processes")
-    .example("kron ps", "Show each process's state and memory use")
-    .handler(loadProcesses, "ps");
   program
     .command("logs")
     .withoutStore()

@@ -32,7 +32,7 @@ export async function health(context: CommandContext, { tenant }: Options<"tenan
 }
 
 /** Runs the health checks. With `canWait`, polls until none are pending, unless Kron is down or the timeout passes. */
-async function measureHealth(client: Caller, tenant: string | undefined, canWait: boolean): Promise<Health> {
+export async function measureHealth(client: Caller, tenant: string | undefined, canWait: boolean): Promise<Health> {
   const clock = systemClock();
   const untilMs = clock.monotonicMs() + pendingTimeoutMs;
   for (;;) {
@@ -44,9 +44,10 @@ async function measureHealth(client: Caller, tenant: string | undefined, canWait
   }
 }
 
-function printHealth(context: CommandContext, result: Health): void {
+/** Prints the verdict, then each open issue with its cause and next step. */
+export function printIssues(context: CommandContext, result: Health): void {
   const { output } = context;
-  const { asOfMs, status, issues, issueCount, checks, resolved } = result;
+  const { asOfMs, status, issues, issueCount } = result;
   const time = (ms: number): string => formatTimeInline(ms, displayZone(context), asOfMs);
   const { verdict, detail } = describeHealth(result);
   output.line(sentences(output.colored(status === "ok" ? "good" : "strong", verdict), detail));
@@ -57,6 +58,14 @@ function printHealth(context: CommandContext, result: Health): void {
     for (const text of [sentences(cause, error), nextStep]) printHanging(output, " ".repeat(10), printable(text));
   }
   if (issueCount > issues.length) output.line(`… and ${formatCount(issueCount - issues.length)} more`);
+}
+
+function printHealth(context: CommandContext, result: Health): void {
+  const { output } = context;
+  const { asOfMs, checks, resolved } = result;
+  const time = (ms: number): string => formatTimeInline(ms, displayZone(context), asOfMs);
+
+  printIssues(context, result);
   output.line();
   printTable(output, {
     columns: [{ heading: "CHECK" }, { heading: "STATUS" }, { heading: "VALUE" }, { heading: "RULE", priority: 1 }],

@@ -1,5 +1,5 @@
 /**
- * Commands that inspect or control a running runtime: `kron runtime status`, `shutdown` and `trust-clock`, and `kron ps`, `reload` and
+ * Commands that inspect or control a running runtime: `kron runtime status`, `shutdown` and `trust-clock`, and `kron reload` and
  * `restart`.
  */
 
@@ -18,9 +18,9 @@ import { formatBytes, formatShortDuration, pluralize } from "../../../src/text/f
 import { type RuntimeConnection, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { printList, printResult } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { type Cell, type Column, type LabeledValue, printLabeled } from "../../format/table.ts";
+import { type Cell, type Column, type LabeledValue, printLabeled, type Table } from "../../format/table.ts";
 import { displayZone, formatFullTime } from "../../format/times.ts";
 
 /** Prints the runtime's status. Exits with 4 if it isn't running. */
@@ -107,28 +107,31 @@ const columns: readonly Column[] = [
   { heading: "RESTARTS", align: "right", priority: 4 },
 ];
 
-/** Lists the runtime's process, then its app and host processes. Exits with 4 if it isn't running. */
-export function ps(context: CommandContext): Promise<void> {
-  return withConnection(context, "runtime", async (connection) => {
-    const status = await clusterWideStatus(connection);
-    // With a store or a cluster, the processes may be on other machines, so their PIDs can't be looked up here.
-    const isLocal = context.store === undefined && status.cluster === null;
-    const runtimeProcess = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
-    const processes = await Promise.all(
-      [runtimeProcess, ...namedProcesses(status)].map(([name, view]) => readProcess(name, view, isLocal)),
-    );
-    const nowMs = systemClock().nowMs();
-    const rows = processes.map(({ name, pid, state, startedAtMs, rssBytes, running, restarts }): Cell[] => [
-      name,
-      pid === null ? "-" : String(pid),
-      state,
-      startedAtMs === null ? "-" : formatShortDuration(nowMs - startedAtMs),
-      rssBytes === null ? "-" : formatBytes(rssBytes),
-      String(running),
-      String(restarts),
-    ]);
-    printList(context, {}, ["processes", processes], "", () => ({ columns, rows }));
-  });
+type ProcessRow = Awaited<ReturnType<typeof readProcess>>;
+
+/** Lists the runtime's process, then its app and host processes. */
+export async function listProcesses(context: CommandContext, connection: RuntimeConnection): Promise<ProcessRow[]> {
+  const status = await clusterWideStatus(connection);
+  // With a store or a cluster, the processes may be on other machines, so their PIDs can't be looked up here.
+  const isLocal = context.store === undefined && status.cluster === null;
+  const runtimeProcess = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
+  return Promise.all(
+    [runtimeProcess, ...namedProcesses(status)].map(([name, view]) => readProcess(name, view, isLocal)),
+  );
+}
+
+/** Builds a table with one row per process. Uptimes are measured up to `nowMs`. */
+export function processesTable(processes: readonly ProcessRow[], nowMs: number): Table {
+  const rows = processes.map(({ name, pid, state, startedAtMs, rssBytes, running, restarts }): Cell[] => [
+    name,
+    pid === null ? "-" : String(pid),
+    state,
+    startedAtMs === null ? "-" : formatShortDuration(nowMs - startedAtMs),
+    rssBytes === null ? "-" : formatBytes(rssBytes),
+    String(running),
+    String(restarts),
+  ]);
+  return { columns, rows };
 }
 
 async function readProcess(name: string, view: ProcessView, isLocal: boolean) {

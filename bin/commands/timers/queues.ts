@@ -18,7 +18,7 @@ import type { CommandContext, Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
 import { printList, printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import type { Cell, Column } from "../../format/table.ts";
+import type { Cell, Column, Table } from "../../format/table.ts";
 import { displayZone, formatTimeInline } from "../../format/times.ts";
 
 type TenantOption = Options<"tenant">;
@@ -40,11 +40,13 @@ export async function queueList(context: CommandContext, { tenant }: TenantOptio
   const { provenance, queues } = await query(context, async (client) => ({
     queues: await client.call("queue.list", { tenant }),
   }));
-  printList(context, { runtime: provenance.runtime }, ["queues", queues], "(no queues)", () => ({
-    columns,
-    rows: queues.map(rowOf),
-  }));
+  printList(context, { runtime: provenance.runtime }, ["queues", queues], "(no queues)", () => queuesTable(queues));
   return provenance.report();
+}
+
+/** Builds a table with one row per queue. */
+export function queuesTable(queues: readonly QueueView[]): Table {
+  return { columns, rows: queues.map(rowOf) };
 }
 
 /** Pauses a queue. */

@@ -101,7 +101,7 @@ export class ModuleHosts implements TargetRunner {
   }
 }
 
-/** A host as shown by `kron ps`. */
+/** A host as shown by `kron status`. */
 export interface HostView {
   readonly key: string;
   readonly pid: number | null;
