@@ -154,8 +154,7 @@ export class KronCommand extends Command {
     // Either flag overrides the environment.
     const defaultStore = flags.dataDir === undefined ? process.env.KRON_STORE || undefined : undefined;
     const options: GlobalOptions = { ...(defaultStore && { store: defaultStore }), ...flags };
-    const isPythonCompatible = this.parent?.parent?.args[0] === "job";
-    let context: CommandContext = { ...createContext(options, this.path.replace(/^kron /, "")), isPythonCompatible };
+    let context = createContext(options, this.path.replace(/^kron /, ""));
     const { output, store } = context;
     try {
       const { zoneName } = context;

@@ -32,8 +32,6 @@ export type Options<Text extends string, Flag extends string = never> = {
 export interface CommandContext {
   /** The command path without `kron`, such as `timer add`. */
   readonly name: string;
-  /** Whether it was invoked as `kron job`, in which case it prints Kron for Python's labels. */
-  readonly isPythonCompatible?: boolean;
   /** Ignored if `store` is set. */
   readonly dataDir: string;
   /** The PostgreSQL URL from `--store` or `KRON_STORE`. */

@@ -188,6 +188,7 @@ const commandSynonyms: Readonly<Record<string, readonly string[]>> = {
   info: ["status"],
   describe: ["status"],
   ps: ["status"],
+  run: ["job", "timer"],
   ls: ["list"],
   create: ["add"],
   new: ["add"],
@@ -276,7 +277,7 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
       // The shell may have split an unquoted cron expression or ID.
       const argumentName = command.registeredArguments.at(-1)?.name();
       const hint =
-        argumentName === "timer" || argumentName === "run"
+        argumentName === "timer" || argumentName === "job"
           ? `This command takes one ${argumentName} at a time. If the ID contains spaces, quote it`
           : argumentName && "Quote any argument that contains spaces";
       return createUsageError(formatCommanderMessage(error), hint, path);

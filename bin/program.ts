@@ -11,7 +11,7 @@ import { helpLayout, installUsageErrors, isJsonRequested } from "./help.ts";
 
 /** The sections of the top-level help, in order. */
 const helpGroups: Readonly<Record<string, readonly string[]>> = {
-  "Timers and jobs:": ["timer", "enqueue", "queue", "task", "run", "history", "search", "pause", "resume", "explain"],
+  "Timers and jobs:": ["timer", "job", "enqueue", "queue", "task", "history", "search", "pause", "resume", "explain"],
   "Monitoring:": ["status", "health", "tui", "ui", "events", "notify", "mcp"],
   "Processes:": ["supervise", "reload", "restart", "logs", "runtime", "install-service"],
   "Configuration:": ["config", "sync"],

@@ -94,7 +94,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.equal((await kron.finished("command")).outcome, "SUCCEEDED");
     // In a cluster, output stays on the node that ran the command.
     if (mode === "cluster follower") return;
-    const { stdout, stderr } = await kronAsync(["run", "logs", "command", ...cliFlags]);
+    const { stdout, stderr } = await kronAsync(["timer", "logs", "command", ...cliFlags]);
     assert.match(stdout, /soil is dry/, stderr);
   },
 

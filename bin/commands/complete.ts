@@ -242,6 +242,7 @@ type ValueKind = Exclude<ValueSpec["kind"], "words">;
 /** Keyed by the placeholder in the usage, or by the flag where the placeholder is ambiguous. */
 const valueKinds: Readonly<Record<string, ValueKind>> = {
   timer: "timers",
+  job: "timers",
   run: "runs",
   zone: "zones",
   directory: "directories",
@@ -251,7 +252,7 @@ const valueKinds: Readonly<Record<string, ValueKind>> = {
   "--data-dir": "directories",
   "--cwd": "directories",
   "--timer": "timers",
-  "--run": "logs",
+  "--run <id>": "logs",
 };
 const anyValue: ValueSpec = { kind: "anything" };
 
@@ -259,7 +260,7 @@ function valueFor({ flags, long, argChoices }: Option): ValueSpec {
   const placeholder = /[<[]([^>\]]*)[>\]]/.exec(flags)?.[1] ?? "";
   // A plural placeholder, as in `--state <states>`, takes a comma-separated list.
   if (argChoices !== undefined) return { kind: "words", words: argChoices, isList: placeholder.endsWith("s") };
-  return { kind: valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
+  return { kind: valueKinds[flags] ?? valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
 }
 
 interface CompletionContext {

@@ -137,13 +137,12 @@ export function withProvenance<T extends object>(
   context: CommandContext,
   access: Access,
   work: (client: Connection["client"]) => Promise<T>,
-  options?: { readonly isIdempotent: boolean },
 ): Promise<QueryResult<T>> {
   const run = async (connection: Connection): Promise<QueryResult<T>> => {
     const report = connection.via === "files" ? connection.report : () => ExitCode.OK;
     return { provenance: { runtime: describeSource(connection), report }, ...(await work(connection.client)) };
   };
-  return withConnection(context, access, run, options);
+  return withConnection(context, access, run);
 }
 
 /** Connects to the runtime. Resolves to undefined if it isn't running or doesn't respond. */

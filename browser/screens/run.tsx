@@ -208,7 +208,7 @@ function hasOwnPayload({ payload, timer }: RunExplanation): boolean {
 
 function cliArgsFor(details: RunExplanation): readonly string[] {
   const { timerId, run, payload } = details;
-  if (run !== undefined && run.state !== "retrying") return ["run", "cancel", run.runId];
+  if (run !== undefined && run.state !== "retrying") return ["timer", "cancel", "--run", run.runId];
   if (run !== undefined || canRetry(details)) return ["timer", "retry", timerId];
   return ["timer", "trigger", timerId, ...(hasOwnPayload(details) ? ["--payload", JSON.stringify(payload)] : [])];
 }

@@ -5,7 +5,7 @@
 // Then, in another terminal:
 //
 //   npx kron timer trigger disk-usage --wait
-//   npx kron run logs disk-usage
+//   npx kron timer logs disk-usage
 //
 // To convert an existing crontab, see docs/migrate/crontab.md.
 

@@ -59,7 +59,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: A `command` attempt fails. The error appears in the history and in events. `details` has `exitCode` or `signal`, and the
    *   tail of `stderr`. If the program couldn't be started, `cause` has the system error code.
-   * - **What to do**: Run `kron run logs <timer>` to see the full output. `SIGKILL` without a timeout usually means that the machine ran
+   * - **What to do**: Run `kron timer logs <timer>` to see the full output. `SIGKILL` without a timeout usually means that the machine ran
    *   out of memory.
    */
   KRON_COMMAND_FAILED: "a command couldn't be started, exited with a nonzero code, or was killed by a signal",
@@ -344,9 +344,9 @@ export const ERROR_CODES = {
    */
   KRON_RESULT_OMITTED: "the job completed, but its result couldn't be stored",
   /**
-   * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron run cancel` has finished or never existed. Calls that also accept a
+   * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron timer cancel --run` has finished or never existed. Calls that also accept a
    *   finished run, such as `finished()`, report this if the run isn't in the history.
-   * - **What to do**: `kron.runs()` and `kron run list` show unfinished runs, and `history(id)` shows finished ones.
+   * - **What to do**: `kron.runs()` and `kron timer runs` show unfinished runs, and `history(id)` shows finished ones.
    */
   KRON_RUN_NOT_FOUND: "no unfinished run has this ID",
   /**
@@ -372,7 +372,7 @@ export const ERROR_CODES = {
    * - **When**: Logged and emitted as a `warning` event once a run has waited a minute for a slot. The message names the processes that are
    *   full, if only some are, and says if a stalled write is the cause. The affected timers are in the `waiting` state. It's also reported
    *   when a queue is deadlocked, because its running jobs are waiting in `finished()` for jobs that need their slots.
-   * - **What to do**: Use `kron run list` to see the running attempts, and `kron run cancel` to stop one. Set a `timeout`, and pass
+   * - **What to do**: Use `kron timer runs` to see the running attempts, and `kron timer cancel --run` to stop one. Set a `timeout`, and pass
    *   `context.signal` along. If the runs are meant to be long, raise `concurrency`. To break a deadlock, move the awaited jobs to another
    *   queue.
    */

@@ -117,7 +117,7 @@ const cases: readonly Case[] = [
   ["kron --tz Europe/Rig", ["Europe/Riga"]],
   ["kron timer status nig", ["nightly", "nightly-report"]],
   ["kron timer rm nightly-", ["nightly-report"]],
-  ["kron run list --timer nightly-", ["nightly-report"]],
+  ["kron timer runs --timer nightly-", ["nightly-report"]],
   ["kron timer status nightly no", []],
   ["kron job frobnicate ", []],
 ];
@@ -279,9 +279,9 @@ test("never prints errors or modifies the data directory, even for invalid input
   };
   const dataDirArgs = ["--data-dir", dataDir];
   assert.equal(completions("timer", "status", ...dataDirArgs, "nightly-"), ["timers", "nightly-report\tscheduled"]);
-  assert.equal(completions("run", "list", ...dataDirArgs, "--timer", "-"), ["timers", "-dash\tscheduled"]);
-  assert.equal(completions("run", "cancel", ...dataDirArgs, ""), ["runs"]);
-  assert.equal(completions("run", "logs", "nightly", ...dataDirArgs, "--run", ""), ["logs"]);
+  assert.equal(completions("timer", "runs", ...dataDirArgs, "--timer", "-"), ["timers", "-dash\tscheduled"]);
+  assert.equal(completions("timer", "cancel", ...dataDirArgs, "--run", ""), ["runs"]);
+  assert.equal(completions("timer", "logs", "nightly", ...dataDirArgs, "--run", ""), ["logs"]);
   assert.equal(completions("timer", "frobnicate", ...dataDirArgs, ""), ["anything"]);
   assert.equal(completions("timer", "status", "--data-dir", join(home, "nowhere"), ""), ["timers"]);
   assert.equal(completions("timer", "status", `--data-dir=${programPath}`, ""), ["timers"]);
@@ -299,7 +299,7 @@ test("completes timer and run IDs from a live runtime", async () => {
   await until(() => complete("timer", "status", "fl") === "timers\nflaky\tscheduled\n", "the timer ID is completed");
   assert.is(kron(["timer", "trigger", "endless", "--data-dir", live]).exitCode, 0);
   await until(
-    () => /^run_\w+\trunning \(endless\)\n/m.test(complete("run", "cancel", "run_")),
+    () => /^run_\w+\trunning \(endless\)\n/m.test(complete("timer", "cancel", "--run", "run_")),
     "the run ID is completed",
   );
 });

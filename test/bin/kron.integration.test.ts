@@ -46,7 +46,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
     ],
     [
       ["list"],
-      /hint: Did you mean `kron timer list`, `kron queue list`, `kron task list`, `kron run list`, or `kron token list`\?\n$/,
+      /hint: Did you mean `kron timer list`, `kron queue list`, `kron task list`, `kron timer runs`, or `kron token list`\?\n$/,
     ],
     [["rm", "a"], /hint: Did you mean `kron timer remove`\?\n$/],
     [["-v"], /Unknown option: -v\nhint: Did you mean -V\?\n$/],
@@ -66,7 +66,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
       ["timer", "list", "--state", "dead,pausd"],
       /--state to be one of scheduled, .*, got "pausd"\nhint: Did you mean paused\?/,
     ],
-    [["run", "list", "--state", "runing"], /Did you mean running\?/],
+    [["timer", "runs", "--state", "runing"], /Did you mean running\?/],
     [["events", "--type", "run_faled"], /Did you mean RUN_FAILED\?/],
     [["timer", "add", "x", "--overlap", "skp"], /--overlap to be one of delay, .*\nhint: Did you mean skip\?/],
     [["import", "--on-conflict", "replce"], /Did you mean replace\?/],
@@ -96,7 +96,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
 });
 
 test("usage errors are JSON with --json", () => {
-  for (const args of [["jbo"], ["timer", "list", "--sate", "dead"], ["job"], ["run", "list", "--state", "x"]]) {
+  for (const args of [["jbo"], ["timer", "list", "--sate", "dead"], ["job"], ["timer", "runs", "--state", "x"]]) {
     const { exitCode, stdout, stderr } = kron([...args, "--json"]);
     assert.equal([exitCode, stdout], [2, ""], args.join(" "));
     const report = JSON.parse(stderr) as { exitCode: number; error: { message: string } };

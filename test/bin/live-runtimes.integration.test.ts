@@ -65,7 +65,7 @@ test("the socket and the files return the same results", () => {
     ["timer", "status", "flaky"],
     ["timer", "history", "quick"],
     ["timer", "next", "quick"],
-    ["run", "list"],
+    ["timer", "runs"],
   ]) {
     const { runtime: _live, ...fromRuntime } = json(...command);
     const { runtime: _files, ...fromFiles } = json(...command, "--offline");
@@ -128,7 +128,7 @@ test("handles concurrent commands", async () => {
     ["timer", "list"],
     ["timer", "trigger", "quick", "--wait"],
     ["runtime", "status"],
-    ["run", "list"],
+    ["timer", "runs"],
   ];
   const results = await Promise.all(
     [...commands, ...commands].map((args) => spawnKronAndWait([...args, ...dataDirArgs])),
@@ -178,7 +178,7 @@ test("commands that need a runtime exit with 4 when Kron is stopped", () => {
     ["timer", "retry", "quick"],
     ...[
       ["timer", "trigger", "quick"],
-      ["run", "cancel", "run_0000000001"],
+      ["timer", "cancel", "--run", "run_0000000001"],
     ],
     ...[
       ["runtime", "status"],

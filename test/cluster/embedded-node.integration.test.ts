@@ -124,7 +124,7 @@ test("any node shows the attached apps and a command's output, whichever node ra
   const leader = await leaderId((["n1", "n2", "n3"] as const).filter((id) => id !== ranOn));
   const other = (["n1", "n2", "n3"] as const).find((id) => id !== ranOn && id !== leader) as Id;
   assert.match(transferred, /^node n\d /);
-  assert.match(await run(other, "run", "logs", "echo"), /soil is dry/);
+  assert.match(await run(other, "timer", "logs", "echo"), /soil is dry/);
   const client = await IpcClient.connect(directories[other], { clock: systemClock() });
   const explanation = await (client as RuntimeClient).call("run.explain", { id: "echo" }).finally(() => client.close());
   assert.deepEqual(explanation.output, ["soil is dry"]);

@@ -58,7 +58,7 @@ test("crontab: runs its commands and stores their output", async () => {
   };
   running.push(new KronProcess(["runtime", "start"], { cwd }).child);
   await until(async () => (await kron("timer", "trigger", "disk-usage", "--wait")).exitCode === 0, "df has run");
-  assert.match((await kron("run", "logs", "disk-usage")).stdout, "Filesystem");
+  assert.match((await kron("timer", "logs", "disk-usage")).stdout, "Filesystem");
   assert.is((await kron("timer", "trigger", "backup", "--wait")).exitCode, 0);
   assert.is(readdirSync(join(cwd, "backups")).length, 1);
 });

@@ -129,13 +129,13 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
   await outputs.print(["timer", "retry", "flaky", ...targetArgs]);
   await outputs.print(["timer", "status", "flaky", ...targetArgs]);
   const { runId } = await outputs.print(["timer", "trigger", "endless", ...targetArgs]);
-  await outputs.print(["run", "list", ...targetArgs]);
-  await outputs.printLines(["run", "list", ...targetArgs]);
-  await outputs.print(["run", "cancel", String(runId), ...targetArgs]);
+  await outputs.print(["timer", "runs", ...targetArgs]);
+  await outputs.printLines(["timer", "runs", ...targetArgs]);
+  await outputs.print(["timer", "cancel", "--run", String(runId), ...targetArgs]);
   await outputs.print(["timer", "update", "changed", "--every", "2h", ...targetArgs]);
   await outputs.print(["timer", "add", "echo", "--every", "1h", ...targetArgs, "--", "echo", "hello"]);
   await outputs.print(["timer", "trigger", "echo", "--wait", ...targetArgs]);
-  await outputs.print(["run", "logs", "echo", ...targetArgs]);
+  await outputs.print(["timer", "logs", "echo", ...targetArgs]);
   await outputs.print(["logs", ...targetArgs]);
   await outputs.print(["reload", ...targetArgs]);
   await outputs.print(["restart", ...targetArgs]);
@@ -167,7 +167,7 @@ export async function printWithServer(outputs: JsonOutputs, directory: string): 
   await outputs.print(["timer", "add", "waits", "--every", "1h", "--task", "missing", ...targetArgs]);
   await outputs.print(["timer", "trigger", "waits", ...targetArgs]);
   await outputs.print(["search", ...targetArgs]);
-  await outputs.print(["run", "list", ...targetArgs]);
+  await outputs.print(["timer", "runs", ...targetArgs]);
   await outputs.print(["events", ...targetArgs]);
   worker.child.kill();
   await worker.exited();

@@ -163,7 +163,7 @@ test("tasks, modules, commands, and HTTP requests run, time out, appear in the h
     "endless …DEAD…",
   ];
   assert.ok(hasLines([...results, "shell …from a shell…", `request …"status":200…`, "busy …DEAD…"], text), text);
-  assert.match(await kron("run", "logs", "thread"), "from a module");
+  assert.match(await kron("timer", "logs", "thread"), "from a module");
   assert.match(await kron("timer", "history", "busy"), "TIMED_OUT");
   await kron("journal", "compact");
   assert.match(await queryDashboard("call=search"), "from a command");

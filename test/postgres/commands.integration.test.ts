@@ -172,7 +172,7 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
   );
   const { runId } = kronJson(["timer", "trigger", "acme\u241fmail", "--store", store]);
   for (const filter of [[], ["--timer", "acme\u241fmail"]]) {
-    match(kron(["run", "list", ...filter, "--store", store]).stdout, String(runId));
+    match(kron(["timer", "runs", ...filter, "--store", store]).stdout, String(runId));
   }
   await killApplication(last);
 });

@@ -73,9 +73,9 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["timer resume probe"],
   ["history"],
   ["search probe"],
-  ["run list"],
-  ["run logs probe"],
-  ["run cancel run_00000000a1", NOT_FOUND, UNREACHABLE],
+  ["timer runs"],
+  ["timer logs probe"],
+  ["timer cancel --run run_00000000a1", NOT_FOUND, UNREACHABLE],
   ["timer cancel probe"],
   ["timer remove probe"],
   ["enqueue water"],
@@ -212,14 +212,14 @@ test("run logs streams a run's output from the leader", async () => {
   const gate = join(scratch, "gate");
   const script = `echo soil is dry; until [ -e ${gate} ]; do sleep 0.05; done; echo watered`;
   run(store, "timer", "add", "probe", "--after", "0", "--", "sh", "-c", script);
-  const follower = new KronProcess(["run", "logs", "probe", "-f", "--store", store]);
+  const follower = new KronProcess(["timer", "logs", "probe", "-f", "--store", store]);
   await follower.waitForStdout(/(soil is dry)/);
   writeFileSync(gate, "");
   is((await follower.exited()).exitCode, OK);
   match(follower.stdout, "soil is dry\nwatered\n");
-  match(run(store, "run", "logs", "probe"), "soil is dry\nwatered\n");
+  match(run(store, "timer", "logs", "probe"), "soil is dry\nwatered\n");
   await stop(leader);
-  match(run(store, "run", "logs", "probe"), "leader");
+  match(run(store, "timer", "logs", "probe"), "leader");
 });
 
 test("doctor, search and backup see rows from both before and after the latest snapshot", async () => {

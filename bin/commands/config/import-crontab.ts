@@ -445,7 +445,7 @@ const messages = {
     'misfire: "skip", because cron skips runs that came due while the machine was off. Kron records them as missed; normally it would run the latest one',
   failure:
     "retry: false, because cron doesn't retry. A nonzero exit code marks the run as dead, whereas cron ignores it",
-  output: "Output is stored with the run instead of being emailed; see `kron run logs`",
+  output: "Output is stored with the run instead of being emailed; see `kron timer logs`",
   environment:
     "Commands inherit Kron's environment, including PATH, plus the crontab's variables. cron only sets HOME, LOGNAME, SHELL, PATH=/usr/bin:/bin, and the contents of /etc/environment. If you run `kron install-service` after importing, the service loads that file too",
   granularity: "Runs start at the top of the minute, subject to the `concurrency` limit",

@@ -26,7 +26,7 @@ export async function appLogs(
     throw new CommandError(
       ExitCode.NOT_FOUND,
       `No app output found in ${printable(dataDir)}`,
-      "Start the app with `kron supervise`. To see a run's output, use `kron run logs <timer>`",
+      "Start the app with `kron supervise`. To see a run's output, use `kron timer logs <timer>`",
     );
   }
   const renderer = createLogRenderer(output);
@@ -42,7 +42,7 @@ function stripPriorities(bytes: Uint8Array): Uint8Array {
   return Buffer.from(text.replaceAll(/^<[0-7]>/gm, ""), "latin1");
 }
 
-// Renderers for `kron run logs` and `kron logs`. Output is passed through raw, sanitized for a terminal, or wrapped as JSON Lines.
+// Renderers for `kron timer logs` and `kron logs`. Output is passed through raw, sanitized for a terminal, or wrapped as JSON Lines.
 
 /** Prints a log incrementally. */
 export interface LogRenderer {

@@ -206,7 +206,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .description("Show a supervised app's output (-f to follow)")
     .option("-f, --follow", "Follow new output")
     .option("-n, --limit <count>", "Number of recent lines to show (default: 20)")
-    .note("To see a run's output, use `kron run logs`.")
+    .note("To see a run's output, use `kron timer logs`.")
     .example("kron logs -f", "Show recent output, then follow")
     .handler(() => import("./app-logs.ts"), "appLogs");
 }

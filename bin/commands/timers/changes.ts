@@ -173,7 +173,9 @@ export async function waitForResult(
   throw new CommandError(
     ExitCode.FAILURE,
     `${run.runId ?? printable(run.timerId)} didn't finish within ${formatDuration(timeoutMs)}`,
-    "It hasn't been cancelled. Check on it with `kron run list`, or stop it with `kron run cancel`",
+    run.runId === undefined
+      ? "It hasn't been cancelled. Check on it with `kron job status`, or stop it with `kron job cancel --abort`"
+      : "It hasn't been cancelled. Check on it with `kron timer runs`, or stop it with `kron timer cancel --run`",
   );
 }
 

@@ -42,7 +42,7 @@ export async function enqueue(
     return { ...result, delayedBy, finishedRun };
   });
   const { output } = context;
-  printResult(context, { timerId, action, via, delayedBy, finishedRun }, () => {
+  printResult(context, { id: timerId, action, via, delayedBy, finishedRun }, () => {
     output.line(`${printable(timerId)}: ${finishedRun === undefined ? action : formatRunResult(finishedRun)}`);
     if (via === "files") warnNotRunning(context, "the job will run once it starts");
   });

@@ -1,6 +1,8 @@
 /** Defines the commands for timers, jobs, runs, tasks and queues. */
 
-import { bulkActions, timerChanges } from "../../../src/api/contract/operations.ts";
+import type { BulkAction } from "../../../src/api/contract/job-handle.ts";
+import { jobStates } from "../../../src/api/contract/job-views.ts";
+import { bulkActions, defaultJobsPerPage, timerChanges } from "../../../src/api/contract/operations.ts";
 import { clearableStates } from "../../../src/api/contract/queue-schemas.ts";
 import { cronOnlyNames, jobOptions, policies, recurringOnlyNames } from "../../../src/core/options/option-table.ts";
 import { scheduleChoices } from "../../../src/core/options/options.ts";
@@ -9,7 +11,7 @@ import { runStates, timerStates } from "../../../src/core/views/views.ts";
 import type { KronCommand } from "../../command.ts";
 import { capitalize } from "../../format/printable.ts";
 import { addOptionFlags } from "./option-flags.ts";
-import type { BulkCommand } from "./selection.ts";
+import type { Noun } from "./selection.ts";
 
 const loadTimers = () => import("./timers.ts");
 const loadTimerAdd = () => import("./timer-add.ts");
@@ -19,15 +21,16 @@ const policyNames = policies.filter(({ flag }) => flag !== false).map(({ name })
 
 /** Adds the timer and job commands to `program`. */
 export function addTimerCommands(program: KronCommand): void {
-  // The `job` alias comes from Kron for Python.
-  const timer = program.command("timer").alias("job").description("List, add, update, trigger, and cancel timers");
+  const timer = program
+    .command("timer")
+    .hiddenAlias("timers")
+    .description("List, add, update, trigger, and cancel timers");
   addQueryCommands(timer);
   addChangeCommands(timer);
   addScheduleCommands(timer);
-  // `kron run logs` takes a timer, so people also look for it here.
-  configureLogs(timer.command("logs <timer>", { hidden: true }));
+  addJobCommands(program);
   addSearch(program);
-  addRunCommands(program);
+  addTaskCommands(program);
   addPauseCommands(program);
   addQueueCommands(program);
   addOptionFlags(program.command("explain <cron>"), [...cronOnlyNames, ...recurringOnlyNames])
@@ -92,7 +95,6 @@ function addQueryCommands(timer: KronCommand): void {
     .option("-n, --limit <count>", "Maximum number of timers to show (default: all)")
     .example("kron timer list", "List all timers and their next run times")
     .example("kron timer list --state dead,orphaned", "Find timers that need attention")
-    .example("kron job list --task mail --since 1h --limit 20", "List the past hour's mail jobs and their payloads")
     .example(
       "kron timer list --data-dir /var/lib/app/.kron --tz Europe/Riga",
       "List the timers in another data directory",
@@ -100,6 +102,7 @@ function addQueryCommands(timer: KronCommand): void {
     .handler(loadTimers, "timerList");
   timer
     .command("status <timer>")
+    .alias("show")
     .description("Show a timer's details and unfinished runs")
     .example("kron timer status nightly-report", "Show a timer's schedule, policies, and run counts")
     .handler(loadTimers, "timerStatus");
@@ -112,35 +115,44 @@ function addQueryCommands(timer: KronCommand): void {
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
     .example("kron timer next nightly-report -n 3 --tz Europe/Riga", "Show the next three runs in Riga time")
     .handler(loadTimers, "timerNext");
+  timer
+    .command("runs")
+    .description("List unfinished runs")
+    .choices("--state <states>", "Filter by state (comma-separated)", runStates)
+    .option("--timer <id>", "Filter by timer")
+    .example("kron timer runs --state running,retrying", "List runs that are active or waiting to retry")
+    .example("kron timer runs --timer backup --json", "Get a timer's unfinished runs as JSON")
+    .handler(loadTimers, "runList");
+  addLogsCommand(timer, "timer", "backup");
 }
 
 function addChangeCommands(timer: KronCommand): void {
   for (const { name, verb, summary, options, example } of timerChanges) {
-    const action = bulkActions.some((candidate) => candidate === verb) ? (verb as BulkCommand) : undefined;
+    const action = bulkActions.find((candidate) => candidate === verb);
     const command = action
-      ? addBulkCommand(timer, action)
+      ? addBulkCommand(timer, "timer", action)
       : timer.command(`${verb} <timer>`).handler(loadChanges, "timerChange", name);
-    const isForJobs = verb === "promote" || verb === "dismiss" || verb === "remove";
-    const [noun, id, prefix] = isForJobs ? ["job", "remind:ada", "remind:"] : ["timer", "nightly-report", "report:"];
-    command.description(summary).example(["kron", noun, verb, id, ...example].join(" "), summary);
+    const isOneTime = verb === "promote" || verb === "dismiss" || verb === "remove";
+    const [id, prefix] = isOneTime ? ["remind:ada", "remind:"] : ["nightly-report", "report:"];
+    command.description(summary).example(["kron timer", verb, id, ...example].join(" "), summary);
     for (const [flags, description] of options) command.option(flags, capitalize(description));
     if (verb === "remove") command.hiddenAlias("rm");
     if (verb === "cancel")
-      command.example("kron timer cancel nightly-report --abort", "Also signal its active runs to stop");
+      command
+        .option("--run <run>", "Cancel only this run, or signal it to stop, and keep its timer")
+        .example("kron timer cancel nightly-report --abort", "Also signal its active runs to stop")
+        .example("kron timer cancel --run run_00000000a1", "Cancel one run");
     if (action)
       command.example(
-        `kron ${noun} ${verb} --prefix ${prefix} --dry-run`,
-        `Preview the change for ${noun}s whose IDs start with "${prefix}"`,
+        `kron timer ${verb} --prefix ${prefix} --dry-run`,
+        `Preview the change for timers whose IDs start with "${prefix}"`,
       );
   }
-  addBulkCommand(timer, "retry")
+  addBulkCommand(timer, "timer", "retry")
     .description("Retry a failed run now, with the same idempotency key")
     .example("kron timer retry nightly-report", "Retry a failed run now")
-    .example(
-      "kron timer retry --task mail --state dead --error ECONNREFUSED",
-      "Retry all mail jobs that died with the same error",
-    );
-  addWaitOptions(addBulkCommand(timer, "trigger"), "run")
+    .example("kron timer retry --error ECONNREFUSED", "Retry all timers that failed with the same error");
+  addWaitOptions(addBulkCommand(timer, "timer", "trigger"), "run")
     .description("Run a timer now, in addition to its schedule")
     .note("A job that hasn't finished is promoted instead, so it still runs only once.")
     .option("--payload <json>", "Payload for this run only (for a finished job, it replaces the stored payload)")
@@ -151,31 +163,95 @@ function addChangeCommands(timer: KronCommand): void {
     );
 }
 
-/** Adds a command that acts on timers by ID or by filter. */
-function addBulkCommand(timer: KronCommand, action: BulkCommand): KronCommand {
-  return timer
-    .command(`${action} [timer...]`)
-    .optionsGroup("Select timers (all filters must match):")
-    .option("--all", "Select every timer that matches --state or its default")
-    .option("--prefix <text>", "Filter by ID prefix")
-    .repeatableOption("--tag <tag>", "Filter by tag (repeatable)")
-    .option("--task <name>", "Filter by task")
-    .choices(
-      "--state <states>",
-      "Filter by state (comma-separated; default: unfinished states, plus dead for retry and dismiss)",
-      timerStates,
-    )
-    .option("--error <text>", "Filter by text in the last error")
-    .option("--queue <name>", "Filter jobs by queue (changes them in batches, not atomically)")
-    .option("--query <terms>", "Filter task jobs by `kron search` terms (changes them in batches, not atomically)")
-    .option(
-      "-n, --limit <count>",
-      "Change at most this many timers, in the order you list them, or else in ID order (not with --queue or --query)",
-    )
-    .option("--cursor <cursor>", "Continue a previous command that reached its --limit")
+/** Each action's description, and its example's filter and caption. */
+const jobActions: Readonly<Record<BulkAction, readonly [description: string, filter: string, caption: string]>> = {
+  retry: [
+    "Retry dead or retrying jobs now",
+    "--queue mail --error ECONNREFUSED",
+    "Retry the jobs that failed in an outage",
+  ],
+  cancel: ["Cancel unfinished jobs", "--task digest", "Cancel a task's jobs, but not its timers"],
+  promote: ["Make scheduled jobs due now", "--prefix remind:", "Send all reminders early"],
+  prioritize: ["Change the priority of jobs", "--group acme", "Move one customer's jobs to the front"],
+  pause: ["Keep jobs from starting", "--group acme", "Hold one customer's existing jobs"],
+  resume: ["Resume paused jobs", "--all", "Resume every paused job"],
+  trigger: [
+    "Run finished jobs again, and promote unfinished ones",
+    "--task report --state completed --since 1h",
+    "Redo the past hour's reports",
+  ],
+  dismiss: ["Acknowledge dead or missed jobs", "--queue mail", "Stop reporting a queue's dead jobs"],
+  remove: ["Delete jobs", "--state dead --until 7d", "Delete the jobs that died over a week ago"],
+};
+
+function addJobCommands(program: KronCommand): void {
+  const loadJobs = () => import("./jobs.ts");
+  const job = program.command("job").hiddenAlias("jobs").description("List, inspect, retry, and cancel jobs");
+
+  addFilterOptions(job.command("list"), "job")
+    .description("List jobs, unfinished ones first")
+    .option("-n, --limit <count>", `Maximum number of jobs to show (default: ${defaultJobsPerPage})`)
+    .option("--cursor <cursor>", "Continue a previous list")
+    .note("Without a filter, timers are listed first, as in Kron for Python.")
+    .example("kron job list --queue mail --state dead", "List a queue's dead jobs and their errors")
+    .example("kron job list --task mail --since 1h --limit 20", "List recent mail jobs and their payloads")
+    .handler(loadJobs, "jobList");
+  job
+    .command("status <job>")
+    .alias("show")
+    .description("Show a job's state, payload, attempts, and result")
+    .option("--tenant <name>", "The job's tenant")
+    .note("Also accepts a timer's ID.")
+    .example("kron job status charge:42", "See why a job is waiting, or how it ended")
+    .handler(loadJobs, "jobStatus");
+  configureHistory(job.command("history <job>")).example("kron job history charge:42", "Show a job's finished runs");
+  addLogsCommand(job, "job", "charge:42");
+
+  for (const action of bulkActions) {
+    const [description, filter, caption] = jobActions[action];
+    const command = addBulkCommand(job, "job", action)
+      .description(description)
+      .example(`kron job ${action} charge:42`, `${capitalize(action)} one job`)
+      .example(`kron job ${action} ${filter}`, caption);
+    if (action === "cancel") command.option("--abort", "Also signal running attempts to stop");
+    if (action === "prioritize")
+      command.option("--priority <number>", "Lower runs first (default: the front of the queue)");
+    if (action === "remove") command.hiddenAlias("rm");
+  }
+}
+
+/** Adds a command that acts on jobs or timers, by ID or by filter. */
+function addBulkCommand(group: KronCommand, noun: Noun, action: BulkAction): KronCommand {
+  const command = addFilterOptions(group.command(`${action} [${noun}...]`), noun)
+    .option("--all", `Select ${noun}s without a filter`)
     .option("--dry-run", "Show what would change without changing it")
-    .optionsGroup("Options:")
-    .handler(() => import("./selection.ts"), "changeTimers", action);
+    .note(`Without --state, filters skip finished ${noun}s, except that retry and dismiss select dead ones.`)
+    .handler(() => import("./selection.ts"), "changeSelection", noun, action);
+  if (action === "cancel" || action === "remove")
+    command.option("-y, --yes", "Don't ask for confirmation in a terminal");
+  return command;
+}
+
+function addFilterOptions(command: KronCommand, noun: Noun): KronCommand {
+  return command
+    .optionsGroup(`Select ${noun}s (all filters must match):`)
+    .option("--task <name>", "Filter by task")
+    .option("--queue <name>", "Filter by queue")
+    .choices("--state <states>", "Filter by state (comma-separated)", [
+      ...(noun === "job" ? jobStates : timerStates),
+      "failed",
+    ])
+    .option("--group <name>", "Filter by group")
+    .repeatableOption("--tag <tag>", "Filter by tag (repeatable)")
+    .option("--prefix <text>", "Filter by ID prefix")
+    .option("--error <text>", "Filter by text in the last error")
+    .repeatableOption("--text <text>", "Filter by text in the ID, task, tags, payload, or last error (repeatable)")
+    .option("--since <when>", "Due, started, or finished since a timestamp, a date, or a duration ago")
+    .option("--until <when>", "Due, started, or finished up to a timestamp, a date, or a duration ago")
+    .option("--query <terms>", "Filter by `kron search` terms")
+    .option("--tenant <name>", `Select from this tenant (default: ${noun}s without a tenant)`)
+    .option("--all-tenants", "Select from every tenant")
+    .optionsGroup("Options:");
 }
 
 function addWaitOptions(command: KronCommand, noun: string): KronCommand {
@@ -184,35 +260,22 @@ function addWaitOptions(command: KronCommand, noun: string): KronCommand {
     .option("--wait-timeout <duration>", "Maximum time to wait (default: 24h)");
 }
 
-function configureLogs(command: KronCommand): void {
-  command
-    .description("Show a run's output, given a run ID or a timer (for its latest run with output)")
+function addLogsCommand(group: KronCommand, noun: Noun, exampleId: string): void {
+  group
+    .command(`logs <${noun}>`)
+    .description(`Show a run's output, given a run ID or a ${noun} (for its latest run with output)`)
     .option("--run <id>", "Show this run instead of the latest")
     .option("-f, --follow", "Follow the output until the run finishes")
-    .example("kron run logs backup", "Show a timer's most recent output")
-    .example("kron run logs backup -f", "Follow the output live")
-    .example("kron run logs run_00000000a1", "Show the output of a specific run")
+    .example(`kron ${noun} logs ${exampleId}`, `Show a ${noun}'s most recent output`)
+    .example(`kron ${noun} logs ${exampleId} -f`, "Follow the output live")
+    .example(`kron ${noun} logs run_00000000a1`, "Show the output of a specific run")
     .handler(() => import("./run-logs.ts"), "runLogs");
 }
 
-function addRunCommands(program: KronCommand): void {
-  const run = program.command("run").description("List or cancel unfinished runs, or show run output");
-  run
-    .command("list")
-    .description("List unfinished runs")
-    .choices("--state <states>", "Filter by state (comma-separated)", runStates)
-    .option("--timer <id>", "Filter by timer")
-    .example("kron run list --state running,retrying", "List runs that are active or waiting to retry")
-    .example("kron run list --timer backup --json", "Get a timer's unfinished runs as JSON")
-    .handler(loadTimers, "runList");
-  configureLogs(run.command("logs <timer>"));
-  run
-    .command("cancel <run>")
-    .description("Cancel a pending run, or signal an active one to stop")
-    .example("kron run cancel run_00000000a1", "Cancel a run")
-    .handler(loadChanges, "runCancel");
+function addTaskCommands(program: KronCommand): void {
   program
     .command("task")
+    .hiddenAlias("tasks")
     .description("List tasks and their job counts")
     .command("list")
     .description("List tasks, the processes that handle them, and their job counts")
@@ -241,7 +304,10 @@ function addEnqueue(program: KronCommand): void {
 
 function addQueueCommands(program: KronCommand): void {
   const loadQueues = () => import("./queues.ts");
-  const queue = program.command("queue").description("List, pause, resume, update, and clear queues");
+  const queue = program
+    .command("queue")
+    .hiddenAlias("queues")
+    .description("List, pause, resume, update, and clear queues");
   const add = (usage: string, description: string): KronCommand =>
     queue.command(usage).description(description).option("--tenant <name>", "Apply only to this tenant's jobs");
   add("list", "List queues with their job counts and limits")

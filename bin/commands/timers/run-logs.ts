@@ -1,5 +1,5 @@
 /**
- * `kron run logs <timer>`, which also accepts a run ID: prints a run's output file and its stored `context.log` lines. With `--store` or in a
+ * `kron timer logs <timer>`, which also accepts a run ID: prints a run's output file and its stored `context.log` lines. With `--store` or in a
  * cluster, the file may be on another machine, so the runtime streams it.
  *
  * With `-f`, it follows the output until the run finishes. If no runtime is reachable, that means polling the journal, so we poll less

@@ -1,81 +1,124 @@
-/** Runs `kron timer pause` and the other bulk actions, for timers selected by ID or by filter. */
+/** Runs `kron job cancel`, `kron timer pause`, and the other bulk actions, on whatever is selected by ID or by filter. */
 
 import type { BulkAction, BulkResult } from "../../../src/api/contract/job-handle.ts";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import { formatAction, formatSelectionResult } from "../../../src/api/contract/selection-text.ts";
-import type { TimerState } from "../../../src/core/views/views.ts";
+import { scopedId } from "../../../src/core/model/ids.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { type QueryResult, withProvenance } from "../../connect/connect.ts";
-import type { CommandContext, Options } from "../../context.ts";
+import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { canConfirm, confirm } from "../../format/confirm.ts";
 import { printResult } from "../../format/print-result.ts";
-import { printable } from "../../format/printable.ts";
-import { displayZone } from "../../format/times.ts";
-import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
+import { capitalize, printable } from "../../format/printable.ts";
+import { runCancel, timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
+import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
 
-type SelectionFlags = Options<
-  "prefix" | "task" | "error" | "queue" | "query" | "limit" | "cursor" | "payload",
-  "all" | "dryRun" | "abort" | "catchUp"
-> &
-  WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
+/** What a command acts on. */
+export type Noun = "job" | "timer";
 
-/** The actions that are commands. To change a priority, use `kron timer update`. */
-export type BulkCommand = Exclude<BulkAction, "prioritize">;
+type SelectionFlags = FilterFlags &
+  WaitOptions &
+  Options<"payload" | "priority" | "run", "all" | "dryRun" | "abort" | "catchUp" | "yes">;
+type Change = InputOf<"job.change">;
 
-/** A bulk change may have to scan every timer first. */
+/** A bulk change may have to scan every job first. */
 const deadlineMs = 300_000;
 
-/** Applies the action. Given several IDs, exits with 1 if the change is rejected for any of them. */
-export async function changeTimers(
+/** Applies the action. Exits with 3 if a single ID doesn't exist, and with 1 if the change is rejected for any ID, or the user declines. */
+export async function changeSelection(
   context: CommandContext,
-  action: BulkCommand,
+  noun: Noun,
+  action: BulkAction,
   ids: readonly string[],
-  options: SelectionFlags,
+  flags: SelectionFlags,
 ): Promise<ExitCodeValue> {
-  const { all, prefix, tag, task, state, error, queue, query, cursor, dryRun, abort, catchUp } = options;
-  const filter = { all, prefix, tags: tag?.flatMap((list) => list.split(",")), task, state, error, queue, query };
-  const hasFilter = Object.values(filter).some((value) => value !== undefined);
+  const { all, dryRun, abort, catchUp, tenant, run } = flags;
+  const { filter, hasCondition } = parseFilterFlags(context, flags);
+  const hasFilter = hasCondition || all === true;
   const [id] = ids;
+
+  if (run !== undefined) {
+    if (id !== undefined || hasFilter || dryRun || tenant !== undefined)
+      throw new CommandError(ExitCode.USAGE, "--run can't be combined with a timer, a filter, or --dry-run");
+    await runCancel(context, run);
+    return ExitCode.OK;
+  }
+
   if (id === undefined && !hasFilter) {
-    const hint = `Use kron timer ${action} <id>, or select timers with --all, --prefix, --tag, --task, --queue, --state, or --error`;
-    throw new CommandError(ExitCode.USAGE, "No timers selected", hint);
+    const hint = `Use kron ${noun} ${action} <id>, a filter such as --task or --state, or --all`;
+    throw new CommandError(ExitCode.USAGE, `No ${noun}s selected`, hint);
   }
-  if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true && cursor === undefined)
-    return changeSingleTimer(context, action, id, options);
-  if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
+  const isSingle = id !== undefined && ids.length === 1 && !hasFilter && !dryRun;
+  if (isSingle && noun === "timer" && action !== "prioritize")
+    return changeSingleTimer(context, action, tenant === undefined ? id : scopedId(tenant, id), flags);
+  if ((flags.payload ?? flags.wait ?? flags.waitTimeout) !== undefined)
     throw new CommandError(ExitCode.USAGE, "--payload and --wait only work with a single timer");
-  }
-  const input = { action, ids: id === undefined ? undefined : ids, ...filter, dryRun, abort, catchUp };
-  const timezone = query === undefined ? undefined : displayZone(context).name;
-  const { provenance, ...result } = await changeSelection(context, { ...input, timezone });
-  printResult(context, result, () => {
-    for (const { id: timerId, changed, runId, reason } of result.items) {
-      const outcome = changed ? [formatAction(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
-      context.output.line(printable(`${timerId}: ${outcome}`));
-    }
-    context.output.line(formatSelectionResult(result));
-  });
-  const isRejected = id !== undefined && result.items.some(({ code }) => code !== undefined);
-  return provenance.report() || (isRejected ? ExitCode.FAILURE : ExitCode.OK);
+
+  const priority =
+    flags.priority === undefined
+      ? undefined
+      : parseCountOption(flags.priority, "--priority", 0, -(2 ** 31), 2 ** 31 - 1);
+  // Without --tenant, an ID names its own tenant, as it does in lists.
+  const byId = id !== undefined && { ids, allTenants: tenant === undefined };
+  const change: Change = { action, ...filter, ...byId, all, dryRun, abort, catchUp, priority };
+  const isDestructive = (action === "cancel" || action === "remove") && id === undefined && !dryRun;
+  const send = isDestructive && !flags.yes && canConfirm() ? sendIfConfirmed : sendChange;
+  const { provenance, ...result } = await send(context, noun, change);
+
+  printResult(context, result, () => printChanges(context, noun, result, isSingle));
+  return provenance.report() || (id === undefined ? ExitCode.OK : exitCodeForIds(result));
 }
 
-async function changeSingleTimer(context: CommandContext, action: BulkCommand, id: string, options: SelectionFlags) {
-  if (action === "trigger") return timerTrigger(context, id, options);
-  await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, options));
+async function changeSingleTimer(
+  context: CommandContext,
+  action: Exclude<BulkAction, "prioritize">,
+  id: string,
+  flags: SelectionFlags,
+) {
+  if (action === "trigger") return timerTrigger(context, id, flags);
+  await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, flags));
   return ExitCode.OK;
 }
 
+/** No connection or lock is held while the user decides, and jobs that arrive in the meantime are left alone. */
+async function sendIfConfirmed(context: CommandContext, noun: Noun, change: Change): Promise<QueryResult<BulkResult>> {
+  const asOf = Date.now();
+  const preview = await sendChange(context, noun, { ...change, asOf, dryRun: true });
+  if (preview.changedCount === 0) return { ...preview, isDryRun: false };
+
+  context.output.progress.clear();
+  const isConfirmed = await confirm(`${capitalize(change.action)} ${pluralize(preview.changedCount, noun)}?`);
+  if (!isConfirmed) throw new CommandError(ExitCode.FAILURE, "Nothing was changed");
+  return sendChange(context, noun, { ...change, asOf });
+}
+
 /** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */
-async function changeSelection(
-  context: CommandContext,
-  input: InputOf<"timer.change">,
-): Promise<QueryResult<BulkResult>> {
-  const startsRuns = input.action === "trigger" || input.action === "retry";
-  const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
-  return withProvenance(
-    context,
-    access,
-    (client) => client.call("timer.change", { ...input, by: userName() }, { deadlineMs }),
-    { isIdempotent: true },
+function sendChange(context: CommandContext, noun: Noun, change: Change): Promise<QueryResult<BulkResult>> {
+  const startsRuns = change.action === "trigger" || change.action === "retry";
+  const access = change.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
+  return withProvenance(context, access, (client) =>
+    client.call(`${noun}.change`, { ...change, by: userName() }, { deadlineMs }),
   );
+}
+
+function printChanges({ output }: CommandContext, noun: Noun, result: BulkResult, isSingle: boolean): void {
+  const { action, items, matchedCount } = result;
+  for (const { id, changed, runId, reason } of items) {
+    const outcome = changed ? [formatAction(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
+    output.line(printable(`${id}: ${outcome}`));
+  }
+  if (matchedCount > items.length) output.line("…");
+  if (!isSingle) output.line(formatSelectionResult(result, noun));
+
+  const other = noun === "job" ? "timer" : "job";
+  const isMissing = items.every(({ code }) => code === "KRON_JOB_NOT_FOUND");
+  if (isMissing && action !== "prioritize")
+    output.message(`note: for ${other}s, use \`kron ${other} ${action}\`; for a tenant's ${noun}s, use --tenant`);
+}
+
+function exitCodeForIds({ items }: BulkResult): ExitCodeValue {
+  if (items.length === 1 && items[0]?.code?.endsWith("_NOT_FOUND")) return ExitCode.NOT_FOUND;
+  return items.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
 }

@@ -1,4 +1,4 @@
-/** The read-only timer commands: `kron timer list`, `status`, `history` and `next`, and `kron run list`. */
+/** The read-only timer commands: `kron timer list`, `status`, `history`, `next` and `runs`. */
 
 import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
 import type { HistoryGaps } from "../../../src/core/model/history.ts";
@@ -46,10 +46,10 @@ import {
 } from "../../format/times.ts";
 
 const maxValueLength = 200;
-/** Limits the runs in `kron timer status`. `kron run list` shows them all. */
+/** Limits the runs in `kron timer status`. `kron timer runs` shows them all. */
 const maxStatusRuns = 100;
 /** The table shows only the size of a larger payload, so that listing a backlog doesn't load it. */
-const maxPreviewedBytes = 1_024;
+export const maxPreviewedBytes = 1_024;
 /** The labels that Kron for Python prints for `kron job status`. */
 const pythonLabels: Readonly<Record<string, string>> = { "state:": "status:", "last_outcome:": "last_status:" };
 
@@ -158,7 +158,7 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
   const scheduleDescription = context.output.options.isJson ? undefined : await describeSchedule(row);
   printResult(context, { runtime: provenance.runtime, timer: row.timer, runs }, () => {
     const lines = statusLines(status, scheduleDescription, displayZone(context), context.nowMs());
-    if (context.isPythonCompatible)
+    if (context.name === "job status")
       printLabeled(
         context.output,
         lines.map(([label, text]) => [pythonLabels[label] ?? label, text]),
@@ -364,7 +364,7 @@ export function runsTable(runs: readonly RunView[], zone: DisplayZone, nowMs: nu
 }
 
 /** Warns that the due times shown won't fire because no runtime is running. `detail` completes the sentence. */
-function warnIfNotRunning(
+export function warnIfNotRunning(
   context: CommandContext,
   { runtime }: Provenance,
   detail = "timers won't run until it starts",

@@ -41,14 +41,18 @@ function encode(text: string): string {
  */
 export function retryCommands(timers: readonly NotifiedTimer[]): string[] {
   const isSeveralJobs = ({ isTask, count = 1 }: NotifiedTimer): boolean => isTask === true && count > 1;
-  const ids = timers.filter((timer) => !isSeveralJobs(timer)).map(({ tenant, timerId }) => scoped(tenant, timerId));
-  const byId = ids.some((id) => id.startsWith("-")) ? ["--", ...ids] : ids;
+  const byId = (noun: "job" | "timer"): string[][] => {
+    const ids = timers
+      .filter((timer) => !isSeveralJobs(timer) && noun === (timer.isTask ? "job" : "timer"))
+      .map(({ tenant, timerId }) => scoped(tenant, timerId));
+    if (ids.length === 0) return [];
+    return [[noun, "retry", ...(ids.some((id) => id.startsWith("-")) ? ["--"] : []), ...ids]];
+  };
   const byTask = timers.filter(isSeveralJobs).map(({ task = "", tenant }) => {
-    return ["--task", task, "--state", "dead", ...(tenant === undefined ? [] : ["--prefix", scoped(tenant, "")])];
+    return ["job", "retry", "--task", task, "--state", "dead", ...(tenant === undefined ? [] : ["--tenant", tenant])];
   });
-  return [byId, ...byTask]
-    .filter(({ length }) => length > 0)
-    .map((args) => `kron timer retry ${args.map(shellQuote).join(" ")}`);
+
+  return [...byId("timer"), ...byId("job"), ...byTask].map((args) => `kron ${args.map(shellQuote).join(" ")}`);
 }
 
 function scoped(tenant: string | undefined, name: string): string {

@@ -64,7 +64,7 @@ export class RunCommands {
     throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
       hint:
         didYouMeanRun(runId, this.#unfinishedRunIds()) ??
-        "Use `kron run list` for unfinished runs, or `kron timer history` for finished ones",
+        "Use `kron timer runs` for unfinished runs, or `kron timer history` for finished ones",
     });
   }
 

@@ -98,7 +98,7 @@ test("run.cancel rejects unknown run IDs", async () => {
   const service = await withThreeRuns();
   for (const runId of ["run_00000000zz", "run_1", "x", ""]) {
     const error = await assertRejects(service.call("run.cancel", { runId }), "KRON_RUN_NOT_FOUND");
-    match(error.hint ?? "", /kron run list/);
+    match(error.hint ?? "", /kron timer runs/);
   }
 });
 

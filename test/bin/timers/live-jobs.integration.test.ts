@@ -207,21 +207,21 @@ test("enqueue works while Kron is stopped, but --wait doesn't", () => {
   assert.match(waiting.stderr, /Kron isn't running in .*\nhint: Start your app/);
 });
 
-test("run list shows unfinished runs, and run cancel cancels them", async () => {
-  const { runs } = json("run", "list", "--timer", "endless") as { runs: Record<string, unknown>[] };
+test("timer runs shows unfinished runs, and run cancel cancels them", async () => {
+  const { runs } = json("timer", "runs", "--timer", "endless") as { runs: Record<string, unknown>[] };
   assert.equal(
     runs.map(({ timerId, state, attempt, isManual }) => [timerId, state, attempt, isManual]),
     [["endless", "running", 1, true]],
   );
   const runId = String(runs[0]?.runId);
   assert.match(
-    kron(["run", "list", ...commonArgs]).stdout,
+    kron(["timer", "runs", ...commonArgs]).stdout,
     new RegExp(`^RUN .*\n(.*\n)*${runId}  endless  running +1/3 +manual`),
   );
-  const short = kron(["run", "cancel", runId.replace(/run_0*/, ""), ...commonArgs]);
+  const short = kron(["timer", "cancel", "--run", runId.replace(/run_0*/, ""), ...commonArgs]);
   assert.is(short.exitCode, 3);
   assert.match(short.stderr, new RegExp(`hint: Did you mean ${runId}\\?`));
-  const { state } = json("run", "cancel", runId);
+  const { state } = json("timer", "cancel", "--run", runId);
   assert.is(state, "stopping");
   const newest = (): unknown => (json("timer", "history", "endless").entries as Record<string, unknown>[])[0];
   const {
@@ -230,7 +230,7 @@ test("run list shows unfinished runs, and run cancel cancels them", async () => 
     reason,
   } = (await until(newest, "the run has stopped")) as Record<string, unknown>;
   assert.equal([finishedRunId, outcome, reason], [runId, "CANCELLED", "requested"]);
-  const { exitCode, stderr } = kron(["run", "cancel", runId, ...commonArgs]);
+  const { exitCode, stderr } = kron(["timer", "cancel", "--run", runId, ...commonArgs]);
   assert.is(exitCode, 3);
   assert.match(stderr, /doesn't exist or has already finished\nhint: /);
 });

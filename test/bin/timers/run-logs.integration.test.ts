@@ -1,4 +1,4 @@
-/** Tests `kron run logs` against both stopped and live runtimes. */
+/** Tests `kron timer logs` against both stopped and live runtimes. */
 
 import { spawn } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import { exampleDirectory, kron, programPath } from "../command-line.ts";
 import { KronProcess } from "../kron-process.ts";
 import { plainOutput } from "../plain-output.ts";
 
-const test = suite("kron run logs");
+const test = suite("kron timer logs");
 const attemptLine = /^--- run_[0-9a-z]{10}, attempt 1, 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d UTC$/;
 
 test.after(removeDirectories);
@@ -39,21 +39,21 @@ async function commandDirectory(command: string): Promise<{ dataDir: string; run
 
 test("shows the latest or requested run, with output on stdout and markers on stderr", async () => {
   const { dataDir, runIds } = await commandDirectory('printf "%s\\000\\033[31mred" $KRON_RUN_ID');
-  const newest = kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]);
+  const newest = kron(["timer", "logs", "Sends:mail", "--data-dir", dataDir]);
   assert.is(newest.stdout, `${runIds[1]}\u0000\u001b[31mred`);
   assert.match(newest.stderr.trim(), attemptLine);
   assert.is(newest.exitCode, 0);
   const first = kron(["timer", "logs", "Sends:mail", "--run", runIds[0] ?? "", "--data-dir", dataDir]);
   assert.is(first.stdout, `${runIds[0]}\u0000\u001b[31mred`);
-  assert.is(kron(["run", "logs", runIds[0] ?? "", "--data-dir", dataDir]).stdout, first.stdout);
-  assert.is(kron(["run", "logs", "run_zzzzzzzzzz", "--data-dir", dataDir]).exitCode, 3);
-  const followed = kron(["run", "logs", "Sends:mail", "-f", "--data-dir", dataDir]);
+  assert.is(kron(["timer", "logs", runIds[0] ?? "", "--data-dir", dataDir]).stdout, first.stdout);
+  assert.is(kron(["timer", "logs", "run_zzzzzzzzzz", "--data-dir", dataDir]).exitCode, 3);
+  const followed = kron(["timer", "logs", "Sends:mail", "-f", "--data-dir", dataDir]);
   assert.equal([followed.stdout, followed.exitCode], [newest.stdout, 0]);
 });
 
 test("--json lines include the run ID and attempt", async () => {
   const { dataDir, runIds } = await commandDirectory("echo one; printf '\\033two'");
-  const { stdout } = kron(["run", "logs", "Sends:mail", "--json", "--data-dir", dataDir]);
+  const { stdout } = kron(["timer", "logs", "Sends:mail", "--json", "--data-dir", dataDir]);
   const lines = stdout
     .trim()
     .split("\n")
@@ -70,28 +70,28 @@ test("--json lines include the run ID and attempt", async () => {
 
 test("handles a timer with no output, an unknown timer, and an unknown run", async () => {
   const dataDir = await exampleDirectory();
-  const none = kron(["run", "logs", "fixed", "--data-dir", dataDir]);
+  const none = kron(["timer", "logs", "fixed", "--data-dir", dataDir]);
   assert.equal(
     [none.exitCode, none.stdout],
     [0, "(no runs have written to context.log; for console.log output, check your app's logs or `kron logs`)\n"],
   );
-  const unknown = kron(["run", "logs", "fixd", "--data-dir", dataDir]);
+  const unknown = kron(["timer", "logs", "fixd", "--data-dir", dataDir]);
   assert.is(unknown.exitCode, 3);
   assert.match(unknown.stderr, /Did you mean "fixed"\?/);
-  assert.is(kron(["run", "logs", "fixd", "-f", "--data-dir", dataDir]).exitCode, 3);
-  const run = kron(["run", "logs", "fixed", "--run", "run_0000000001", "--data-dir", dataDir]);
+  assert.is(kron(["timer", "logs", "fixd", "-f", "--data-dir", dataDir]).exitCode, 3);
+  const run = kron(["timer", "logs", "fixed", "--run", "run_0000000001", "--data-dir", dataDir]);
   assert.is(run.exitCode, 3);
   assert.match(run.stderr, /No output found for run_0000000001/);
-  const invalid = kron(["run", "logs", "fixed", "--run", "../../x", "--data-dir", dataDir]);
+  const invalid = kron(["timer", "logs", "fixed", "--run", "../../x", "--data-dir", dataDir]);
   assert.is(invalid.exitCode, 2);
-  assert.is(kron(["run", "logs", "fixed", "--data-dir", join(dataDir, "nowhere")]).exitCode, 3);
+  assert.is(kron(["timer", "logs", "fixed", "--data-dir", join(dataDir, "nowhere")]).exitCode, 3);
 });
 
 test("omits the context.log hint for a command with no output", async () => {
   const { dataDir } = await commandDirectory("true");
-  assert.is(kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "(no runs have produced output)\n");
+  assert.is(kron(["timer", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "(no runs have produced output)\n");
   // After importing a crontab, users tend to type the program's name instead of the ID.
-  assert.match(kron(["run", "logs", "mail", "--data-dir", dataDir]).stderr, /Did you mean "Sends:mail"\?/);
+  assert.match(kron(["timer", "logs", "mail", "--data-dir", dataDir]).stderr, /Did you mean "Sends:mail"\?/);
 });
 
 test("still shows a removed timer's output", async () => {
@@ -99,7 +99,7 @@ test("still shows a removed timer's output", async () => {
   const path = runLogPath(dataDir, "removed", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, "kept\n");
-  assert.is(kron(["run", "logs", "removed", "--data-dir", dataDir]).stdout, "kept\n");
+  assert.is(kron(["timer", "logs", "removed", "--data-dir", dataDir]).stdout, "kept\n");
   rmSync(join(dataDir, "logs"), { recursive: true });
 });
 
@@ -110,7 +110,7 @@ test("-f follows every attempt until the run finishes", async () => {
   await runtime.start();
   const text = `echo "started $KRON_ATTEMPT"; while [ ! -e "${gate}" ]; do sleep 0.05; done; echo over; exit $((2 - KRON_ATTEMPT))`;
   await runtime.schedule("t", { after: "1h", command: text, shell: true, retry: { base: 1 } });
-  const follower = spawn(process.execPath, [programPath, "run", "logs", "t", "-f", "--data-dir", dataDir], {
+  const follower = spawn(process.execPath, [programPath, "timer", "logs", "t", "-f", "--data-dir", dataDir], {
     env: { ...process.env, TZ: "UTC" },
   });
   let [printed, messages] = ["", ""];
@@ -139,7 +139,7 @@ test("-f finds a run that logs and finishes between two polls", async () => {
   const runtime = createKron({ dataDir });
   await runtime.start();
   await runtime.schedule("t", { every: "1h" }, ({ log }) => log.info("quick"));
-  const follower = new KronProcess(["run", "logs", "t", "-f", "--data-dir", dataDir]);
+  const follower = new KronProcess(["timer", "logs", "t", "-f", "--data-dir", dataDir]);
   try {
     await follower.waitForStderr(/waiting for a run/);
     await runtime.trigger("t");
@@ -253,7 +253,7 @@ test("shows a placeholder for a marker's out-of-range time", async () => {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, encodeMarker({ kind: "attempt", attempt: 1, atMs: Number.MAX_SAFE_INTEGER }));
   appendFileSync(path, encodeMarker({ kind: "truncated", maxBytes: 9 }));
-  const { exitCode, stderr } = kron(["run", "logs", "strange", "--data-dir", dataDir]);
+  const { exitCode, stderr } = kron(["timer", "logs", "strange", "--data-dir", dataDir]);
   assert.is(exitCode, 0);
   assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output truncated at 9 bytes\n");
   rmSync(join(dataDir, "logs"), { recursive: true });

@@ -80,7 +80,8 @@ test("job list filters by task and time, and previews each payload", () => {
 
 test("run logs prints a handler's log lines by job ID or run ID", () => {
   const [{ runId = "" } = {}] = kronJson(searchArgs("search", "id:old")).items as { runId?: string }[];
-  for (const id of ["old", runId]) match(kron(searchArgs("run", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
+  for (const id of ["old", runId])
+    match(kron(searchArgs("timer", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
 });
 
 test("timer retry --dry-run works offline", () => {

@@ -90,18 +90,24 @@ test("renderNotification() links to the most specific page, and says how to retr
   const dashboardUrl = parseNotify([{ http, dashboardUrl: "https://shop.example/kron#/queues" }])[0]?.[6];
   const job = { timerId: "a/b (1)", task: "receipt", isTask: true, runId: "run_1" };
   const jobs = { ...job, count: 2 };
-  const byTask = "--task receipt --state dead";
+  const byTask = "job retry --task receipt --state dead";
   const cases: [event: string, timers: object[], route: string, ...retryArgs: string[]][] = [
-    ["dead", [{ timerId: "import", runId: "run_1" }], "run/import?run=run_1", "import"],
-    ["dead", [job], "job/a%2Fb%20%281%29", "'a/b (1)'"],
+    ["dead", [{ timerId: "import", runId: "run_1" }], "run/import?run=run_1", "timer retry import"],
+    ["dead", [job], "job/a%2Fb%20%281%29", "job retry 'a/b (1)'"],
     ["dead", [jobs], "queue/mail?state=dead&q=task:receipt", byTask],
     [
       "dead",
       [{ ...jobs, task: "solo", tenant: "acme" }],
       "queue/solo?state=dead&tenant=acme",
-      "--task solo --state dead --prefix 'acme␟'",
+      "job retry --task solo --state dead --tenant acme",
     ],
-    ["dead", [{ timerId: "-x" }, { timerId: "y", tenant: "acme" }, jobs], "overview", "-- -x 'acme␟y'", byTask],
+    [
+      "dead",
+      [{ timerId: "-x" }, { timerId: "y", tenant: "acme" }, jobs],
+      "overview",
+      "timer retry -- -x 'acme␟y'",
+      byTask,
+    ],
     ["late", [{ timerId: "import" }], "timer/import"],
     ["recovered", [job], "queue/mail"],
     ["node-lost", [{ timerId: "n2", isNode: true }], "processes"],
@@ -114,7 +120,7 @@ test("renderNotification() links to the most specific page, and says how to retr
     assert.is(url, `https://shop.example/kron#/${route}`);
     assert.equal(
       retryCommands,
-      retryArgs.map((args) => `kron timer retry ${args}`),
+      retryArgs.map((args) => `kron ${args}`),
     );
     assert.ok(text.endsWith(`\n${url}`) && retryCommands.every((command) => text.includes(command)), text);
   }

@@ -1,0 +1,164 @@
+/** `kron job list` and `kron job status`. Kron for Python calls its timers jobs, so both also show timers. */
+
+import { callOperation } from "../../../src/api/contract/call-operation.ts";
+import type { JobList, JobView } from "../../../src/api/contract/job-views.ts";
+import { type Caller, defaultJobsPerPage, type InputOf } from "../../../src/api/contract/operations.ts";
+import { lookupId, scopedId } from "../../../src/core/model/ids.ts";
+import { quote } from "../../../src/primitives/describe.ts";
+import { isKronError, KronError } from "../../../src/primitives/errors.ts";
+import { toneOf } from "../../../src/text/palette.ts";
+import { shellQuote } from "../../../src/text/shell.ts";
+import { query } from "../../connect/connect.ts";
+import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
+import type { ExitCodeValue } from "../../exit-codes.ts";
+import { formatJson } from "../../format/output.ts";
+import { printList, printResult } from "../../format/print-result.ts";
+import { printable, truncateText } from "../../format/printable.ts";
+import {
+  type Cell,
+  type Column,
+  type LabeledValue,
+  printLabeled,
+  printTable,
+  type Table,
+  withoutEmptyColumns,
+} from "../../format/table.ts";
+import { errorSummary, payloadPreview } from "../../format/timer-text.ts";
+import { displayZone, formatFullTime, formatRelativeTime, reportPauses } from "../../format/times.ts";
+import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
+import { maxPreviewedBytes, timerStatus, timersTable, warnIfNotRunning } from "./timers.ts";
+
+const maxValueLength = 400;
+const maxPageSize = 1_000;
+
+/** Lists a page of jobs. Without a filter, lists the timers first. */
+export async function jobList(
+  context: CommandContext,
+  flags: FilterFlags & Options<"limit" | "cursor">,
+): Promise<ExitCodeValue> {
+  const { output } = context;
+  const { isJson, isJsonLines } = output.options;
+  const { filter, hasCondition } = parseFilterFlags(context, flags);
+  const limit = parseCountOption(flags.limit, "--limit", defaultJobsPerPage, 1, 100_000);
+  const hasTimers = !hasCondition && !isJsonLines && (flags.tenant ?? flags.cursor) === undefined;
+  const maxPayloadSize = isJson ? undefined : maxPreviewedBytes;
+
+  const { provenance, rows, items, cursor } = await query(context, async (client) => ({
+    rows: hasTimers ? await callOperation(client, "timer.list", { omitJobs: true, maxPayloadSize }) : [],
+    ...(await fetchJobs(client, { ...filter, cursor: flags.cursor }, limit)),
+  }));
+
+  if (rows.length > 0 && !isJson) {
+    printTable(output, timersTable(rows, displayZone(context), context.nowMs()));
+    output.line();
+  }
+  const fields = { runtime: provenance.runtime, timers: rows.map(({ timer }) => timer), cursor };
+  printList(context, fields, ["jobs", items], hasCondition ? "(no matching jobs)" : "(no jobs)", () =>
+    jobsTable(items, context.nowMs()),
+  );
+
+  if (cursor !== undefined && (!isJson || isJsonLines))
+    output.message(`note: for more jobs, add --cursor ${printable(shellQuote(cursor))}`);
+  reportPauses(context, provenance);
+  if (rows.length + items.length > 0) warnIfNotRunning(context, provenance, "nothing will run until it starts");
+  return provenance.report();
+}
+
+/** A response may be short, because the runtime caps its time and size. */
+async function fetchJobs(client: Caller, input: InputOf<"job.list">, limit: number): Promise<JobList> {
+  const items: JobView[] = [];
+  let { cursor } = input;
+  do {
+    const page = await client.call("job.list", {
+      ...input,
+      cursor,
+      limit: Math.min(maxPageSize, limit - items.length),
+    });
+    items.push(...page.items);
+    cursor = page.cursor;
+  } while (cursor !== undefined && items.length < limit);
+  return { items, cursor };
+}
+
+const columns: readonly Column[] = [
+  { heading: "JOB", minWidth: 24, isId: true },
+  { heading: "TASK", minWidth: 8 },
+  { heading: "STATE" },
+  { heading: "ATTEMPTS", align: "right", priority: 4 },
+  { heading: "WHEN", priority: 2 },
+];
+const optionalColumns: readonly Column[] = [
+  { heading: "PAYLOAD", minWidth: 16, priority: 3 },
+  { heading: "ERROR", minWidth: 16, priority: 1 },
+];
+
+function jobsTable(jobs: readonly JobView[], nowMs: number): Table {
+  const rows = jobs.map((job): Cell[] => {
+    const atMs = job.finishedAtMs ?? (job.state === "running" ? job.startedAtMs : job.dueAtMs);
+    return [
+      lookupId(job.tenant, job.id) ?? job.id,
+      job.task ?? "-",
+      [job.state, toneOf(job.state)],
+      `${job.attempts}/${job.maxAttempts}`,
+      atMs === undefined ? "-" : formatRelativeTime(atMs, nowMs),
+      payloadPreview(job.payload) || "-",
+      job.error === undefined ? "-" : errorSummary(job.error),
+    ];
+  });
+  return withoutEmptyColumns({ columns: [...columns, ...optionalColumns], rows }, columns.length);
+}
+
+/** Prints a task's job, or else the timer with that ID. Rejects with `KRON_JOB_NOT_FOUND` if there's neither. */
+export async function jobStatus(
+  context: CommandContext,
+  name: string,
+  { tenant }: Options<"tenant">,
+): Promise<ExitCodeValue> {
+  const id = tenant === undefined ? name : scopedId(tenant, name);
+  const { provenance, job } = await query(context, async (client) => ({ job: await client.call("job.get", { id }) }));
+  if (job?.task === undefined) {
+    return timerStatus(context, id).catch((error: unknown) => {
+      if (!isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
+      const hint = error.hint?.startsWith("Did you mean")
+        ? error.hint
+        : "Check the ID and the tenant with `kron job list --all-tenants`";
+      throw new KronError("KRON_JOB_NOT_FOUND", `Job ${quote(name)} not found`, { hint });
+    });
+  }
+
+  printResult(context, { runtime: provenance.runtime, job }, () =>
+    printLabeled(context.output, statusLines(context, job), 13),
+  );
+  if (job.finishedAtMs === undefined) warnIfNotRunning(context, provenance, "the job won't run until it starts");
+  return provenance.report();
+}
+
+function statusLines(context: CommandContext, job: JobView): LabeledValue[] {
+  const time = (ms?: number) =>
+    ms === undefined ? undefined : formatFullTime(ms, displayZone(context), context.nowMs());
+  const json = (value: unknown) => (value === undefined ? undefined : truncateText(formatJson(value), maxValueLength));
+  const note = job.isCancelling ? "cancelling" : job.delayedBy && `delayed: ${job.delayedBy}`;
+
+  const lines: readonly (readonly [label: string, text: string | null | undefined])[] = [
+    ["job:", job.id],
+    ["tenant:", job.tenant],
+    ["status:", note ? `${job.state} (${note})` : job.state],
+    ["task:", job.task],
+    ["queue:", job.queue],
+    ["group:", job.group],
+    ["priority:", job.priority === 0 ? undefined : String(job.priority)],
+    ["tags:", job.tags.join(", ")],
+    ["created:", time(job.createdAtMs)],
+    ["due:", time(job.dueAtMs)],
+    ["started:", time(job.startedAtMs)],
+    ["finished:", time(job.finishedAtMs)],
+    ["attempts:", `${job.attempts} of ${job.maxAttempts}`],
+    ...job.failures.map(
+      ({ attempt, error }) => ["error:", `attempt ${attempt}: ${errorSummary(error, maxValueLength)}`] as const,
+    ),
+    ["progress:", json(job.progress)],
+    ["payload:", json(job.payload)],
+    ["result:", job.resultOmittedReason ?? json(job.result)],
+  ];
+  return lines.flatMap(([label, text]) => (text ? [[label, printable(text)] as const] : []));
+}
