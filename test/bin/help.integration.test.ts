@@ -102,7 +102,7 @@ test("kron help shows help for any command", () => {
   const expected = kron(["timer", "add", "--help"]).stdout;
   assert.match(expected, /^Usage: kron timer add \[options\] <timer> \[command\.\.\.\]\n/);
   assert.equal(kron(["help", "timer", "add"]), { exitCode: 0, stdout: expected, stderr: "" });
-  assert.equal(kron(["job", "help", "add"]).stdout, expected);
+  assert.equal(kron(["timers", "help", "add"]).stdout, expected);
   assert.equal(kron(["help"]).stdout, kron(["--help"]).stdout);
   assert.match(kron(["help", "top"]).stdout, /^Usage: kron tui /);
   const { exitCode, stderr } = kron(["help", "timer", "lst"]);

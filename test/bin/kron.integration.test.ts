@@ -18,7 +18,7 @@ test("--help lists commands, exit codes, and examples", () => {
   const { exitCode, stdout, stderr } = kron(["--help"]);
   assert.equal([exitCode, stderr], [0, ""]);
   for (const word of [
-    "timer, job",
+    "\n  job ",
     "journal",
     "doctor",
     "explain",
@@ -38,17 +38,14 @@ test("usage errors exit with 2 and suggest a fix", () => {
     [["jbo"], /^kron: Unknown command: kron jbo\nhint: Did you mean job\?\n$/],
     [["timer", "lst"], /Unknown command: kron timer lst\nhint: Did you mean list\?/],
     [["timer", "tirgger", "a"], /Did you mean trigger\?/],
-    [["timer", "show", "a"], /Did you mean status\?/],
+    [["timer", "get", "a"], /Did you mean status\?/],
     [["token", "delete", "a"], /Did you mean revoke\?/],
-    [
-      ["show", "a"],
-      /Did you mean `kron timer status`, `kron runtime status`, `kron server status`, or `kron store status`\?/,
-    ],
+    [["show", "a"], /Did you mean `kron timer status` or `kron job status`\?/],
     [
       ["list"],
-      /hint: Did you mean `kron timer list`, `kron queue list`, `kron task list`, `kron timer runs`, or `kron token list`\?\n$/,
+      /hint: Did you mean `kron timer list`, `kron job list`, `kron queue list`, `kron task list`, or `kron token list`\?\n$/,
     ],
-    [["rm", "a"], /hint: Did you mean `kron timer remove`\?\n$/],
+    [["rm", "a"], /hint: Did you mean `kron timer remove` or `kron job remove`\?\n$/],
     [["-v"], /Unknown option: -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Quote any argument that contains spaces\n$/],
     [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer at a time/],
@@ -81,7 +78,7 @@ test("usage errors exit with 2 and suggest a fix", () => {
     [["timer", "status"], /^kron: Missing required argument "timer"\nhint: Run `kron help timer status` for usage\n$/],
     [["timer", "status", "a", "b"], /Too many arguments/],
     [["timer", "history", "a", "--limit"], /argument missing/],
-    [["job"], /Usage: kron timer /],
+    [["job"], /Usage: kron job /],
     [["log"], /Usage: kron journal /],
     [["log", "compact", "--store", "postgres://db/app"], /kron journal compact doesn't support --store/],
     [["token", "list", "--store", "postgres://db/app"], /kron token list doesn't support --store/],

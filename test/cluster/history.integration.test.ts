@@ -75,7 +75,7 @@ test("a node that catches up from a snapshot has the full history when it become
   equal([progress, executor?.pid], [{ fraction: 0.5 }, process.pid]);
   is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
   // A follower forwards the change to the leader.
-  is(((await second.command("timer", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
+  is(((await second.command("job", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
   is((await lagging.status())?.pauses[0]?.reason, "migration");
   is((await client.resumeAll()).waitingCount, 1);
   is((await client.finished("refund:42")).outcome, "SUCCEEDED");

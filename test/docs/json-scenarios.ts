@@ -3,7 +3,7 @@
 import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ok } from "uvu/assert";
-import { timerChanges } from "../../src/api/contract/operations.ts";
+import { bulkActions, timerChanges } from "../../src/api/contract/operations.ts";
 import { exampleNow } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
@@ -136,6 +136,15 @@ export async function printWithRuntime(outputs: JsonOutputs, directory: string):
   await outputs.print(["timer", "add", "echo", "--every", "1h", ...targetArgs, "--", "echo", "hello"]);
   await outputs.print(["timer", "trigger", "echo", "--wait", ...targetArgs]);
   await outputs.print(["timer", "logs", "echo", ...targetArgs]);
+  await outputs.print(["job", "logs", "echo", ...targetArgs]);
+  await outputs.print(["enqueue", "double", "5", "--id", "ten", "--wait", ...targetArgs]);
+  for (const id of ["ten", "echo"]) await outputs.print(["job", "status", id, ...targetArgs]);
+  for (const args of [["list"], ["history", "ten"]]) {
+    await outputs.print(["job", ...args, ...targetArgs]);
+    await outputs.printLines(["job", ...args, ...targetArgs]);
+  }
+  for (const action of bulkActions)
+    await outputs.print(["job", action, "--state", "completed", "--dry-run", ...targetArgs]);
   await outputs.print(["logs", ...targetArgs]);
   await outputs.print(["reload", ...targetArgs]);
   await outputs.print(["restart", ...targetArgs]);

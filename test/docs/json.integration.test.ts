@@ -5,7 +5,7 @@
 
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { timerChanges } from "../../src/api/contract/operations.ts";
+import { bulkActions, timerChanges } from "../../src/api/contract/operations.ts";
 import { exampleDirectory, scratchDirectory } from "../bin/command-line.ts";
 import { allCommands } from "../bin/command-tree.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
@@ -20,9 +20,14 @@ const test = suite("docs/guide/json-output.md");
 const path = "docs/guide/json-output.md";
 const page = parsePage(path, readFileSync(repositoryPath(path), "utf8"));
 const types = typesOfCommands(path);
-// Timer subcommands that are generated from operations all share one output type.
-const changeTypes = types.get("kron timer pause");
-if (changeTypes !== undefined) for (const { verb } of timerChanges) types.set(`kron timer ${verb}`, changeTypes);
+// The table abbreviates the subcommands that share an output type.
+for (const [listed, names] of [
+  ["kron timer pause", timerChanges.map(({ verb }) => `kron timer ${verb}`)],
+  ["kron job retry", bulkActions.map((action) => `kron job ${action}`)],
+] as const) {
+  const shared = types.get(listed);
+  if (shared !== undefined) for (const name of names) types.set(name, types.get(name) ?? shared);
+}
 const outputs = new JsonOutputs(types);
 
 /** Interactive and long-running commands, and those that only print plain text. */

@@ -195,19 +195,9 @@ test("search cursors page across tenants, and retry --dry-run works without a ru
   }
   equal(pages, ["4,3", "2,1", "0"]);
   match(
-    kron(["timer", "retry", "--task", "mail", "--dry-run", "--store", store]).stdout,
-    /^5 timers would be retried/m,
+    kron(["job", "retry", "--all-tenants", "--task", "mail", "--dry-run", "--store", store]).stdout,
+    /^5 jobs would be retried/m,
   );
-  const retry = ["timer", "retry", "--task", "mail", "--dry-run", "--limit", "2", "--store", store];
-  const [counts, retried] = [[] as unknown[], new Set<string>()];
-  for (let extraArgs: string[] | undefined = []; extraArgs !== undefined; ) {
-    const { timers, changedCount, remainingCount, next } = kronJson([...retry, ...extraArgs]);
-    for (const { timerId } of timers as { timerId: string }[]) retried.add(timerId);
-    counts.push(`${changedCount} + ${remainingCount}`);
-    extraArgs = typeof next === "string" ? ["--cursor", next] : undefined;
-  }
-  equal([counts, retried.size], [["2 + 3", "2 + 1", "1 + 0"], 5]);
-  match(kron(retry).stderr, /to continue, add --cursor '(acme|globex).mail:\d'/);
 });
 
 test("export includes every tenant's timers, and import restores them to the right tenants", async () => {

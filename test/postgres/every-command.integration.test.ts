@@ -78,6 +78,12 @@ const supported: readonly (readonly [line: string, withLeader?: number, withoutL
   ["timer cancel --run run_00000000a1", NOT_FOUND, UNREACHABLE],
   ["timer cancel probe"],
   ["timer remove probe"],
+  ["enqueue water --id fern"],
+  ...["list", "status fern", "history fern", "logs fern"].map((line) => [`job ${line}`] as const),
+  ...["retry", "trigger"].map((verb) => [`job ${verb} --task water`, OK, UNREACHABLE] as const),
+  ...["pause", "resume", "promote", "prioritize", "dismiss", "cancel", "remove"].map(
+    (verb) => [`job ${verb} --task water`] as const,
+  ),
   ["enqueue water"],
   ["timer promote --task water"],
   ["timer dismiss --queue water"],

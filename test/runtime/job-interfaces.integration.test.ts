@@ -68,7 +68,7 @@ test("the CLI coalesces, promotes, exports and removes jobs", async () => {
   await cli("enqueue", "index", "1", "--id", "page", "--after", "1h");
   await cli("enqueue", "index", "2", "--id", "page", "--unique", "waiting");
   is((await kron.status("page"))?.payload, 2);
-  is(JSON.parse(await cli("job", "promote", "page", "--json")).changed, true);
+  is(JSON.parse(await cli("job", "promote", "page", "--json")).changedCount, 1);
   const [file, otherDir] = [join(scratchDirectory(), "export.jsonl"), freshDirectory()];
   writeFileSync(file, await cli("export"));
   await kronAsync(["import", file, "--data-dir", otherDir]);

@@ -107,7 +107,7 @@ test("--wait reports each failed attempt once", async () => {
 });
 
 test("enqueue deduplicates by ID, and --wait prints the result", () => {
-  const { timerId, action, via, finishedRun } = json("enqueue", "double", "21", "--wait");
+  const { id: timerId, action, via, finishedRun } = json("enqueue", "double", "21", "--wait");
   assert.match(String(timerId), /^double:/);
   const { outcome, result } = finishedRun as Record<string, unknown>;
   assert.equal([action, via, outcome, result], ["created", "socket", "SUCCEEDED", 42]);
@@ -207,7 +207,7 @@ test("enqueue works while Kron is stopped, but --wait doesn't", () => {
   assert.match(waiting.stderr, /Kron isn't running in .*\nhint: Start your app/);
 });
 
-test("timer runs shows unfinished runs, and run cancel cancels them", async () => {
+test("timer runs shows unfinished runs, and cancel --run cancels them", async () => {
   const { runs } = json("timer", "runs", "--timer", "endless") as { runs: Record<string, unknown>[] };
   assert.equal(
     runs.map(({ timerId, state, attempt, isManual }) => [timerId, state, attempt, isManual]),

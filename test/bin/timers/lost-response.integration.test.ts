@@ -44,11 +44,11 @@ async function startRuntime(marker: string) {
   };
 }
 
-test("a bulk change doesn't exceed --limit", async () => {
+test("a bulk change finishes on the stored data", async () => {
   const { location, states, crashDuring } = await startRuntime("changedCount");
   for (const id of ["a", "b"]) kronJson(["timer", "add", id, "--every", "1h", "--task", "mail", ...location]);
-  assert.is(await crashDuring(["timer", "remove", "--all", "--limit", "1"]), 4);
-  assert.is(states().length, 1);
+  assert.is(await crashDuring(["timer", "remove", "--all"]), 0);
+  assert.is(states().length, 0);
 });
 
 test("timer add doesn't schedule a job again after it has run", async () => {

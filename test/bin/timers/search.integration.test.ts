@@ -68,26 +68,25 @@ test("history without an ID covers all timers", () => {
 
 test("job list filters by task and time, and previews each payload", () => {
   const { stdout, stderr } = kron(searchArgs("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
-  match(stdout, /^TIMER .* TASK +PAYLOAD\nlater .* mail +\{"customer":4713\}\n$/);
-  match(stderr, "more timers match");
+  match(stdout, /^JOB +TASK .* PAYLOAD\nlater +mail .* \{"customer":4713\}\n$/);
+  match(stderr, "--cursor");
   const listed = (...args: string[]) =>
-    (kronJson(searchArgs("job", "list", ...args)).timers as { id: string }[]).map(({ id }) => id);
+    (kronJson(searchArgs("job", "list", ...args)).jobs as { id: string }[]).map(({ id }) => id);
   equal(
     [listed("--task", "mail"), listed("--task", "print"), listed("--since", "yesterday")],
     [["later", "new", "old"], [], ["later", "new"]],
   );
 });
 
-test("run logs prints a handler's log lines by job ID or run ID", () => {
+test("job logs prints a handler's log lines by job ID or run ID", () => {
   const [{ runId = "" } = {}] = kronJson(searchArgs("search", "id:old")).items as { runId?: string }[];
-  for (const id of ["old", runId])
-    match(kron(searchArgs("timer", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
+  for (const id of ["old", runId]) match(kron(searchArgs("job", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
 });
 
-test("timer retry --dry-run works offline", () => {
+test("job retry --dry-run works offline", () => {
   is(
-    kron(searchArgs("timer", "retry", "--error", "mailbox", "--dry-run")).stdout,
-    "old: would be retried\n1 timer would be retried\n",
+    kron(searchArgs("job", "retry", "--error", "mailbox", "--dry-run")).stdout,
+    "old: would be retried\n1 job would be retried\n",
   );
 });
 

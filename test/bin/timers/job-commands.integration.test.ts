@@ -1,0 +1,94 @@
+/** What `kron job` selects, and when it asks first. */
+
+import { join } from "node:path";
+import { equal, is, match } from "uvu/assert";
+import { ExitCode } from "../../../bin/exit-codes.ts";
+import { quiet } from "../../support/quiet.ts";
+import { Kron } from "../../support/shipped.ts";
+import { suite } from "../../support/suite.ts";
+import { hasTmux, Terminal } from "../../tui/tmux.ts";
+import { kron, kronJson, scratchDirectory } from "../command-line.ts";
+
+const test = suite("kron job");
+
+let location: readonly string[] = [];
+const run = (line: string) => kron([...line.split(" "), ...location]);
+const json = (line: string) => kronJson([...line.split(" "), ...location]);
+const idsOf = (items: unknown) => (items as { id: string }[]).map(({ id }) => id).sort();
+const scheduledIds = () => idsOf(json("job list --state scheduled --all-tenants").jobs);
+
+async function createJobs() {
+  const dataDir = join(scratchDirectory(), "data");
+  location = ["--data-dir", dataDir];
+
+  const app = new Kron({ dataDir, logger: quiet });
+  app.task("digest", () => undefined);
+  await app.start();
+  await app.schedule("weekly", { task: "digest", every: "7d" });
+  for (const id of ["a", "b"]) await app.enqueue("digest", { to: id }, { id, after: "1h" });
+  await app.tenant("acme").enqueue("digest", null, { id: "theirs", after: "1h" });
+  await app.shutdown();
+}
+
+test("a change leaves recurring timers and other tenants alone", async () => {
+  await createJobs();
+  equal(idsOf(json("job cancel --task digest").items), ["a", "b"]);
+  is(run("job cancel weekly").exitCode, ExitCode.NOT_FOUND);
+  match(run("job status weekly").stdout, /status: +scheduled/);
+  equal(scheduledIds(), ["theirs"]);
+
+  is(json("job pause acme␟theirs").changedCount, 1);
+  is(json("job cancel theirs --tenant acme").changedCount, 1);
+  match(run("job show theirs --tenant acme").stdout, /status: +cancelled/);
+});
+
+test("list pages through jobs, and starts with the timers unless it's filtered", async () => {
+  await createJobs();
+  const first = json("job list -n 1");
+  const second = json(`job list --cursor ${first.cursor}`);
+  equal([first.jobs, second.jobs, second.timers].map(idsOf), [["b"], ["a"], []]);
+  equal(idsOf(first.timers), ["weekly"]);
+  equal(json("job list --task digest").timers, []);
+});
+
+test("kron status shows queues and issues while Kron is stopped", async () => {
+  await createJobs();
+  const { exitCode, stdout } = run("status");
+  is(exitCode, ExitCode.OK);
+  match(stdout, /^QUEUE .*\ndigest .*critical/s);
+});
+
+test.skipRest(hasTmux() ? undefined : "tmux is not installed");
+
+async function inTerminal(line: string, interact: (terminal: Terminal) => Promise<unknown>): Promise<void> {
+  const terminal = new Terminal([...line.split(" "), ...location]);
+  await interact(terminal).finally(() => terminal.close());
+}
+
+test("in a terminal, nothing is removed without a yes", async () => {
+  await createJobs();
+  for (const keys of [["Enter"], ["n", "Enter"], ["C-d"]]) {
+    await inTerminal("job remove --all", async (terminal) => {
+      await terminal.shows(/Remove 2 jobs\?/);
+      terminal.press(...keys);
+      await terminal.shows(/exited with 1\b/);
+    });
+  }
+  equal(scheduledIds(), ["a", "b", "theirs"]);
+
+  await inTerminal("job remove --all --yes", (terminal) => terminal.shows(/exited with 0/));
+  equal(scheduledIds(), ["theirs"]);
+});
+
+test("a confirmation doesn't cover jobs that were enqueued after the question", async () => {
+  await createJobs();
+  await inTerminal("job cancel --task digest", async (terminal) => {
+    await terminal.shows(/Cancel 2 jobs\?/);
+    json("enqueue digest --id late --after 1h");
+    terminal.press("y", "Enter");
+    await terminal.shows(/exited with 0/);
+  });
+  equal(scheduledIds(), ["late", "theirs"]);
+});
+
+test.run();
