@@ -14,7 +14,7 @@ const [file = "", ...untriggered] = process.argv.slice(2);
 const resultTypes: ReadonlySet<string> = new Set(["RUN_SUCCEEDED", "RUN_FAILED", "RUN_TIMED_OUT", "RUN_CANCELLED"]);
 const timersByInstance = new Map<Runtime, Set<string>>();
 
-const { schedule, start, enqueue } = Kron.prototype;
+const { schedule, start } = Kron.prototype;
 Kron.prototype.schedule = function (this: Runtime, id: string, ...rest: unknown[]) {
   timersByInstance.set(this, (timersByInstance.get(this) ?? new Set()).add(id));
   return Reflect.apply(schedule, this, [id, ...rest]);
@@ -24,10 +24,13 @@ Kron.prototype.start = function (this: Runtime, ...rest) {
   return start.call(this, ...rest);
 };
 // Samples that enqueue jobs don't always repeat the `start()` call.
-Kron.prototype.enqueue = async function (this: Runtime, ...rest: unknown[]) {
-  if (this === shared && this.state === "new") await this.start();
-  return Reflect.apply(enqueue, this, rest);
-};
+for (const name of ["enqueue", "enqueueMany"] as const) {
+  const enqueue = Kron.prototype[name];
+  Kron.prototype[name] = async function (this: Runtime, ...rest: unknown[]) {
+    if (this === shared && this.state === "new") await this.start();
+    return Reflect.apply(enqueue, this, rest);
+  };
+}
 
 await import(pathToFileURL(resolve(file)).href);
 for (const [kron, timers] of timersByInstance) {
