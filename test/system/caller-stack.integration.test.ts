@@ -68,7 +68,7 @@ test("stack traces keep private method names", async () => {
   });
   Error.stackTraceLimit = stackTraceLimit;
   await kron.shutdown();
-  assert.match(stack, /at (Kron\.)?#emit /);
+  assert.match(stack, /at (\w+\.)?#commit /);
   assert.doesNotMatch(stack, /#\w\w? /);
 });
 
